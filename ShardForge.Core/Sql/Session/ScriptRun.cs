@@ -9,9 +9,11 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Runs the statements of one text, one after the other, as its caller asks for their results.</summary>
-/// <remarks>Several statements without BEGIN are one transaction, which is committed behind the last one: so whoever wants them to count
-/// must ask until there is no more.</remarks>
+/// <summary>Runs the statements of one SQL text in order, one for each result that the caller requests.</summary>
+/// <remarks>
+/// Several statements without BEGIN form one implicit transaction, which commits after the last one. The caller must therefore keep calling
+/// <c>NextAsync</c> until it returns null, or nothing is committed.
+/// </remarks>
 internal sealed class ScriptRun(SqlSession session, PreparedText text, StatementParameter[] parameters,
     CancellationToken cancellationToken) : IDisposable
 {
@@ -23,44 +25,46 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
 
     public StatementParameter[] Parameters { get; private set; } = parameters;
 
-    /// <summary>Of EXECUTE: gives the parameters once the types that it needs are known; null: they are there.</summary>
+    /// <summary>
+    /// For EXECUTE, the function that evaluates the arguments once the catalog is known. Null if the parameters are already values.
+    /// </summary>
     public Func<CatalogImage, EvaluationContext, StatementParameter[]>? ComputeParameters { get; init; }
 
-    /// <summary>For a plan that is used once.</summary>
+    /// <summary>Creates the parameter table for a plan that is not cached.</summary>
     public ParameterTable CreateParameters() =>
         new([.. Parameters.Select(static parameter => parameter.Type)], Text.ParameterNames);
 
     public CancellationToken Cancellation { get; } = cancellationToken;
 
-    /// <summary>Texts of one batch share a transaction, as the statements of one text do.</summary>
+    /// <summary>Whether this is the first text of a batch. The texts of a batch share one implicit transaction.</summary>
     public bool IsFirstOfBatch { get; init; } = true;
 
     public bool IsLastOfBatch { get; init; } = true;
 
-    /// <summary>Other statements of the session may run between the rows of this one.</summary>
+    /// <summary>Whether other statements of the session may run while this one's rows are being read, as with a suspended portal.</summary>
     public bool MaySuspend { get; set; }
 
-    /// <summary>What the client was told about the statement when it prepared it; null: nothing.</summary>
+    /// <summary>The description that the client received when it prepared the statement, or null.</summary>
     public StatementDescription? Promised { get; set; }
 
-    /// <summary>The snapshot of a query that is alone, while its rows are read.</summary>
+    /// <summary>The read-only transaction of an autocommit query, which stays open while its rows are read.</summary>
     public ClientTransaction? Reading { get; set; }
 
     public void SetParameters(CatalogImage catalog, EvaluationContext evaluation) =>
         Parameters = ComputeParameters?.Invoke(catalog, evaluation) ?? Parameters;
 
-    /// <summary>Every statement has begun: what is left is the commit.</summary>
+    /// <summary>Whether all statements have been started, so that only the commit remains.</summary>
     public bool IsAtEnd => _next == Text.Statements.Count;
 
-    /// <returns>Null: all have run, and what they did is committed.</returns>
-    /// <exception cref="SqlException">The statement failed; the rest of the text does not run.</exception>
+    /// <returns>The next statement's result, or null when all statements have run and any implicit transaction has committed.</returns>
+    /// <exception cref="SqlException">The statement failed, and the rest of the text is skipped.</exception>
     public ValueTask<StatementResult?> NextAsync()
     {
         EndReading();
         if (!IsAtEnd)
             return GuardAsync(_next++);
 
-        // A query that ran alone has no commit of its own for what pg_notify has sent.
+        // An autocommit query has no commit, so one is started here to send its pg_notify notifications.
         if (session.HasChannelWork)
             session.Transaction.Begin(modes: null, isImplicit: true);
         session.DeliverNotices();
@@ -105,7 +109,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         if (statement is Do block)
             return RunBlockAsync(block);
 
-        // A statement that runs alone is repeated after a conflict, and has the modes of a new session.
+        // An autocommit statement is retried after a conflict. This path supports only the default transaction modes.
         if (isAlone && !session.Settings.View.HasModes && statement is not Copy)
         {
             _settingsBefore = run._settingsBefore = session.Settings.Current;
@@ -116,8 +120,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         return session.RunInTransactionAsync(run, index);
     }
 
-    /// <summary>An error ends the text, and the transaction with it or until it is rolled back.</summary>
-    /// <remarks><paramref name="index"/>: of the statement to run; null: the commit behind the last one.</remarks>
+    /// <summary>Runs a statement, or the final commit if <paramref name="index"/> is null.</summary>
+    /// <remarks>An error skips the rest of the text. It rolls back an implicit transaction, and aborts an explicit one.</remarks>
     private async ValueTask<StatementResult?> GuardAsync(int? index)
     {
         try
@@ -134,7 +138,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         }
         catch (Exception error)
         {
-            // A rollback may take back SET ROLE, so the user is noted first.
+            // A rollback may undo SET ROLE, so the current user is captured first.
             EvaluationContext asked = session.Context.Server is { } server ? session.Context.As(server.User) : session.Context;
             Fail();
             if (ErrorTranslation.Translate(error) is { } translated && Authorization.Redact(translated, asked) is var told && told != error)
@@ -143,12 +147,12 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         }
         finally
         {
-            // A lock that this statement has released, by ROLLBACK or by failing, is free before the client hears of it.
+            // Locks that this statement released, by ROLLBACK or by failing, must be free before the client gets the result.
             await session.Released.ConfigureAwait(false);
         }
     }
 
-    /// <summary>Also for an error that comes while rows are read.</summary>
+    /// <summary>Ends the text and fails the transaction. Also called for an error that occurs while rows are read.</summary>
     public void Fail()
     {
         _next = Text.Statements.Count;
@@ -160,7 +164,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         session.DeliverNotices();
     }
 
-    /// <summary>Takes back what <c>set_config</c> has done in an autocommit statement that fails or is retried.</summary>
+    /// <summary>Undoes what <c>set_config</c> has done in an autocommit statement that fails or is retried.</summary>
     public void RestoreSettings()
     {
         if (_settingsBefore is { } before)

@@ -1,21 +1,25 @@
 namespace ShardForge.Sql.Session;
 
-/// <summary>The notices and warnings of the statement that runs. They reach the client when the statement has its result or error, so
-/// those of an attempt that is repeated can be dropped.</summary>
+/// <summary>
+/// Buffers the notices and warnings of the running statement. They are sent with its result or error, so that the notices of an attempt
+/// that is retried can be discarded.
+/// </summary>
 internal sealed class SessionNotices(SessionSettings settings)
 {
-    /// <summary>The SQLSTATE of a notice that is about no condition.</summary>
+    /// <summary>The SQLSTATE of a notice that has no specific code.</summary>
     public const string Success = "00000";
 
-    // With this many waiting, they are handed over early.
+    // Once this many notices are buffered, they are delivered early.
     private const int WaitingMax = 1_000;
 
     private List<ShardForgeNotice>? _waiting;
 
-    /// <summary>Null: the client does not want any.</summary>
+    /// <summary>The callback that delivers notices, or null if the client does not want any.</summary>
     public Action<ShardForgeNotice>? Receiver { get; set; }
 
-    /// <summary><paramref name="severity"/>: DEBUG, LOG, INFO, NOTICE or WARNING.</summary>
+    /// <summary>
+    /// Buffers a notice, subject to <c>client_min_messages</c>. <paramref name="severity"/> is DEBUG, LOG, INFO, NOTICE or WARNING.
+    /// </summary>
     public void Add(string severity, string sqlState, string message)
     {
         if (Receiver is null || (severity != "INFO" && RankOf(severity) < RankOf(settings.Get("client_min_messages"))))

@@ -8,8 +8,10 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>What SET changes and SHOW tells. Names are those of PostgreSQL; one that changes nothing here is taken, since drivers send
-/// it.</summary>
+/// <summary>
+/// A session's configuration parameters, for SET and SHOW. The names are PostgreSQL's. Parameters that have no effect here are accepted
+/// too, because drivers send them.
+/// </summary>
 internal sealed class SessionSettings
 {
     private static readonly ImmutableSortedDictionary<string, string> s_defaults = new Dictionary<string, string>(TuningSettings.All)
@@ -44,7 +46,7 @@ internal sealed class SessionSettings
         ["transaction_timeout"] = "5min",
         ["deadlock_timeout"] = "1s",
 
-        // It is accepted and has no effect: DDL waits for writers as long as lock_timeout allows.
+        // This applies only to waits for nodes below feature level 4. Otherwise DDL waits as long as lock_timeout allows.
         ["schema_change_wait"] = "20s",
         ["max_connections"] = "1000",
         ["max_identifier_length"] = "63",
@@ -76,7 +78,7 @@ internal sealed class SessionSettings
 
     private const int SettingsMax = 10_000;
 
-    /// <summary>SET ROLE NONE: the user is who has logged in.</summary>
+    /// <summary>The value of <c>role</c> after SET ROLE NONE, when the current user is the session user.</summary>
     public const string NoRole = "none";
 
     private static readonly HashSet<string> s_fixed = new(StringComparer.Ordinal)
@@ -92,10 +94,10 @@ internal sealed class SessionSettings
     private ImmutableSortedDictionary<string, string> _defaults = s_defaults;
     private SettingsView? _view;
 
-    // What the session is again when its transaction ends. It differs from the identity only after SET LOCAL.
+    // The identity that the session returns to when its transaction ends. It differs from Identity only after SET LOCAL.
     private SessionIdentity _lastingIdentity = SessionIdentity.Administrator;
 
-    /// <summary>Everything that a rollback puts back.</summary>
+    /// <summary>The state that a rollback restores.</summary>
     public readonly record struct State(ImmutableSortedDictionary<string, string> Values, ImmutableDictionary<string, string?> Hidden,
         SessionIdentity Identity, SessionIdentity LastingIdentity);
 
@@ -111,17 +113,17 @@ internal sealed class SessionSettings
         private set => (_view, field) = (ReferenceEquals(value, field) ? _view : null, value);
     } = SessionIdentity.Administrator;
 
-    /// <summary>What RESET ROLE and DISCARD ALL go back to.</summary>
+    /// <summary>The identity that RESET ROLE and DISCARD ALL restore.</summary>
     public SessionIdentity DefaultIdentity { get; private set; } = SessionIdentity.Administrator;
 
-    /// <summary>As of now. Who keeps it can go back to it.</summary>
+    /// <summary>The current values. The dictionary is immutable, so a caller can keep it and restore it later.</summary>
     public ImmutableSortedDictionary<string, string> Values
     {
         get => _values;
         set => (_values, _view) = (value, value == _values ? _view : null);
     }
 
-    /// <summary>A few settings are written with capitals.</summary>
+    /// <summary>Returns a parameter's name as PostgreSQL spells it. A few names have capitals, such as <c>TimeZone</c>.</summary>
     public static string ProperName(string name) => name.ToLowerInvariant() switch
     {
         "datestyle" => "DateStyle",
@@ -132,10 +134,10 @@ internal sealed class SessionSettings
 
     public string Get(string name) => _values.TryGetValue(name.ToLowerInvariant(), out string? value) ? value : throw Unknown(name);
 
-    /// <returns>Null: there is no such setting.</returns>
+    /// <returns>The value, or null if there is no such parameter.</returns>
     public string? Find(string name) => _values.GetValueOrDefault(name.ToLowerInvariant());
 
-    /// <summary><paramref name="values"/>: empty: the default. <paramref name="isLocal"/>: until the transaction ends.</summary>
+    /// <summary>Sets a parameter, or resets it if <paramref name="values"/> is empty. <paramref name="isLocal"/> means SET LOCAL.</summary>
     public void Set(string name, IReadOnlyList<string> values, bool isLocal)
     {
         string key = name.ToLowerInvariant();
@@ -147,7 +149,7 @@ internal sealed class SessionSettings
             _beforeTransaction = _beforeTransaction.Remove(key);
     }
 
-    /// <summary>Settings of the transaction alone have again what they had before.</summary>
+    /// <summary>Restores the values that SET LOCAL has overridden.</summary>
     public void EndTransaction()
     {
         if (!ReferenceEquals(Identity, _lastingIdentity))
@@ -186,7 +188,7 @@ internal sealed class SessionSettings
 
     public static string DefaultOf(string name) => s_defaults.GetValueOrDefault(name, "");
 
-    /// <summary>Who has logged in. Unless somebody does, the session is the administrator's.</summary>
+    /// <summary>The role that logged in. A session without a login, such as an in-process one, has the administrator role.</summary>
     public Role Login { get; private set; } = Role.Administrator;
 
     public void LogIn(Role role, int connectionsMax)
@@ -196,7 +198,7 @@ internal sealed class SessionSettings
         Become(_lastingIdentity = DefaultIdentity = new SessionIdentity(role));
     }
 
-    /// <summary>The caller has checked that the session may act as the role.</summary>
+    /// <summary>Changes the session's identity. The caller must have checked that the session may assume the role.</summary>
     public void SetIdentity(Func<SessionIdentity, SessionIdentity> change, bool isLocal)
     {
         bool isLasting = ReferenceEquals(Identity, _lastingIdentity);
@@ -212,7 +214,7 @@ internal sealed class SessionSettings
             .SetItem("is_superuser", SettingValues.NameOf(identity.CurrentUser.IsSuperuser));
     }
 
-    /// <summary>All but the identity of the session.</summary>
+    /// <summary>Runs RESET ALL, which resets everything except the session's identity.</summary>
     public void ResetAll()
     {
         (Values, _beforeTransaction) = (_defaults, _beforeTransaction.Clear());
@@ -225,15 +227,17 @@ internal sealed class SessionSettings
         ResetAll();
     }
 
-    /// <summary>What a client has asked for at its login is what RESET goes back to.</summary>
+    /// <summary>Makes the current values, which include the client's startup parameters, the ones that RESET restores.</summary>
     public void UseAsDefaults() => (_defaults, DefaultIdentity) = (_values, Identity);
 
     public static SqlException Unknown(string name) => new(SqlState.UndefinedObject, $"unrecognized configuration parameter \"{name}\"");
 
-    /// <summary>The settings on which values and plans depend.</summary>
+    /// <summary>The parsed settings that affect evaluation and planning.</summary>
     public SettingsView View => _view ??= ForSession(_values == s_defaults ? s_defaultView : SettingsView.Create(_values));
 
-    /// <summary>It leads the search path, so a session that has one shares no plan with others.</summary>
+    /// <summary>
+    /// The session's temporary schema, or null. It is first on the search path, so a session that has one shares no plans with others.
+    /// </summary>
     public string? TemporarySchema { get; set => (field, _view) = (value, null); }
 
     private SettingsView ForSession(SettingsView view) => view with
@@ -244,7 +248,8 @@ internal sealed class SessionSettings
     };
 }
 
-/// <remarks><paramref name="Key"/>: equal for settings under which the same plan is good.</remarks>
+/// <summary>An immutable, parsed view of a session's settings.</summary>
+/// <remarks>Sessions with an equal <paramref name="Key"/> can share cached plans.</remarks>
 internal sealed record SettingsView(
     string Key, SqlTimeZone TimeZone, DateOrder DateOrder, IntervalStyle IntervalStyle, IReadOnlyList<string> SearchPath,
         TimeSpan StatementTimeout)
@@ -260,10 +265,12 @@ internal sealed record SettingsView(
 
     public bool IsReadOnlyByDefault { get; private init; }
 
-    /// <summary>A statement alone needs a transaction as BEGIN would open it.</summary>
+    /// <summary>
+    /// Whether the default transaction modes are not the standard ones, so that even a single statement needs a full transaction.
+    /// </summary>
     public bool HasModes => IsReadOnlyByDefault || DefaultLevel is SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable;
 
-    /// <summary><c>$user</c> is the schema of that name, where there is one.</summary>
+    /// <summary>Resolves the search path. <c>$user</c> stands for the schema with the current user's name, if it exists.</summary>
     public IReadOnlyList<string> GetPath(Catalog.CatalogImage catalog) =>
         (_path is { } known && known.Item1 == catalog ? known : _path = new(catalog, FindPath(catalog))).Item2;
 
@@ -274,10 +281,10 @@ internal sealed record SettingsView(
     private string[] FindPath(Catalog.CatalogImage catalog) =>
         SearchPaths.Resolve(SearchPath, catalog.Security.Current(Identity.CurrentUser), TemporarySchema, catalog);
 
-    /// <summary>How long a client may be silent before its connection is closed; zero: as long as it likes.</summary>
+    /// <summary>How long a client may be idle before its connection is closed. Zero means no limit.</summary>
     public TimeSpan IdleTimeout { get; private init; }
 
-    /// <summary>Likewise while it has a transaction open.</summary>
+    /// <summary>How long a client may be idle inside a transaction before its connection is closed. Zero means no limit.</summary>
     public TimeSpan IdleInTransactionTimeout { get; private init; }
 
     /// <summary>How long a statement waits for a lock before it looks for a deadlock.</summary>
@@ -286,7 +293,7 @@ internal sealed record SettingsView(
     /// <summary>How long a statement with a strong table lock waits for a session on a node below feature level 4.</summary>
     public TimeSpan SchemaChangeWait { get; private init; }
 
-    /// <summary>Of transactions that may write.</summary>
+    /// <summary>The options for the session's read-write transactions.</summary>
     public TransactionOptions Transactions { get; private init; } = null!;
 
     public static SettingsView Create(ImmutableSortedDictionary<string, string> values)

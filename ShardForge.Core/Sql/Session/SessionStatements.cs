@@ -5,7 +5,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Statements about the session itself: transactions and settings.</summary>
+/// <summary>Runs the statements that need no plan: transaction control, SET and SHOW, FETCH, LISTEN and the like.</summary>
 internal static class SessionStatements
 {
     public static bool CanRun(Statement statement) => statement is BeginTransaction or Commit or Rollback or Savepoint or ReleaseSavepoint

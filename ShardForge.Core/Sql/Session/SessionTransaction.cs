@@ -9,15 +9,17 @@ namespace ShardForge.Sql.Session;
 
 internal enum TransactionStatus
 {
-    /// <summary>None is open: each statement commits by itself.</summary>
+    /// <summary>No transaction is open, so each statement commits automatically (autocommit).</summary>
     Idle,
     Open,
 
-    /// <summary>A statement has failed: everything but the end, or the way back to a savepoint, is refused.</summary>
+    /// <summary>A statement has failed, and only COMMIT, ROLLBACK and ROLLBACK TO SAVEPOINT are accepted.</summary>
     Failed,
 }
 
-/// <summary>The transaction of a session: from BEGIN to its end, or around the statements of one text.</summary>
+/// <summary>
+/// A session's transaction: an explicit block that starts with BEGIN, or the implicit one around several statements of one text.
+/// </summary>
 internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 {
     private readonly List<(string Name, Action Undo)> _savepoints = [];
@@ -26,26 +28,28 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 
     public TransactionStatus Status { get; private set; }
 
-    /// <summary>Null: none is open, or nobody has needed it yet.</summary>
+    /// <summary>The underlying transaction, or null if none is open or no statement has needed it yet.</summary>
     public TransactionStore? Store { get; private set; }
 
-    /// <summary>Something was read or written in it, so its level stays.</summary>
+    /// <summary>Whether the transaction has read or written anything, after which its isolation level cannot change.</summary>
     public bool IsUsed { get; set; }
 
-    /// <summary>Nobody said BEGIN: it ends with the text that it is around.</summary>
+    /// <summary>Whether the transaction was started without BEGIN, and so ends with the current text or batch.</summary>
     public bool IsImplicit { get; private set; }
 
     public bool IsReadOnly { get; private set; }
 
-    /// <summary>It reads an earlier moment, so it cannot write even what <see cref="IsReadOnly"/> allows.</summary>
+    /// <summary>
+    /// Whether the transaction uses AS OF SYSTEM TIME. It then cannot even write the temporary tables that <see cref="IsReadOnly"/> allows.
+    /// </summary>
     public bool ReadsPast { get; private set; }
 
     public SqlIsolationLevel Level { get; private set; } = SqlIsolationLevel.ReadCommitted;
 
-    /// <summary>When it was begun, for <c>now()</c>.</summary>
+    /// <summary>The start time of the transaction, which <c>now()</c> returns.</summary>
     public DateTimeOffset BegunAt { get; private set; }
 
-    /// <summary><paramref name="timeout"/>: zero: the longest that there is.</summary>
+    /// <summary>Returns the options for a SQL transaction. A <paramref name="timeout"/> of zero selects the maximum.</summary>
     public static TransactionOptions OptionsFor(TimeSpan timeout) => new()
     {
         Isolation = IsolationLevel.Serializable,
@@ -59,7 +63,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         if (Status != TransactionStatus.Idle)
         {
-            // BEGIN behind other statements of one text makes of their transaction one that stays open.
+            // BEGIN after other statements of the same text turns their implicit transaction into an explicit one.
             if (isImplicit || !IsImplicit)
                 return;
             IsImplicit = false;
@@ -93,7 +97,10 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         IsReadOnly = modes.IsReadOnly ?? IsReadOnly;
     }
 
-    /// <summary>The store for the next statement. Only one that <paramref name="beginsNow"/> may read at the start of a new one.</summary>
+    /// <summary>
+    /// Returns the store for the next statement. If the statement <paramref name="beginsNow"/>, it may use a new transaction's start
+    /// timestamp as its snapshot.
+    /// </summary>
     public async ValueTask<TransactionStore> GetStoreAsync(bool beginsNow, CancellationToken cancellationToken)
     {
         bool isNew = Store is null;
@@ -106,7 +113,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         return store;
     }
 
-    /// <summary>Begins the transaction below, if it is not there yet.</summary>
+    /// <summary>Begins the underlying key-value transaction, unless it has already begun.</summary>
     public async ValueTask<TransactionStore> OpenAsync(CancellationToken cancellationToken)
     {
         if (Store is null)
@@ -120,7 +127,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         return Store;
     }
 
-    /// <summary>The open transaction, which is unused, becomes one that reads an earlier moment.</summary>
+    /// <summary>Turns the open transaction, which must be unused, into an AS OF SYSTEM TIME transaction.</summary>
     public void ReadPast(ClientTransaction past)
     {
         Store?.Transaction.Rollback();
@@ -128,8 +135,10 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         (Level, IsReadOnly, ReadsPast, IsUsed) = (SqlIsolationLevel.RepeatableRead, true, true, true);
     }
 
-    /// <summary>A read-only transaction writes to temporary tables and sequences only. <paramref name="what"/>: for the message.</summary>
-    /// <exception cref="SqlException">25006.</exception>
+    /// <summary>
+    /// Checks that a read-only transaction writes only temporary relations. <paramref name="what"/> names the command in the error.
+    /// </summary>
+    /// <exception cref="SqlException">25006: the transaction is read-only.</exception>
     public void RequireWritable(string what, CatalogImage catalog, IReadOnlyList<long> relations)
     {
         if (IsReadOnly && (ReadsPast || !AreTemporary(catalog, relations)))
@@ -142,7 +151,9 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public static SqlException ReadOnly(string what) =>
         new(RuntimeState.ReadOnlyTransaction, $"cannot execute {what} in a read-only transaction");
 
-    /// <summary>As in PostgreSQL, an error releases at once the locks that were taken since the last savepoint (R53).</summary>
+    /// <summary>
+    /// Aborts the transaction after an error. As in PostgreSQL, the locks taken since the last savepoint are released at once (R53).
+    /// </summary>
     public void Fail()
     {
         if (Status == TransactionStatus.Idle || (IsImplicit && _openParts == 0))
@@ -164,15 +175,15 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         session.Locks.EndTransaction();
     }
 
-    /// <returns>Takes back what is written, locked and set from now on.</returns>
+    /// <returns>The rollback action, which undoes all writes, locks and settings after this call.</returns>
     private Action Remember(TransactionStore store)
     {
         int advisory = session.Locks.Mark();
         return store.SetSavepoint() + store.Tables!.SetSavepoint() + (() => session.Locks.ReleaseSince(advisory)) + session.Remember();
     }
 
-    /// <summary>Begins a part whose failure need not be that of the transaction, until <see cref="ClosePart"/>.</summary>
-    /// <returns>Takes back what was done since, so that the transaction goes on.</returns>
+    /// <summary>Begins a subtransaction, whose failure need not fail the transaction. It lasts until <see cref="ClosePart"/>.</summary>
+    /// <returns>The action that rolls the subtransaction back, so that the transaction can continue.</returns>
     public async ValueTask<Action> OpenPartAsync(CancellationToken cancellationToken)
     {
         TransactionStore store = await GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
@@ -187,7 +198,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 
     public void ClosePart() => _openParts--;
 
-    /// <returns>False: it had failed, so it was rolled back.</returns>
+    /// <returns>False if the transaction had failed, and was rolled back instead.</returns>
     public async ValueTask<bool> CommitAsync(CancellationToken cancellationToken)
     {
         TransactionStore? store = Store;
@@ -198,7 +209,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
                 return false;
             if (store is not null)
             {
-                // "Cancelled" promises that nothing was written, so a commit that has begun is waited for.
+                // A cancellation error promises that nothing was written, so a commit that has begun is not cancelled.
                 cancellationToken.ThrowIfCancellationRequested();
                 await store.Transaction.CommitAsync(CancellationToken.None).ConfigureAwait(false);
             }
@@ -212,7 +223,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         }
     }
 
-    /// <summary>Keys of the user's, read and written in the same transaction.</summary>
+    /// <summary>Returns the underlying transaction, so that the key-value API can read and write in it.</summary>
     public ClientTransaction ShareWithKeys()
     {
         IsUsed = true;
@@ -220,7 +231,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         return Store.Transaction;
     }
 
-    /// <summary>Ends it. What was committed stays.</summary>
+    /// <summary>Ends the transaction, and rolls it back unless it has committed.</summary>
     public void Rollback()
     {
         _restoreSession?.Invoke();
@@ -233,7 +244,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         IsImplicit = false;
     }
 
-    // ---- savepoints: a name may come again, and means the last one
+    // ---- savepoints (a name may be reused, and then refers to the latest savepoint)
 
     public async ValueTask SetSavepointAsync(string name, CancellationToken cancellationToken)
     {
@@ -250,7 +261,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         _savepoints.RemoveRange(index, _savepoints.Count - index);
     }
 
-    /// <summary>The savepoint stays, and the transaction goes on, also where it had failed.</summary>
+    /// <summary>Rolls back to a savepoint, which remains defined. A failed transaction becomes usable again.</summary>
     public void RollbackTo(string name)
     {
         RequireBlock("ROLLBACK TO SAVEPOINT");

@@ -4,8 +4,10 @@ using ShardForge.Sql.Security;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>The one way by which a client reads and changes settings: SET, <c>set_config</c> and the login all come through here, so that
-/// none of them gets around the check of a role.</summary>
+/// <summary>
+/// The single entry point for reading and changing settings. SET, <c>set_config</c> and startup parameters all use it, so that none of them
+/// bypasses the role checks.
+/// </summary>
 internal static class SettingAccess
 {
     public static string? Find(SqlSession session, string name)
@@ -18,7 +20,9 @@ internal static class SettingAccess
             : key == "transaction_isolation" ? SettingValues.NameOf(transaction.Level) : SettingValues.NameOf(transaction.IsReadOnly);
     }
 
-    /// <summary>Each value of <c>SET search_path</c> is one name, whatever characters it has.</summary>
+    /// <summary>
+    /// Returns the values of a SET statement. Those of <c>search_path</c> are quoted, because each is one name whatever it contains.
+    /// </summary>
     public static IReadOnlyList<string> ValuesOf(SetVariable set) =>
         set.Name == "search_path" ? [.. set.Values.Select(Identifiers.Quote)] : set.Values;
 
@@ -30,7 +34,9 @@ internal static class SettingAccess
         Set(session, name, values, isLocal, security);
     }
 
-    /// <summary><paramref name="values"/>: empty: the default, for which <paramref name="security"/> is not needed.</summary>
+    /// <summary>
+    /// Sets a parameter. Empty <paramref name="values"/> reset it to the default, for which <paramref name="security"/> is not needed.
+    /// </summary>
     public static void Set(SqlSession session, string name, IReadOnlyList<string> values, bool isLocal, SecurityImage? security = null)
     {
         string key = name.ToLowerInvariant();

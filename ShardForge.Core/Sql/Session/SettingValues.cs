@@ -7,7 +7,7 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Checks the values of settings, and spells them as SHOW does.</summary>
+/// <summary>Validates the values of settings, and normalizes them to the form that SHOW prints.</summary>
 internal static partial class SettingValues
 {
     // In the order of SqlIsolationLevel.
@@ -29,7 +29,8 @@ internal static partial class SettingValues
 
     public static long ToKilobytes(string key, string value) => Parse(key, value, s_sizes, min: key == "work_mem" ? 64 : -1);
 
-    /// <exception cref="SqlException">22023: PostgreSQL has no such value; 0A000: the value would not have its effect here.</exception>
+    /// <exception cref="SqlException">22023: the value is invalid in PostgreSQL too. 0A000: it is valid there, but not supported
+    /// here.</exception>
     public static string Normalize(string key, string value) => key switch
     {
         "timezone" when double.TryParse(value, NumberStyles.Float, CultureInfo.InvariantCulture, out double hours) =>
@@ -45,7 +46,7 @@ internal static partial class SettingValues
             : throw new SqlException(SqlState.InvalidParameterValue, $"invalid value for parameter \"{key}\": \"{value}\""),
         "xmloption" => OneOf(key, value, "content", "document"),
 
-        // Every commit is as durable as the strongest of these asks.
+        // Every commit is already as durable as the strongest of these levels requires.
         "synchronous_commit" when value is "local" or "remote_write" or "remote_apply" => value,
         "check_function_bodies" or "default_transaction_read_only" or "escape_string_warning" or "jit" or "row_security"
             or "synchronize_seqscans" or "synchronous_commit" or "transaction_read_only" => ToFlag(key, value),
@@ -64,7 +65,7 @@ internal static partial class SettingValues
         _ => TuningSettings.IsFlag(key) ? ToFlag(key, value) : value,
     };
 
-    /// <summary><c>a, "B c"</c> gives <c>a</c> and <c>B c</c>.</summary>
+    /// <summary>Splits a list of identifiers. For example, <c>a, "B c"</c> gives <c>a</c> and <c>B c</c>.</summary>
     public static string[] SplitNames(string list) =>
     [
         .. ListedName().Matches(list).Select(static match => match.Value is ['"', .. string quoted, '"']
@@ -78,7 +79,7 @@ internal static partial class SettingValues
     private static string OneOf(string key, string value, params string[] allowed) =>
         Array.Find(allowed, each => each.Equals(value, StringComparison.OrdinalIgnoreCase)) ?? throw Invalid(key, value);
 
-    // An interval counts east of Greenwich, unlike the same digits in the name of a zone.
+    // A positive interval is east of Greenwich, whereas the same digits in a POSIX zone name are west.
     private static SqlTimeZone ZoneOfInterval(string value) =>
         IntervalParser.Parse(value.Split('\'')[1], IntervalStyle.Postgres) is { Months: 0, Days: 0 } offset
         && offset.Microseconds / 1_000_000 is > -16 * 3_600 and < 16 * 3_600 and long seconds
@@ -107,14 +108,16 @@ internal static partial class SettingValues
             SqlState.InvalidParameterValue, $"{value} is outside the valid range for parameter \"{key}\" ({min} .. {max})");
     }
 
-    /// <summary>In the largest unit that leaves no fraction.</summary>
+    /// <summary>Formats an amount in the largest unit that leaves no fraction.</summary>
     private static string Show(long amount, (string Name, double Size)[] units)
     {
         (string name, double size) = amount <= 0 ? ("", 1) : Array.Find(units, each => amount % each.Size == 0);
         return string.Create(CultureInfo.InvariantCulture, $"{amount / size}{name}");
     }
 
-    /// <summary>Drivers compare the name that they are told. Under SQL_ASCII nothing is converted, so it means UTF-8 too.</summary>
+    /// <summary>
+    /// Returns the canonical encoding name, which drivers compare. SQL_ASCII means no conversion, so the bytes are UTF-8 too.
+    /// </summary>
     private static string NormalizeEncoding(string value) => string.Concat(value.Where(char.IsAsciiLetterOrDigit)).ToUpperInvariant() switch
     {
         "UTF8" or "UNICODE" => "UTF8",

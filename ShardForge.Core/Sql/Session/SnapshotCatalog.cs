@@ -6,11 +6,13 @@ using ShardForge.Sql.Session.Temporary;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Reconciles the snapshot of REPEATABLE READ and SERIALIZABLE with definitions that have changed since (R44).</summary>
-/// <remarks>As in PostgreSQL, a statement sees the definitions of now and the rows of the snapshot. So a table that was created, truncated
-/// or rewritten since is empty, and an index that was built since is maintained but not read.
-/// <para>PostgreSQL makes DDL wait for a transaction that has read the table. Here it does not wait, so a plain SELECT after such a change
-/// keeps the definitions of the snapshot, and any other statement that reads the lost rows fails with 40001.</para></remarks>
+/// <summary>Reconciles a REPEATABLE READ or SERIALIZABLE snapshot with DDL that committed after it (R44).</summary>
+/// <remarks>
+/// As in PostgreSQL, a statement sees the current catalog and the snapshot's rows. So a table that was created, truncated or rewritten
+/// after the snapshot appears empty, and a newer index is maintained but not read.
+/// <para>In PostgreSQL, DDL waits for transactions that have read the table. Here it does not, so a plain SELECT after such a change keeps
+/// using the snapshot's catalog, and any other statement that needs the old rows fails with 40001.</para>
+/// </remarks>
 internal sealed class SnapshotCatalog(TransactionStore store)
 {
     private readonly Dictionary<long, Table> _read = [];
@@ -18,10 +20,13 @@ internal sealed class SnapshotCatalog(TransactionStore store)
     private (CatalogImage Present, CatalogImage Seen, KeyRange[] Hidden)? _last;
     private KeyRange[] _hidden = [];
 
-    /// <summary>The catalog of the snapshot, if the statement has a later one and the transaction has changed no definition.</summary>
+    /// <summary>The snapshot's catalog, if the statement uses a newer one and the transaction has run no DDL. Otherwise null.</summary>
     public CatalogImage? Outdated => store.Schema is null && _first?.Version != store.Catalog?.Version ? _first : null;
 
-    /// <summary>Whether a key is of a storage that was published after the snapshot. Its bulk writes may be older than that.</summary>
+    /// <summary>
+    /// Whether a key belongs to storage that was published after the snapshot. Such keys must be hidden explicitly, because their bulk
+    /// writes may be older than the snapshot.
+    /// </summary>
     public bool IsHidden(ReadOnlySpan<byte> key)
     {
         foreach (KeyRange range in _hidden)
@@ -72,8 +77,8 @@ internal sealed class SnapshotCatalog(TransactionStore store)
     private static bool HasChanged(long table, CatalogImage first, CatalogImage present) => first.FindTable(table) is { } old
         && (present.FindTable(table) is not { } now || !CatalogRows.AreEqual(old, now));
 
-    /// <exception cref="TransactionConflictException">The plan reads a table whose rows this transaction has seen, and which are gone.
-    /// </exception>
+    /// <exception cref="TransactionConflictException">The plan reads a table that was rewritten after this transaction first read
+    /// it.</exception>
     public void NoteRead(StatementPlan plan)
     {
         foreach (TableLock each in plan.TableLocks)
@@ -85,7 +90,10 @@ internal sealed class SnapshotCatalog(TransactionStore store)
         }
     }
 
-    /// <summary>Later writes of a table that has a new storage go to keys that a SERIALIZABLE transaction has not read.</summary>
+    /// <summary>
+    /// Fails a SERIALIZABLE transaction if a table that it read now has other storage, because validation would miss writes to the new
+    /// keys.
+    /// </summary>
     public async ValueTask RequireReadTablesAsync(CancellationToken cancellationToken)
     {
         Table[] tables =

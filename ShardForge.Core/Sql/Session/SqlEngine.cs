@@ -14,19 +14,19 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>SQL on one node: what its sessions share. Safe for concurrent use.</summary>
+/// <summary>The SQL engine of one node, with the caches and services that its sessions share. Thread-safe.</summary>
 /// <remarks><code>
-/// SqlSession ─► StatementCache (parsed) ─► CatalogReader (definitions) ─► StatementCache (planned)
+/// SqlSession ─► StatementCache (parsed) ─► CatalogReader (catalog) ─► StatementCache (planned)
 ///            ─► StatementRun ─► TransactionStore ─► StoreClient
 /// </code></remarks>
 internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPeers peers, PeerBroadcast broadcast)
 {
-    // Each node counts from a random number, so the id of a session tells it apart from those of other nodes.
+    // Each node counts from a random offset, so that process ids are unlikely to collide between nodes.
     private int _lastProcessId = (int)(client.Context.NextRandom() * ClusterClients.FirstProcessId);
 
     public StoreClient Client { get; } = client;
 
-    /// <summary>Microseconds since 2000-01-01 UTC.</summary>
+    /// <summary>When the engine started, in microseconds since 2000-01-01 UTC.</summary>
     public long StartedAt { get; } = SqlSession.ToMicroseconds(client.Context.TimeProvider.GetUtcNow());
 
     public string DatabaseName { get; } = databaseName;

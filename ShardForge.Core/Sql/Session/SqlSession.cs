@@ -22,22 +22,23 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>One client's session: settings, transaction, sequences. ADO.NET and the wire protocol are two skins of it. Not for concurrent
-/// use.</summary>
+/// <summary>
+/// One client's SQL session, with its settings, transaction and sequences. ADO.NET and the wire protocol both use it. Not thread-safe.
+/// </summary>
 /// <remarks><code>
-/// one statement, no transaction open    a transaction of its own; after a conflict it runs again, unseen
-/// several statements in one text        one transaction around them (<see cref="ScriptRun"/>)
-/// behind BEGIN                          the session's, until it ends it
+/// one statement, no open transaction    autocommit: its own transaction, retried transparently after a conflict
+/// several statements in one text        one implicit transaction (<see cref="ScriptRun"/>)
+/// after BEGIN                           the explicit transaction, until COMMIT or ROLLBACK
 /// </code></remarks>
 internal sealed class SqlSession(SqlEngine engine) : IDisposable
 {
-    // A statement keeps its table locks when it begins again, so each restart needs another table or more ids.
+    // A restarted statement keeps its table locks, so each further restart needs a new cause: another table, or more ids.
     private const int RestartsMax = 10_000;
 
     private static readonly TimeSpan s_releaseWaitMax = TimeSpan.FromSeconds(2);
     private static readonly TransactionOptions s_reading = new() { Timeout = TransactionOptions.TimeoutMax, IsPatient = true };
 
-    // In place of a result: the query calls a function that may write, so a snapshot is not enough for it.
+    // A sentinel result: the query calls a function that may write, so it needs a transaction and not just a snapshot.
     private static readonly StatementResult s_needsTransaction = new() { Tag = "" };
 
     private readonly SeededRandom _random = new((ulong)(engine.Client.Context.NextRandom() * long.MaxValue));
@@ -52,23 +53,23 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     public SqlEngine Engine { get; } = engine;
 
-    /// <summary>What clients take for the process that serves them.</summary>
+    /// <summary>The id that clients see as the backend process id (<c>pg_backend_pid()</c>).</summary>
     public int ProcessId { get; init; } = engine.TakeProcessId();
 
-    /// <summary>Null: the session is one of this process.</summary>
+    /// <summary>The wire-protocol client, or null for an in-process session.</summary>
     public ConnectedClient? Client { get; set; }
 
-    /// <summary>The one database, by the name that the client has used.</summary>
+    /// <summary>The name of the database, as the client gave it at startup.</summary>
     public string DatabaseName => Client?.Database ?? Engine.DatabaseName;
 
-    /// <summary>Null: COPY has nowhere to read or write.</summary>
+    /// <summary>The source or destination for COPY, or null if COPY is not available.</summary>
     public ICopyChannel? CopyChannel { get; set; }
 
     public SessionNotices Notices => _notices ??= new SessionNotices(Settings);
 
     public SessionChannels Channels => _channels ??= new SessionChannels(this);
 
-    /// <summary>A LISTEN, UNLISTEN or notification waits for a commit.</summary>
+    /// <summary>Whether a LISTEN, UNLISTEN or NOTIFY is waiting for the commit.</summary>
     public bool HasChannelWork => _channels is { HasWork: true };
 
     public SessionSettings Settings { get; } = new();
@@ -86,7 +87,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     public TemporaryObjects Temporary => _temporary ??= new TemporaryObjects(this);
 
-    /// <summary>Advisory ones.</summary>
+    /// <summary>The session's advisory locks.</summary>
     public SessionLocks Locks => _locks ??= new SessionLocks(this);
 
     public SessionLease Lease => field ??= new SessionLease(this);
@@ -95,7 +96,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     public SessionWaits Waits => field ??= new SessionWaits(this);
 
-    /// <summary>Completes when every lock that the session has released is free for others, or its holder cannot be reached.</summary>
+    /// <summary>
+    /// Completes when all locks that the session has released are free for others. Row and table locks are awaited for at most two seconds.
+    /// </summary>
     public Task Released
     {
         get
@@ -110,7 +113,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         }
     }
 
-    /// <summary>A transaction of the session has ended, either way.</summary>
+    /// <summary>Releases the table locks of a transaction that has committed or rolled back.</summary>
     public void NoteEnded(Transactions.ClientTransaction transaction)
     {
         _endedRowLocks = transaction.RowLocksReleased;
@@ -118,14 +121,14 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         TableLocks.Shared.Transaction = null;
     }
 
-    /// <summary>The first of those that it keeps; null: no statement has taken a short way.</summary>
+    /// <summary>The head of the session's list of cached fast-path states, or null if no statement has taken a fast path.</summary>
     public ShortRun? NewestShortRun { get; set; }
 
-    /// <summary>Of the last statement, for its values as text.</summary>
+    /// <summary>The evaluation context of the last statement, which is needed to format its values as text.</summary>
     public EvaluationContext Context { get; private set; } = EvaluationContext.Default;
 
-    /// <summary>Nothing happens before the first <see cref="ScriptRun.NextAsync"/>.</summary>
-    /// <exception cref="SqlException">The text is no SQL; a transaction that is open has failed.</exception>
+    /// <summary>Parses a text and prepares to run it. No statement runs before the first <see cref="ScriptRun.NextAsync"/>.</summary>
+    /// <exception cref="SqlException">The text has a syntax error. An open transaction is aborted.</exception>
     public ScriptRun Start(
         string text, StatementParameter[] parameters, IReadOnlyList<string>? parameterNames, bool isFirstOfBatch,
             bool isLastOfBatch,
@@ -148,7 +151,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         }
     }
 
-    /// <summary>Of a text that is parsed already.</summary>
+    /// <summary>Prepares to run a text that is already parsed.</summary>
     public ScriptRun Start(
         PreparedText text, StatementParameter[] parameters, bool isFirstOfBatch, bool isLastOfBatch,
         CancellationToken cancellationToken)
@@ -162,9 +165,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         };
     }
 
-    /// <summary>Plans a statement without running it. <paramref name="text"/> has that one alone.</summary>
-    /// <remarks><paramref name="types"/>: of the parameters, as far as they are known; <see cref="SqlTypes.Unknown"/>: the statement says
-    /// it.</remarks>
+    /// <summary>Plans the single statement in <paramref name="text"/> without running it, to find its parameter and result types.</summary>
+    /// <remarks>In <paramref name="types"/>, <see cref="SqlTypes.Unknown"/> marks a parameter whose type is to be inferred.</remarks>
     public async ValueTask<StatementDescription> DescribeAsync(
         PreparedText text, IReadOnlyList<SqlType> types, CancellationToken cancellationToken)
     {
@@ -213,9 +215,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         return new StatementDescription(plan.ParameterTypes, hasRows ? ResultRows.DescribeAsWritten(plan) : null);
     }
 
-    // ---- statements that read or change rows, or definitions
+    // ---- queries, DML and DDL
 
-    /// <summary>In a transaction of its own.</summary>
+    /// <summary>Runs a statement in its own transaction (autocommit).</summary>
     public async ValueTask<StatementResult> RunAloneAsync(ScriptRun script, int index)
     {
         Statement statement = script.Text.Statements[index].Statement;
@@ -229,7 +231,9 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         return await new AutocommitStatement(this, script, index).RunAsync().ConfigureAwait(false);
     }
 
-    /// <summary>Rows are read while the caller reads them; its snapshot is given back then.</summary>
+    /// <summary>
+    /// Runs an autocommit query on a snapshot. The rows are streamed, and the snapshot is released after the caller has read them.
+    /// </summary>
     private async ValueTask<StatementResult> ReadAloneAsync(ScriptRun script, int index)
     {
         if (script is { Text.KeyQuery: { } query, ComputeParameters: null }
@@ -254,7 +258,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         }
     }
 
-    /// <summary>In the transaction that is open.</summary>
+    /// <summary>Runs a statement in the session's open transaction.</summary>
     public async ValueTask<StatementResult> RunInTransactionAsync(ScriptRun script, int index)
     {
         // LOCK TABLE takes no snapshot, so the isolation level can still be set after it.
@@ -275,7 +279,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             ? change.RunAsync(this, script, store) : RunUntilCurrentAsync(script, index, store, cancellationToken);
     }
 
-    /// <summary>The general path. The statement is planned again if a table has changed before it got the table's lock (R44).</summary>
+    /// <summary>Runs a statement on the general path. It is replanned if a table changed before its lock was acquired (R44).</summary>
     public async ValueTask<StatementResult> RunUntilCurrentAsync(
         ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
     {
@@ -298,10 +302,10 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         }
     }
 
-    /// <summary>For <see cref="TakeBackUnsent"/>.</summary>
+    /// <summary>The current position in the pending notifications, for <see cref="TakeBackUnsent"/>.</summary>
     public object? UnsentMark => _channels?.Mark;
 
-    /// <summary>A statement begins again: its notices and notifications do not count.</summary>
+    /// <summary>Discards the notices and notifications of a statement that is about to restart.</summary>
     public void TakeBackUnsent(object? mark)
     {
         _notices?.Discard();
@@ -382,10 +386,10 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             return new StatementResult { Tag = plan.Tag, Columns = ResultRows.Describe(plan), HasRows = true, Rows = rows };
         }
 
-        // Checked before anything is written, since the client runs the statement again after this error.
+        // This is checked before anything is written, because drivers retry the statement after this error.
         script.Promised?.RequireSame(ResultRows.Describe(plan));
 
-        // Everything is done before anybody sees a row of it: it may still fail, or begin again.
+        // A writing statement runs to completion before any row is returned, because it may still fail or restart.
         List<SqlValue[]> all = [];
         await foreach (List<SqlValue[]> some in rows.ConfigureAwait(false))
             all.AddRange(some);
@@ -440,7 +444,10 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         StatementPlan plan, ScriptRun script, TransactionStore store, EvaluationContext evaluation, CancellationToken cancellationToken) =>
         CreateRun(plan, script, store, evaluation, new ReferenceQueue(plan.Catalog, store.Deferred), cancellationToken);
 
-    /// <summary><paramref name="references"/>: null: the statement has no foreign keys or deferred keys to check.</summary>
+    /// <summary>
+    /// Creates the runtime state for a plan. <paramref name="references"/> is null if there are no foreign keys or deferrable keys to
+    /// check.
+    /// </summary>
     public StatementRun CreateRun(StatementPlan plan, ScriptRun script, TransactionStore store, EvaluationContext evaluation,
         ReferenceQueue? references, CancellationToken cancellationToken)
     {
@@ -460,7 +467,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         };
     }
 
-    /// <summary>For what no client has asked for.</summary>
+    /// <summary>Creates the runtime state for internal work without a plan, such as deferred constraint checks.</summary>
     public StatementRun CreateRun(CatalogImage catalog, TransactionStore store, EvaluationContext evaluation,
         CancellationToken cancellationToken) => new()
         {
@@ -475,7 +482,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             References = new ReferenceQueue(catalog, store.Deferred),
         };
 
-    /// <summary>Does everything that has waited for the commit, and tells the transaction what it has to validate.</summary>
+    /// <summary>Runs the work that was deferred to the commit, and registers what the commit must validate.</summary>
     public async ValueTask PrepareCommitAsync(TransactionStore store, CancellationToken cancellationToken)
     {
         if (store.Deferred.Count > 0)
@@ -497,7 +504,10 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>For a statement that does not ask for the time: that of the last one does, unless anything else has changed.</summary>
+    /// <summary>
+    /// Returns a context for a statement that does not read the clock. The previous context is reused if the settings and catalog are
+    /// unchanged.
+    /// </summary>
     public EvaluationContext GetTimelessContext(CatalogImage catalog) =>
         ReferenceEquals(_viewOfContext, Settings.View) && Context.Server!.Catalog == catalog ? Context : CreateContext(catalog);
 
@@ -529,7 +539,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
     public void DeliverNotices() => _notices?.Deliver();
 
-    /// <returns>Puts back the settings, channels and unsent notifications as they are now.</returns>
+    /// <returns>An action that restores the current settings, channels and pending notifications.</returns>
     public Action Remember()
     {
         SessionSettings.State settings = Settings.Current;
@@ -579,7 +589,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         return Released;
     }
 
-    /// <summary>Ends the transaction. What was committed stays.</summary>
+    /// <summary>Ends the transaction, and rolls it back unless it has committed.</summary>
     public void Rollback()
     {
         Transaction.Rollback();

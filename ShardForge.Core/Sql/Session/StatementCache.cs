@@ -8,7 +8,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>A text with what is known of it: its statements, and the plans that they had last.</summary>
+/// <summary>A parsed SQL text, with the most recent plan of each of its statements.</summary>
 internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IReadOnlyDictionary<string, int>? parameterNames)
 {
     private readonly StatementPlan?[] _plans = new StatementPlan?[statements.Count];
@@ -25,7 +25,7 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
         .Select(static token => token.Kind == TokenKind.Parameter && int.TryParse(token.Text, out int number) ? number : 0)
         .DefaultIfEmpty().Max())).Value;
 
-    /// <summary>Their numbers; null: there are none.</summary>
+    /// <summary>The number of each named parameter, or null if the parameters are positional.</summary>
     public IReadOnlyDictionary<string, int>? ParameterNames { get; } = parameterNames;
 
     /// <summary>The short way of a text that is one query for few rows; null: it has none, or has not run alone yet.</summary>
@@ -34,7 +34,9 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     /// <summary>The same of a text that changes one row.</summary>
     public RowChange? RowChange { get; set; }
 
-    /// <summary>The plan of a statement, a kept one if nothing has changed that it depends on.</summary>
+    /// <summary>
+    /// Returns a statement's cached plan, or plans it again if the catalog, settings, parameter types or statistics have changed.
+    /// </summary>
     public StatementPlan GetPlan(
         int index, CatalogImage catalog, StatementParameter[] parameters, EvaluationContext evaluation, string settings)
     {
@@ -71,7 +73,9 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     }
 }
 
-/// <summary>The texts that were run last, so that one that comes again is neither parsed nor planned.</summary>
+/// <summary>
+/// An LRU cache of parsed SQL texts and their plans (the plan cache), so that a repeated text is neither parsed nor planned again.
+/// </summary>
 internal sealed class StatementCache
 {
     private const int TextsMax = 1_024;
@@ -81,10 +85,12 @@ internal sealed class StatementCache
     private readonly Dictionary<TextKey, LinkedListNode<(TextKey Key, PreparedText Text)>> _texts = [];
     private readonly LinkedList<(TextKey Key, PreparedText Text)> _lastUsed = new();
 
-    /// <summary><paramref name="ParameterNames"/>: in the order of the parameters; empty: they have none.</summary>
+    /// <summary>
+    /// The cache key. <paramref name="ParameterNames"/> joins the names in parameter order, and is empty for positional parameters.
+    /// </summary>
     private readonly record struct TextKey(string Text, string ParameterNames);
 
-    /// <exception cref="SqlException">The text is no SQL.</exception>
+    /// <exception cref="SqlException">The text has a syntax error.</exception>
     public PreparedText Get(string text, IReadOnlyList<string>? parameterNames, CancellationToken cancellationToken = default)
     {
         TextKey key = new(text, parameterNames is null ? "" : string.Join('\n', parameterNames));

@@ -4,11 +4,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>What can be said of a statement before it runs.</summary>
-/// <remarks><paramref name="ParameterTypes"/>: given or found out. <paramref name="Columns"/>: null: it gives no rows.</remarks>
+/// <summary>The parameter types and result columns of a statement, as known before it runs.</summary>
+/// <remarks>
+/// <paramref name="ParameterTypes"/> are declared or inferred. <paramref name="Columns"/> is null if no rows are returned.
+/// </remarks>
 internal sealed record StatementDescription(IReadOnlyList<SqlType> ParameterTypes, IReadOnlyList<ResultColumn>? Columns)
 {
-    /// <summary>Of a statement that has no plan.</summary>
+    /// <summary>Describes a utility statement, which has no plan.</summary>
     public static StatementDescription OfUnplanned(Statement statement, IReadOnlyList<SqlType> parameterTypes) => new(
         parameterTypes,
         statement switch
@@ -21,7 +23,8 @@ internal sealed record StatementDescription(IReadOnlyList<SqlType> ParameterType
 
     private static ResultColumn TextColumn(string name) => new(name, SqlTypes.Text, TypeModifier.None);
 
-    /// <exception cref="SqlException">The columns are not those that the client was told. Drivers prepare the statement again.</exception>
+    /// <exception cref="SqlException">The columns differ from those described to the client. Drivers then prepare the statement
+    /// again.</exception>
     public void RequireSame(IReadOnlyList<ResultColumn> columns)
     {
         if (Matches(columns))

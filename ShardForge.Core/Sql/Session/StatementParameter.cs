@@ -4,21 +4,23 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>A value that comes with a statement.</summary>
-/// <remarks><paramref name="Type"/>: <see cref="SqlTypes.Unknown"/>: the statement says it; the value is text then, or NULL.</remarks>
+/// <summary>The value of a statement's parameter.</summary>
+/// <remarks>If <paramref name="Type"/> is <see cref="SqlTypes.Unknown"/>, the type is inferred, and the value is text or NULL.</remarks>
 internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
 {
-    /// <summary>The type is known, and the value is its text still, which is read with the settings of the statement.</summary>
+    /// <summary>Whether the value has a known type but is still text, to be parsed with the statement's settings.</summary>
     public bool IsText { get; init; }
 
     private bool IsBinary { get; init; }
 
-    /// <summary>A user-defined type may have changed since the statement was prepared, so its value is read with the plan's
-    /// catalog.</summary>
+    /// <summary>
+    /// Creates a parameter in binary format. It is decoded later, with the plan's catalog, because a user-defined type may have changed
+    /// since the statement was prepared.
+    /// </summary>
     public static StatementParameter OfBytes(SqlType type, ReadOnlySpan<byte> bytes) =>
         new(type, SqlValue.From(bytes.ToArray())) { IsBinary = true };
 
-    /// <summary>The values in the types that a plan has found for them.</summary>
+    /// <summary>Converts the values to the parameter types of a plan.</summary>
     public static SqlValue[] ConvertAll(StatementParameter[] given, SqlType[] types, EvaluationContext context)
     {
         SqlValue[] values = types.Length == 0 ? [] : new SqlValue[types.Length];
@@ -34,7 +36,7 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
             values[i] = given[i].ConvertTo(types[i], context);
     }
 
-    /// <summary>Whether the text of a value of one of these types may be 'now' or its like.</summary>
+    /// <summary>Whether parsing a value of one of these types may read the clock, as <c>'now'</c> does.</summary>
     public static bool MayReadClock(IReadOnlyList<SqlType> types) => !types.All(
         static type => type.Format is BooleanFormat or IntegerFormat or FloatFormat or NumericFormat or TextFormat or UuidFormat);
 

@@ -2,24 +2,24 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>A column of a result, as clients are told of it.</summary>
+/// <summary>A result column, as it is described to clients.</summary>
 internal sealed record ResultColumn(string Name, SqlType Type, int Modifier, Plan.ColumnOrigin Origin = default);
 
-/// <summary>What one statement gave.</summary>
+/// <summary>The result of one statement.</summary>
 internal sealed class StatementResult
 {
-    /// <summary><c>SELECT</c>, <c>CREATE TABLE</c>.</summary>
+    /// <summary>The command tag, such as <c>SELECT</c> or <c>CREATE TABLE</c>.</summary>
     public required string Tag { get; init; }
 
-    /// <summary>Empty: the statement gives no rows.</summary>
+    /// <summary>The result columns. The list is empty if the statement returns no rows.</summary>
     public IReadOnlyList<ResultColumn> Columns { get; init; } = [];
 
-    /// <summary>It has rows to read, be it none.</summary>
+    /// <summary>Whether the statement returns a result set, even an empty one.</summary>
     public bool HasRows { get; init; }
 
-    /// <summary>Rows that were changed; of a query -1, since they are not counted before they are read.</summary>
+    /// <summary>The number of changed rows, or -1 for a query, whose rows are not counted in advance.</summary>
     public long ChangedCount { get; init; } = -1;
 
-    /// <summary>To be read once, and before the next statement of the session.</summary>
+    /// <summary>The rows in batches. They can be read only once, and only before the session's next statement.</summary>
     public IAsyncEnumerable<List<SqlValue[]>> Rows { get; init; } = AsyncEnumerable.Empty<List<SqlValue[]>>();
 }

@@ -5,9 +5,11 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>What a statement reads: the store at one timestamp, merged with the writes of its transaction.</summary>
-/// <remarks>A view that is frozen keeps the transaction's writes as they were when it was made. That is how the parts of a statement with
-/// WITH, a cursor, and the caller of a volatile function go on reading their snapshot while the transaction writes.</remarks>
+/// <summary>A statement's view of the data: the store at one timestamp, merged with its transaction's own writes.</summary>
+/// <remarks>
+/// A frozen view keeps the transaction's writes as they were when it was created. Cursors, statements with data-modifying CTEs, and callers
+/// of volatile functions use one to keep their snapshot while the transaction writes.
+/// </remarks>
 internal class StoreView(TransactionStore? owner) : IRowStore
 {
     private Dictionary<byte[], byte[]?>? _written;
@@ -16,13 +18,15 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     public Timestamp ReadAt { get; protected set; }
 
-    /// <summary>The moment at which the transaction's private ranges are read, which is after their last bulk write.</summary>
+    /// <summary>The timestamp at which the transaction's private ranges are read, which is after their last bulk write.</summary>
     public Timestamp PrivateAt { get; protected set; }
 
     /// <summary>Whether the commit validates what is read here, as it does at SERIALIZABLE.</summary>
     protected bool ValidatesReads { get; set; }
 
-    /// <summary>Whether it reads the snapshot of a REPEATABLE READ transaction, in which later storages are empty.</summary>
+    /// <summary>
+    /// Whether this is a REPEATABLE READ or SERIALIZABLE snapshot, in which table storage that was created later appears empty.
+    /// </summary>
     protected bool HidesLaterStorages { get; set; }
 
     private SortedMap? Frozen { get; init; }
@@ -45,13 +49,13 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     public IRowStore Freeze() => Copy(Own);
 
-    /// <summary>The view in which a statement runs.</summary>
+    /// <summary>Returns the view in which a plan runs, which is frozen if the plan reads while it writes.</summary>
     public IRowStore ViewFor(Plan.StatementPlan plan) => plan.ReadsWhileWriting ? Freeze() : this;
 
-    /// <summary>The same snapshot with all that the transaction has written and will write.</summary>
+    /// <summary>Returns the same snapshot unfrozen, so that it includes all past and future writes of the transaction.</summary>
     public StoreView Thaw() => IsFrozen ? Copy(frozen: null) : this;
 
-    /// <summary>A view of another moment, whose reads are not validated.</summary>
+    /// <summary>Returns a view at another timestamp, whose reads are not validated.</summary>
     public StoreView At(Timestamp moment, bool seesOwnWrites = true) =>
         new(Owner)
         {
@@ -72,7 +76,9 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     public IRowStore ForCatalog() =>
         Owner is { CatalogAt: var at } && (at != ReadAt || ValidatesReads || IsFrozen) && owner is null ? At(at) : this;
 
-    /// <summary>The range counts as read from now on, so programs may run over it.</summary>
+    /// <summary>
+    /// Registers the whole range as read, and returns a view without per-key validation, so that pushdown can be used on it.
+    /// </summary>
     public IRowStore ForAllOf(PlacedRange range)
     {
         if (!IsValidated(range.Keys.Start.Span))
@@ -102,7 +108,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
         return TryGetOwn(key.Key, out byte[]? value) ? new(value) : key.GetAsync(Owner.Client.Context, ReadAt, cancellationToken);
     }
 
-    /// <remarks>The keys of one call are those of one table.</remarks>
+    /// <remarks>All keys of one call must belong to the same table.</remarks>
     public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
@@ -132,7 +138,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
         return IsValidated(range.Keys.Start.Span) ? Owner.Transaction.KeepUnchangedAsync(range, options, entries) : entries;
     }
 
-    /// <remarks>Own writes count only where they are frozen: others may be younger than the scan that goes on by a program.</remarks>
+    /// <remarks>Own writes in the range allow pushdown only if they are frozen, since otherwise they may be newer than the scan.</remarks>
     public IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken) =>
         IsValidated(range.Start.Span) || IsHidden(range.Start.Span) ? null
         : !Own.HasAny(range) ? Reads.ComputeAsync(range, MomentOf(range.Start.Span), program, cancellationToken)

@@ -11,20 +11,22 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>A transaction of the store as SQL uses it, and the view of its current statement.</summary>
-/// <remarks>All isolation levels lock and write in the same way. They differ in what a statement reads:
+/// <summary>The SQL layer's wrapper around a key-value transaction, and the read view of its current statement.</summary>
+/// <remarks>
+/// All isolation levels lock and write in the same way. They differ in what a statement reads:
 /// <code>
 /// READ COMMITTED     a new snapshot for each statement
 /// REPEATABLE READ    the snapshot of the first statement
 /// SERIALIZABLE       the same, and the commit validates what was read
 /// </code>
-/// Definitions are those of the statement's own moment at every level (<see cref="SnapshotCatalog"/>).</remarks>
+/// At every level, a statement uses the current catalog (<see cref="SnapshotCatalog"/>).
+/// </remarks>
 internal sealed class TransactionStore : StoreView
 {
     private readonly OperationId _rowIds;
     private uint _rowCount;
 
-    /// <summary>A transaction that takes no locks: it only reads, or it relies on validation alone.</summary>
+    /// <summary>Wraps a transaction that takes no locks, because it only reads or relies on validation alone.</summary>
     public TransactionStore(ClientTransaction transaction, StoreClient client)
         : base(owner: null)
     {
@@ -32,9 +34,9 @@ internal sealed class TransactionStore : StoreView
         CatalogAt = PrivateAt = ReadAt = transaction.Start;
     }
 
-    /// <param name="transaction">It has just begun.</param>
-    /// <param name="session">Whose locks it takes.</param>
-    /// <param name="lockClock"><see cref="NodeTableLocks.Clock"/> from before the transaction began.</param>
+    /// <param name="transaction">A transaction that has just begun.</param>
+    /// <param name="session">The session in whose name locks are taken.</param>
+    /// <param name="lockClock">The value of <see cref="NodeTableLocks.Clock"/> from before the transaction began.</param>
     public TransactionStore(ClientTransaction transaction, SqlSession session, long lockClock)
         : this(transaction, session.Engine.Client)
     {
@@ -48,68 +50,74 @@ internal sealed class TransactionStore : StoreView
 
     public StoreClient Client { get; }
 
-    /// <summary>Null for a transaction that takes no locks.</summary>
+    /// <summary>The owning session, or null for a transaction that takes no locks.</summary>
     public SqlSession? Session { get; }
 
-    /// <summary>Its table locks. Null for a transaction that takes no locks.</summary>
+    /// <summary>The transaction's table locks, or null for a transaction that takes no locks.</summary>
     public TransactionTables? Tables { get; }
 
     public RowLocker Rows => field ??= new RowLocker(this);
 
     public SnapshotCatalog SnapshotCatalog => field ??= new SnapshotCatalog(this);
 
-    /// <summary>32 bits for the rows that it writes.</summary>
+    /// <summary>The 32-bit transaction id that is stored in the rows that it writes (<c>xmin</c>).</summary>
     public uint Id => RowMarkOf(_rowIds);
 
-    /// <summary>It may change until the first statement has taken its snapshot.</summary>
+    /// <summary>The isolation level, which may change until the first statement has taken its snapshot.</summary>
     public SqlIsolationLevel Level { get; set; } = SqlIsolationLevel.ReadCommitted;
 
     /// <summary>The snapshot of REPEATABLE READ and SERIALIZABLE. It is zero before their first statement, and at READ COMMITTED.</summary>
     public Timestamp Snapshot { get; private set; }
 
-    /// <summary>The moment at which the current statement reads definitions.</summary>
+    /// <summary>The timestamp at which the current statement reads the catalog.</summary>
     public Timestamp CatalogAt { get; private set; }
 
-    /// <summary>The catalog that <see cref="ReadCatalogAsync"/> gave last.</summary>
+    /// <summary>The catalog that <see cref="ReadCatalogAsync"/> returned last.</summary>
     public CatalogImage? Catalog { get; set; }
 
-    /// <summary>The transaction was begun for the next statement, so its own timestamp is as good as a new one.</summary>
+    /// <summary>
+    /// Whether the transaction was begun for the upcoming statement, which can then use its start timestamp instead of a new one.
+    /// </summary>
     public bool IsFresh { get; set; }
 
-    /// <summary>It reads an earlier moment, definitions too.</summary>
+    /// <summary>Whether the transaction reads both rows and catalog at a past timestamp (AS OF SYSTEM TIME).</summary>
     public bool ReadsPast { get; init; }
 
-    /// <summary>It is the first attempt of an autocommit statement, which may rely on validation alone if its plan allows (R52).</summary>
+    /// <summary>Whether this is the first attempt of an autocommit statement, which may skip row locks if its plan allows (R52).</summary>
     public bool MaySkipLocks { get; init; }
 
     public bool SkipsLocks { get; private set; }
 
-    /// <summary>Null: it has changed no definition.</summary>
+    /// <summary>The transaction's DDL state, or null if it has run no DDL.</summary>
     public SchemaWork? Schema { get; set; }
 
-    /// <summary>What keys begin with that are of no use once it is committed: of a table, or of an index.</summary>
+    /// <summary>
+    /// The key prefixes of the tables and indexes that the transaction has dropped. Their keys are deleted after the commit.
+    /// </summary>
     public List<byte[]> DroppedKeys => field ??= [];
 
-    /// <summary>Foreign keys that wait for the commit.</summary>
+    /// <summary>The constraint checks that are deferred to the commit.</summary>
     public DeferredReferences Deferred { get; } = new();
 
-    /// <summary>Ranges that must not change between the moment at which they were read and the commit.</summary>
+    /// <summary>The ranges that must not change between the timestamp at which they were read and the commit.</summary>
     public List<(PlacedRange Range, Timestamp Moment)> UnchangedRanges => field ??= [];
 
     public bool HasChangedCatalog => Schema is not null && Transaction.Writes.Contains(CatalogRows.VersionKey);
 
-    /// <summary>The low half of an id is a counter that every node has, so the random half is added.</summary>
+    /// <summary>Derives a 32-bit id. The low half of an operation id is a per-node counter, so the random high half is mixed in.</summary>
     public static uint RowMarkOf(OperationId id) => unchecked((uint)(id.High + id.Low));
 
-    /// <summary>See <see cref="SchemaWork"/>.</summary>
+    /// <summary>Whether the key is in a range that only this transaction knows. See <see cref="SchemaWork"/>.</summary>
     public bool IsPrivate(ReadOnlySpan<byte> key) => Schema?.IsPrivate(key) == true;
 
     // ---- statements
 
-    /// <summary>Comes before each statement. LOCK TABLE does not take the snapshot of REPEATABLE READ.</summary>
+    /// <summary>
+    /// Sets the timestamps for a new statement. LOCK TABLE passes false, because it must not take the transaction's snapshot.
+    /// </summary>
     public async ValueTask BeginStatementAsync(CancellationToken cancellationToken, bool takesSnapshot = true)
     {
-        // A statement that begins again must not see what it had loaded.
+        // A restarted statement must not see the rows that it had bulk-loaded.
         if (Schema is not null)
             await Schema.SettleAsync(cancellationToken).ConfigureAwait(false);
         if (!IsFresh && !ReadsPast)
@@ -127,7 +135,7 @@ internal sealed class TransactionStore : StoreView
         (ValidatesReads, HidesLaterStorages) = (Level == SqlIsolationLevel.Serializable && !Snapshot.IsZero, !Snapshot.IsZero);
     }
 
-    /// <summary>Moves <see cref="CatalogAt"/> to now. The rows that the statement reads stay as they are.</summary>
+    /// <summary>Advances <see cref="CatalogAt"/> to the present, without changing the snapshot at which rows are read.</summary>
     public async ValueTask RefreshCatalogAsync(CancellationToken cancellationToken)
     {
         Tables?.NoteCatalogRead();
@@ -150,7 +158,7 @@ internal sealed class TransactionStore : StoreView
         return true;
     }
 
-    /// <summary>Whether its statements are planned as autocommit statements are, with the committed catalog of their moment.</summary>
+    /// <summary>Whether statements are planned against the current committed catalog, like autocommit statements.</summary>
     public bool HasCommittedCatalog => Schema is null && Level is not (SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable);
 
     /// <summary>The catalog with which the current statement is planned. <paramref name="onlyReads"/> is set for a plain SELECT.</summary>
@@ -162,7 +170,7 @@ internal sealed class TransactionStore : StoreView
     }
 
     /// <summary>Takes the table locks of a planned statement. A plain SELECT takes none.</summary>
-    /// <exception cref="StatementOutdatedException">A table may have another definition than the statement was planned with.</exception>
+    /// <exception cref="StatementOutdatedException">A table may have changed since the statement was planned.</exception>
     public async ValueTask LockTablesAsync(StatementPlan plan, CancellationToken cancellationToken)
     {
         if (plan.Writes)
@@ -171,24 +179,24 @@ internal sealed class TransactionStore : StoreView
             SnapshotCatalog.NoteRead(plan);
     }
 
-    /// <summary>Decides for the plan of a client's statement whether its rows are locked.</summary>
+    /// <summary>Decides whether a client statement with this plan takes row locks.</summary>
     public void ChooseLocking(StatementPlan plan) => SkipsLocks = MaySkipLocks && plan.CanSkipLocks;
 
-    /// <summary>A view of this moment at any isolation level, as the checks of constraints need it.</summary>
+    /// <summary>Returns a view of the latest committed data at any isolation level, for constraint checks.</summary>
     public async ValueTask<StoreView> LatestAsync(CancellationToken cancellationToken) =>
         At(await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
 
-    /// <summary>Lets a user's keys be read as of a moment after the locks so far, so that a row can guard keys.</summary>
+    /// <summary>Advances the key-value snapshot past the row locks taken so far, so that a locked row can protect user keys.</summary>
     public async ValueTask FollowLocksAsync(CancellationToken cancellationToken)
     {
         if (Snapshot.IsZero && !ReadsPast && !Transaction.Rows.IsEmpty)
             Transaction.MoveTo(await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
     }
 
-    /// <summary>The current statement is DDL, which works on the rows of now at any isolation level.</summary>
+    /// <summary>Makes the current statement read the latest rows at any isolation level, as DDL must.</summary>
     public void LeaveSnapshot() => (ReadAt, ValidatesReads, HidesLaterStorages) = (CatalogAt, false, false);
 
-    /// <summary>The statement reads a later moment from now on, and so sees what was written in bulk. A snapshot stays as it is.</summary>
+    /// <summary>Advances the statement's read timestamp, so that it sees bulk writes. A transaction-wide snapshot is not changed.</summary>
     public void Advance(Timestamp later)
     {
         PrivateAt = Timestamp.Later(PrivateAt, later);
@@ -198,10 +206,12 @@ internal sealed class TransactionStore : StoreView
 
     // ---- writes
 
-    /// <summary>Writes a key. Unless it has a moment already, the commit validates it from the moment of the statement (R62).</summary>
+    /// <summary>
+    /// Writes a key. The commit validates it from the statement's timestamp, unless one is already recorded for it (R62).
+    /// </summary>
     public void Write(byte[] key, byte[]? value)
     {
-        // The version row is locked at the commit, and has the moment of that lock.
+        // The catalog's version row is locked at commit, and is validated from the timestamp of that lock.
         if (!IsPrivate(key) && (Schema is null || !key.AsSpan().SequenceEqual(CatalogRows.VersionKey)))
             Transaction.Rows.ValidateFrom(key, CatalogAt, evenUnwritten: false);
         Transaction.PutOwned(key, value);
@@ -222,7 +232,7 @@ internal sealed class TransactionStore : StoreView
         return new Guid(bytes, bigEndian: true);
     }
 
-    /// <returns>Takes back everything that is written from now on, and the row locks that are taken (R53).</returns>
+    /// <returns>The rollback action, which undoes all writes and releases all row locks after this call (R53).</returns>
     public Action SetSavepoint()
     {
         TransactionWrites.Savepoint savepoint = Transaction.SetSavepoint();
@@ -242,7 +252,7 @@ internal sealed class TransactionStore : StoreView
         };
     }
 
-    /// <summary>Comes right before the commit.</summary>
+    /// <summary>Registers what the commit must validate. Called just before the commit.</summary>
     /// <exception cref="TransactionConflictException">Something that the transaction relies on has changed.</exception>
     public ValueTask PrepareCommitAsync(CancellationToken cancellationToken) =>
         Transaction.Writes.Count == 0 ? default : new CommitChecks(this).PrepareAsync(cancellationToken);

@@ -1,7 +1,7 @@
 namespace ShardForge.Sql.Session;
 
-/// <summary>Settings by which scripts and drivers tune PostgreSQL's planner, memory, log and sockets, with its defaults.</summary>
-/// <remarks>None of them changes an answer there. A session keeps and shows them, and they steer nothing here.</remarks>
+/// <summary>PostgreSQL's planner, memory, logging and socket settings that scripts and drivers commonly set, with their defaults.</summary>
+/// <remarks>They never change a result in PostgreSQL. Here a session stores and shows them, but they have no effect.</remarks>
 internal static class TuningSettings
 {
     private const string Defaults = """

@@ -7,14 +7,16 @@ using ShardForge.Routing;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Keys and values, packed into blocks so that millions of them cost the garbage collector little, and sorted by key.</summary>
-/// <remarks>Entries and their places are those of <see cref="PackedWrites"/>.</remarks>
-/// <param name="expectedCount">For how many places it has room at first.</param>
+/// <summary>
+/// A sortable buffer of keys and values, packed into byte blocks so that millions of entries cost the garbage collector little.
+/// </summary>
+/// <remarks>The entry format and the encoding of positions are those of <see cref="PackedWrites"/>.</remarks>
+/// <param name="expectedCount">The initial capacity, in entries.</param>
 internal sealed class EntryBuffer(int expectedCount = 0)
 {
     private const int HeadBytes = PackedWrites.HeadBytes;
 
-    // The collector frees small blocks soon and cheaply, but copies those that live long; large ones it never moves.
+    // The GC frees small blocks cheaply but copies them if they live long, and never moves large ones. So only the first are small.
     private const int SmallBlockBytes = 32 * 1024, SmallBlocksMax = 32, LargeBlockBytes = 128 * 1024;
 
     private readonly List<byte[]> _blocks = [];
@@ -48,7 +50,7 @@ internal sealed class EntryBuffer(int expectedCount = 0)
         _freeBytes -= bytes;
     }
 
-    /// <summary><paramref name="other"/>: taken over.</summary>
+    /// <summary>Appends all entries of <paramref name="other"/> and takes ownership of its blocks.</summary>
     public void Add(EntryBuffer other)
     {
         foreach (long place in other._places)
@@ -62,7 +64,7 @@ internal sealed class EntryBuffer(int expectedCount = 0)
 
     public ReadOnlyMemory<byte> ValueAt(int index) => PackedWrites.WriteAt(Blocks, _places[index]).Value!.Value;
 
-    /// <summary>Cuts the sorted entries into parts of one shard each. Those of a shard come in the order of their keys.</summary>
+    /// <summary>Splits the sorted entries into batches for one shard each. The batches of a shard are in key order.</summary>
     /// <exception cref="LimitExceededException">A key or value is too long.</exception>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public List<(ShardRoute Route, PackedWrites Writes)> Cut(ShardMap map, int partKeysMax, int partBytesMax, Limits limits)
@@ -84,9 +86,9 @@ internal sealed class EntryBuffer(int expectedCount = 0)
         return parts;
     }
 
-    /// <summary>Sorts by eight bytes at a time, as numbers, and then each run of equal numbers by the next eight.</summary>
-    /// <remarks>No key is the beginning of another, so the zeros behind a short one decide nothing.</remarks>
-    /// <returns>The lowest key that is there twice; null: none is.</returns>
+    /// <summary>Sorts the entries by key: a radix sort on eight bytes at a time, repeated on the next bytes for each run of ties.</summary>
+    /// <remarks>No key is a prefix of another, so padding a short key with zeros does not affect the order.</remarks>
+    /// <returns>The lowest duplicate key, or null if all keys are distinct.</returns>
     public byte[]? Sort()
     {
         if (IsInOrder(descending: true))
@@ -96,7 +98,7 @@ internal sealed class EntryBuffer(int expectedCount = 0)
         return null;
     }
 
-    // Times and serial numbers follow the primary key. For any other column the first few entries tell that they do not.
+    // Timestamps and serial numbers are often already in primary key order. For other columns this check fails within a few entries.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private bool IsInOrder(bool descending)
     {

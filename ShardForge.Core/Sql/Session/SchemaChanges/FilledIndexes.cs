@@ -2,9 +2,11 @@ using ShardForge.Sql.Catalog;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Indexes that were filled by an attempt which then met a conflict. The next attempt only has to catch up.</summary>
-/// <remarks><paramref name="Wanted"/>: the definition before ranges were drawn for it. <paramref name="Table"/>: with them.
-/// <paramref name="At"/>: they have the entries of this moment.</remarks>
+/// <summary>Indexes built by an attempt that then failed with a conflict. The retry reuses them and only has to catch up.</summary>
+/// <remarks>
+/// <paramref name="Wanted"/> is the definition before key ranges were allocated, and <paramref name="Table"/> the one with them. The
+/// indexes are complete as of <paramref name="At"/>.
+/// </remarks>
 internal sealed record FilledIndexes(Table Wanted, Table Table, Timestamp At)
 {
     public bool AreFor(Table table) => CatalogRows.AreEqual(table, Wanted);

@@ -2,9 +2,11 @@ using Microsoft.Extensions.Logging;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Rolls back the jobs of nodes that have fallen silent.</summary>
-/// <remarks>The statement is never run again here (R74). Its client has seen the connection fail and will retry, so
-/// <c>alter table t alter price type bigint using price * 100</c> would be applied twice.</remarks>
+/// <summary>Rolls back the schema change jobs whose nodes have stopped sending heartbeats.</summary>
+/// <remarks>
+/// The statement is never run again here (R74). Its client has seen the connection fail and will retry, so <c>alter table t alter price
+/// type bigint using price * 100</c> would be applied twice.
+/// </remarks>
 internal sealed partial class JobRecovery(SchemaChangeService service, ILogger logger)
 {
     private const int SilentRoundsMax = 6;
@@ -36,6 +38,6 @@ internal sealed partial class JobRecovery(SchemaChangeService service, ILogger l
         }
     }
 
-    [LoggerMessage(EventId = 10101, Level = LogLevel.Warning, Message = "Schema change {Job}: its node is silent, so it is rolled back")]
+    [LoggerMessage(EventId = 10101, Level = LogLevel.Warning, Message = "Schema change {Job}: its node has stopped responding, so it is rolled back")]
     private static partial void LogRolledBack(ILogger logger, Guid job);
 }

@@ -4,16 +4,17 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>A job as it is stored. Its node counts <paramref name="Beat"/> up for as long as it lives.</summary>
+/// <summary>A stored schema change job. Its node increments <paramref name="Beat"/> as a heartbeat while the job runs.</summary>
 internal sealed record JobRow(Guid Id, long Beat);
 
-/// <summary>How jobs are stored.</summary>
+/// <summary>The system tables that store schema change jobs and their claims on key ranges.</summary>
 /// <remarks><code>
 /// 24 jobs      (id)             beat; columns 3 to 6 are retired, since older builds run the statement that they find there
 /// 25 claims    (job, prefix)    a key range that the job writes outside of its transaction
 /// </code>
-/// A claim is written before the first key of its range. It is deleted either by the commit that publishes the range, or by the end of
-/// the job, which hands the range to <see cref="DroppedRows"/>. Both write the claim, so only one of them succeeds.</remarks>
+/// A claim is written before the first key of its range. It is deleted either by the commit that publishes the range, or by the end of the
+/// job, which hands the range to <see cref="DroppedRows"/>. Both write the claim, so only one of them succeeds.
+/// </remarks>
 internal static class JobRows
 {
     private static readonly TableStorage s_jobs =
@@ -22,7 +23,7 @@ internal static class JobRows
     private static readonly TableStorage s_claims =
         SystemTables.Define(25, "claims", 2, ("job", SqlTypes.Uuid), ("prefix", SqlTypes.Bytea)).Storage;
 
-    /// <summary>Of the small transactions beside a user's.</summary>
+    /// <summary>The options of the small internal transactions that run alongside a user's transaction.</summary>
     public static TransactionOptions Options { get; } = new() { MaxAttempts = 100, Timeout = TimeSpan.FromSeconds(30), IsPatient = true };
 
     public static byte[] KeyOf(Guid job) => s_jobs.KeyOf([SqlValue.From(job)]);
@@ -37,8 +38,8 @@ internal static class JobRows
         .Select(static entry => s_jobs.Read(entry.Key, entry.Value))
         .Select(static row => new JobRow(row[0].Uuid, row[1].Integer));
 
-    /// <summary>Deletes a job, and gives up the ranges that it has not published.</summary>
-    /// <returns>False: somebody else has.</returns>
+    /// <summary>Deletes a job, and queues the ranges that it has not published for deletion.</summary>
+    /// <returns>False if the job had already been ended.</returns>
     public static async Task<bool> EndAsync(ClientTransaction transaction, Guid job, CancellationToken cancellationToken)
     {
         if (await transaction.GetAsync(KeyOf(job), cancellationToken).ConfigureAwait(false) is null)

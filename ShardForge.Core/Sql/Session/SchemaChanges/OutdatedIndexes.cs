@@ -16,7 +16,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
     private readonly TransactionContext _context = engine.Client.Context;
     private readonly HashSet<long> _reported = [];
 
-    // By oid: the rounds to let pass after a rebuild that failed, and how many of them are left. The wait doubles with each failure.
+    // The backoff after a failed rebuild, by index oid: its length in rounds, and the rounds left. It doubles with each failure.
     private readonly Dictionary<long, (long Rounds, long Left)> _pauses = [];
 
     public async Task RunAsync()

@@ -2,7 +2,7 @@ using ShardForge.Sql.Catalog;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>The phases of a change of a large table, in their order.</summary>
+/// <summary>The phases of an online schema change, in order.</summary>
 internal enum RebuildPhase
 {
     Initializing,
@@ -14,7 +14,7 @@ internal enum RebuildPhase
     Committing,
 }
 
-/// <summary>A row of <c>pg_stat_progress_create_index</c>. Written by the change, read by any session.</summary>
+/// <summary>A row of <c>pg_stat_progress_create_index</c>. The session that runs the DDL writes it, and any session reads it.</summary>
 internal sealed class RebuildProgress(SqlSession session, Table table, string command)
 {
     public int ProcessId { get; } = session.ProcessId;
@@ -29,10 +29,10 @@ internal sealed class RebuildProgress(SqlSession session, Table table, string co
 
     public long RowsDone { get; set; }
 
-    /// <summary>0: the scan has not ended yet.</summary>
+    /// <summary>The number of rows in the table, or 0 until the scan has ended.</summary>
     public long RowsTotal { get; set; }
 
-    /// <summary>The nearest of PostgreSQL's.</summary>
+    /// <summary>The name of the closest phase in PostgreSQL.</summary>
     public string PhaseName => Phase switch
     {
         RebuildPhase.Initializing => "initializing",

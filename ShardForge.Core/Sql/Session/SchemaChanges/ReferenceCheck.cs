@@ -5,19 +5,21 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Checks the rows that are there against a new foreign key, while both tables are written.</summary>
-/// <remarks>Each version of a referring row is checked at its own moment. Rows that lose their target later are looked for at the end.
+/// <summary>Validates existing rows against a new foreign key, while both tables are being written.</summary>
+/// <remarks>
+/// Each version of a referencing row is checked at the snapshot at which it is read. Referenced keys that are deleted later are collected,
+/// and at the end the check looks for rows that still reference them.
 /// </remarks>
 internal sealed class ReferenceCheck(ReferenceLink link, EvaluationContext evaluation, CancellationToken cancellationToken)
 {
     private const int RowsAtOnce = 1_024, GoneMax = 10_000;
 
-    // Targets that were deleted or changed; null: too many, so all rows are checked again.
+    // The referenced keys that were deleted or changed. Null if there were too many, in which case all rows are checked again.
     private List<SqlValue[]>? _gone = [];
 
     public Table Target => link.Target;
 
-    /// <summary>Of the target table; null: nobody else writes to it.</summary>
+    /// <summary>The change feed of the referenced table, or null if no other transaction can write it.</summary>
     public ChangedRows? Changes { get; set; }
 
     public async ValueTask CheckAsync(IEnumerable<SqlValue[]> rows, RowSnapshot snapshot)
@@ -37,7 +39,9 @@ internal sealed class ReferenceCheck(ReferenceLink link, EvaluationContext evalu
             throw link.Missing(wanted[keys[missing].ToArray()], evaluation);
     }
 
-    /// <summary>Notes the targets that have gone up to a snapshot. It comes after each step in which referring rows were checked.</summary>
+    /// <summary>
+    /// Collects the referenced keys that were removed up to a snapshot. Called after each step that checked referencing rows.
+    /// </summary>
     public async ValueTask FollowAsync(RowSnapshot snapshot)
     {
         while (Changes?.Position < snapshot.At && _gone is not null)
@@ -54,7 +58,9 @@ internal sealed class ReferenceCheck(ReferenceLink link, EvaluationContext evalu
         }
     }
 
-    /// <summary><paramref name="snapshot"/>: has all entries of the index that finds referring rows.</summary>
+    /// <summary>
+    /// Checks that no row references a removed key. <paramref name="snapshot"/> must include the complete index on the referencing columns.
+    /// </summary>
     public async ValueTask CompleteAsync(RowSnapshot snapshot)
     {
         TableStorage storage = link.Table.Storage;

@@ -13,14 +13,19 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>How a row of the new definition follows from one of the old.</summary>
+/// <summary>The function that computes a row of the new table definition from a row of the old one, in a table rewrite.</summary>
 internal sealed record RowRewrite(Func<SqlValue[], StatementRun, ValueTask<SqlValue[]>> Convert)
 {
-    /// <summary>False: it draws random or new numbers, so the entries of an earlier version of a row cannot be computed again.</summary>
+    /// <summary>
+    /// Whether the conversion is deterministic. If it uses random or sequence values, the index entries of a row's earlier version cannot
+    /// be recomputed, so writers must be blocked during the copy.
+    /// </summary>
     public bool IsRepeatable { get; init; } = true;
 }
 
-/// <summary>What a new definition asks of each row that is there: rules to pass, and entries to write.</summary>
+/// <summary>
+/// The work that a schema change does for each existing row: converting it, checking constraints, and computing index entries.
+/// </summary>
 internal sealed class RowConversion : IScanProgram
 {
     private readonly Table _old;
@@ -32,7 +37,7 @@ internal sealed class RowConversion : IScanProgram
     private readonly RowDecoder _indexed;
     private readonly SqlException? _denial;
 
-    /// <summary><paramref name="rewrite"/>: null: rows stay as they are stored.</summary>
+    /// <summary>Prepares the conversion. <paramref name="rewrite"/> is null if the stored rows stay as they are.</summary>
     public RowConversion(DefinitionContext context, Table old, Table table, RowRewrite? rewrite)
     {
         (_old, Table, _rewrite) = (rewrite is null ? table : old, table, rewrite);
@@ -57,24 +62,26 @@ internal sealed class RowConversion : IScanProgram
 
     public Table Table { get; }
 
-    /// <summary>Those that have to be filled.</summary>
+    /// <summary>The indexes that must be built.</summary>
     public TableIndex[] Indexes { get; }
 
-    /// <summary>Nothing of the session is needed, so it can run as a program where the rows are, on many threads.</summary>
+    /// <summary>
+    /// Whether only index entries are computed. This needs no session state, so it can be pushed down to the shards and run in parallel.
+    /// </summary>
     public bool OnlyIndexes => _rules is null;
 
-    /// <summary>No two rows can have the same entry.</summary>
+    /// <summary>Whether none of the indexes is unique, so that no two rows can produce the same entry.</summary>
     public bool HasNoUniqueIndex => !Array.Exists(Indexes, static index => index.IsUnique);
 
     public bool PassesCacheBy => true;
 
     public static bool IsNew(Table old, TableIndex index) => !old.Indexes.Any(other => other.StorageId == index.StorageId);
 
-    /// <summary>That of the primary key is the row itself.</summary>
+    /// <summary>Returns a row's entry in an index. For the primary key, the entry is the row itself.</summary>
     public static StoredEntry? EntryOf(TableStorage storage, TableIndex index, SqlValue[] row, uint transaction) =>
         index.IsPrimary ? new StoredEntry(storage.KeyOf(row), storage.ValueOf(row, transaction)) : storage.EntryOf(index, row);
 
-    /// <exception cref="SqlException">The row does not fit the new definition.</exception>
+    /// <exception cref="SqlException">The row violates the new definition.</exception>
     public async ValueTask<SqlValue[]> ConvertAsync(KeyValuePair<byte[], byte[]> stored)
     {
         SqlValue[] row = _denial is null ? new SqlValue[_old.Columns.Count] : throw _denial;
@@ -134,11 +141,11 @@ internal sealed class RowConversion : IScanProgram
 
     public IScanResult Begin() => new Page(this);
 
-    /// <remarks>An index is built once: what is done for each row is compiled well from the start, here and on the way to the shards.
-    /// </remarks>
+    /// <summary>The index entries of one page of a pushed-down scan.</summary>
+    /// <remarks>An index is built only once, so the per-row methods here and on the way to the shards skip tiered compilation.</remarks>
     internal sealed class Page(RowConversion conversion) : IScanResult
     {
-        // So many are sorted within the processor's cache, and leave no large arrays to the collector.
+        // This many entries are sorted within the CPU cache, and need no large arrays.
         private const int EntriesMax = 8_000;
 
         private readonly SqlValue[] _row = new SqlValue[conversion.Table.Columns.Count];
@@ -146,12 +153,14 @@ internal sealed class RowConversion : IScanProgram
 
         public bool IsFull => Entries.Count >= EntriesMax || conversion._run.Cancellation.IsCancellationRequested;
 
-        /// <summary>Sorted, where no index is unique.</summary>
+        /// <summary>The computed entries, which are sorted if no index is unique.</summary>
         public EntryBuffer Entries { get; } = new(EntriesMax);
 
         public int RowCount { get; private set; }
 
-        /// <summary>Of an expression. It is for the statement, not for the shard that runs the program.</summary>
+        /// <summary>
+        /// The error of an index expression. It is stored, not thrown, because it must fail the statement and not the shard's scan.
+        /// </summary>
         public SqlException? Error { get; private set; }
 
         [MethodImpl(MethodImplOptions.AggressiveOptimization)]

@@ -4,9 +4,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>
-/// The store at a moment of the caller's choice, with a transaction's own writes. What is read is not checked at a commit.
-/// </summary>
+/// <summary>Reads the store at any timestamp, merged with a transaction's own writes. These reads are not validated at commit.</summary>
 internal sealed record RowSnapshot(SnapshotReads Reads, Timestamp At, SortedMap Own)
 {
     public static PlacedRange RangeOf(byte[] prefix) => new(NamespaceKey.Prefix(KeyNamespace.Tables, prefix), SlotRange.All);
@@ -30,7 +28,7 @@ internal sealed record RowSnapshot(SnapshotReads Reads, Timestamp At, SortedMap 
         return Reads.FillAsync(keys, others, values, At, cancellationToken);
     }
 
-    /// <summary>The keys that have values, with them.</summary>
+    /// <summary>Returns those of the keys that exist, with their values.</summary>
     public async ValueTask<List<KeyValuePair<byte[], byte[]>>> FindAsync(byte[][] keys, CancellationToken cancellationToken)
     {
         byte[]?[] values = await GetManyAsync(Array.ConvertAll(keys, static key => (ReadOnlyMemory<byte>)key), cancellationToken)

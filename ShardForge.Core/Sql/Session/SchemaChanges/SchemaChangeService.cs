@@ -6,7 +6,9 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>What the schema changes of one node share. How they work: docs/internals/schema-changes.md.</summary>
+/// <summary>
+/// The state and background loops that the schema changes of one node share. For the design, see docs/internals/schema-changes.md.
+/// </summary>
 /// <remarks><code>
 /// a change     TableRebuild ─► RowConversion ─► EntryBuffer ─► BulkEntries;  ChangedRows
 /// its state    SchemaWork (of a transaction), SchemaJob ─► JobRows (durable), StorageIds, CatalogIds
@@ -34,25 +36,27 @@ internal sealed class SchemaChangeService
 
     public DroppedRows Dropped { get; }
 
-    /// <summary>The changes that run on this node, by the process ids of their sessions.</summary>
+    /// <summary>The progress of the schema changes that run on this node, by the process id of their session.</summary>
     public ConcurrentDictionary<int, RebuildProgress> Progress { get; } = new();
 
-    /// <summary>Between two heartbeats of a job, and between two looks for silent ones.</summary>
+    /// <summary>The interval between a job's heartbeats, and between checks for jobs without a heartbeat.</summary>
     public TimeSpan Round { get; set; } = TimeSpan.FromSeconds(2);
 
-    /// <summary>A table with more rows is copied in bulk, while its writers go on.</summary>
+    /// <summary>The row count above which a table is copied online, in bulk, instead of inside the transaction.</summary>
     public int SmallTableRowsMax { get; set; } = 1_000;
 
-    /// <summary>Awaited as a change enters each phase: where tests stop a node.</summary>
+    /// <summary>A hook that is awaited at the start of each phase. Tests use it to stop a node at that point.</summary>
     public Func<RebuildPhase, Task>? OnPhase { get; set; }
 
-    /// <summary>This node cleans up after others: it leads the shard of the catalog, in a cluster that may have tables.</summary>
+    /// <summary>
+    /// Whether this node runs the cluster's cleanup work: it leads the catalog's shard, and the cluster supports SQL tables.
+    /// </summary>
     public bool IsOnDuty => _peers.State.FeatureLevel >= FeatureLevels.Namespaces && Client.Context.IsLocal(CatalogRows.VersionKey);
 
-    /// <summary>The store does not answer, or the node stops.</summary>
+    /// <summary>Whether the error means that the store is unavailable or that the node is stopping.</summary>
     public static bool IsOfOutage(Exception error) => error is ShardForgeException or OperationCanceledException or ObjectDisposedException;
 
-    /// <summary>Deletes a job, and has the ranges swept that it has not published.</summary>
+    /// <summary>Deletes a job, and queues the ranges that it has not published for deletion.</summary>
     /// <returns>False if it had ended already.</returns>
     public async Task<bool> EndJobAsync(Guid job)
     {
@@ -63,7 +67,7 @@ internal sealed class SchemaChangeService
         return wasRunning;
     }
 
-    /// <summary>Ends with the node.</summary>
+    /// <summary>Runs the background loops until the node stops.</summary>
     public Task RunAsync(SqlEngine engine, ILogger logger) =>
         Task.WhenAll(Dropped.RunAsync(), new JobRecovery(this, logger).RunAsync(), new OutdatedIndexes(engine, logger).RunAsync());
 }

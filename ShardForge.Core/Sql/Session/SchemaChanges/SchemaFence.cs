@@ -7,8 +7,8 @@ using ShardForge.Sql.Session.Definitions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>The last step of every DDL statement: it locks what was changed, and gives new tables and sequences their storage.</summary>
-/// <remarks>The commit starts a new epoch of each table whose writers are kept out (<see cref="CommitChecks"/>).</remarks>
+/// <summary>The last step of every DDL statement: locks the changed objects, and allocates storage for new tables and sequences.</summary>
+/// <remarks>The commit then starts a new epoch for each table whose writers are blocked (<see cref="CommitChecks"/>).</remarks>
 internal static class SchemaFence
 {
     public static async ValueTask CompleteAsync(DefinitionContext context)
@@ -39,7 +39,7 @@ internal static class SchemaFence
                     $"cannot {context.Command} \"{old.Name}\" because it has pending trigger events");
             }
 
-            // Nobody has planned with a storage that is new. So it needs no epoch, and none is stored for it.
+            // No other transaction has a plan for new storage, so it needs no epoch.
             if (work.IsPrivate(table))
                 change.Replace(table, table with { Epoch = null });
         }
@@ -49,10 +49,10 @@ internal static class SchemaFence
             work.Job.Filled = null;
     }
 
-    /// <summary>Other tables whose writers check foreign keys in key ranges that this change gives up.</summary>
+    /// <summary>Returns the other tables whose writers check foreign keys in key ranges that this change drops.</summary>
     public static IEnumerable<long> FindDependents(DefinitionContext context, Table old, Table table)
     {
-        // Only nodes of older builds validate the index that finds the children of a row.
+        // Only older versions validate the index on the referencing columns.
         bool hasOlderNodes = !context.Store.Client.Context.Features.AreKnown(FeatureLevels.Locks);
         IEnumerable<long> targets = table.ForeignKeys.Where(key => hasOlderNodes
                 && !IsSameRange(ReferenceLink.FindIndex(old, key.Columns), ReferenceLink.FindIndex(table, key.Columns)))
@@ -67,7 +67,9 @@ internal static class SchemaFence
             old.StorageId == table.StorageId && before?.StorageId == after?.StorageId;
     }
 
-    /// <summary>The state of a sequence is written outside of transactions, too.</summary>
+    /// <summary>
+    /// Creates the state of each new or restarted sequence under a new storage id, because that state is written outside transactions.
+    /// </summary>
     public static async ValueTask RenewSequencesAsync(DefinitionContext context)
     {
         foreach ((long id, long? first) in context.Change.NewStates)

@@ -5,9 +5,13 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>The durable record of work that writes outside of its transaction, so that others can clean up after it.</summary>
-/// <remarks>It lasts for one transaction, or for all attempts of a statement that runs alone. Nothing is stored until it is started, which
-/// small changes never do. Threads: its session; the heartbeat runs beside it.</remarks>
+/// <summary>
+/// The durable record of a schema change that writes outside its transaction, so that another node can clean up after a crash.
+/// </summary>
+/// <remarks>
+/// A job lasts for one transaction, or for all attempts of an autocommit statement. Nothing is stored until the job is started, which small
+/// changes never do. The session's thread uses it, and the heartbeat runs concurrently.
+/// </remarks>
 internal sealed class SchemaJob(SchemaChangeService service)
 {
     private readonly Dictionary<byte[], Timestamp> _claims = new(ByteOrder.Instance);
@@ -18,7 +22,7 @@ internal sealed class SchemaJob(SchemaChangeService service)
 
     public Guid Id { get; } = service.Client.Context.NextId().ToGuid();
 
-    /// <summary>An index that an earlier attempt of the statement has filled.</summary>
+    /// <summary>The indexes that an earlier attempt of the statement has built, if any.</summary>
     public FilledIndexes? Filled { get; set; }
 
     public bool IsStarted => _beating is not null;
@@ -39,7 +43,7 @@ internal sealed class SchemaJob(SchemaChangeService service)
         service.Client.Context.Background.Track(_beating = BeatAsync());
     }
 
-    /// <summary>Comes before the first write to a range.</summary>
+    /// <summary>Records that the job owns a key range. Must be called before the first write to the range.</summary>
     public async ValueTask ClaimAsync(byte[] prefix, CancellationToken cancellationToken)
     {
         if (_claims.ContainsKey(prefix))
@@ -48,7 +52,10 @@ internal sealed class SchemaJob(SchemaChangeService service)
         _claims[prefix] = await RenewAsync(prefix, cancellationToken).ConfigureAwait(false) ?? throw Lost();
     }
 
-    /// <summary>The range is kept if the transaction commits. It does not commit if the range was given up meanwhile.</summary>
+    /// <summary>
+    /// Deletes the range's claim in the transaction, so that the commit keeps the range. The commit fails if the job was rolled back
+    /// meanwhile.
+    /// </summary>
     public void Publish(ClientTransaction transaction, byte[] prefix)
     {
         if (!_claims.TryGetValue(prefix, out Timestamp claimedAt))
@@ -58,7 +65,9 @@ internal sealed class SchemaJob(SchemaChangeService service)
         transaction.Put(key, null);
     }
 
-    /// <summary>Comes before each further attempt, which must not use ranges that the cluster has given up.</summary>
+    /// <summary>
+    /// Checks before a retry that the job still exists, so that the retry does not use ranges that the cluster has abandoned.
+    /// </summary>
     public async ValueTask CheckOwnAsync(CancellationToken cancellationToken)
     {
         if (IsStarted && await RenewAsync(claimed: null, cancellationToken).ConfigureAwait(false) is null)
@@ -77,7 +86,7 @@ internal sealed class SchemaJob(SchemaChangeService service)
         }
         catch (Exception error) when (SchemaChangeService.IsOfOutage(error))
         {
-            // The job is silent from now on, so JobRecovery ends it.
+            // The heartbeat has stopped, so JobRecovery will end the job.
         }
     }
 
@@ -99,12 +108,12 @@ internal sealed class SchemaJob(SchemaChangeService service)
             }
             catch (Exception error) when (SchemaChangeService.IsOfOutage(error))
             {
-                // The next beat may be in time.
+                // The next heartbeat may still be in time.
             }
         }
     }
 
-    /// <returns>When it was written; null: the job was ended by another node.</returns>
+    /// <returns>The commit timestamp of the heartbeat, or null if another node has ended the job.</returns>
     private async Task<Timestamp?> RenewAsync(byte[]? claimed, CancellationToken cancellationToken)
     {
         ClientTransaction? written = await service.Client.RunInTransactionAsync(

@@ -5,15 +5,17 @@ using ShardForge.Sql.Session.Locks;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>What a transaction that changes definitions holds besides its writes: a job, private key ranges, and ids.</summary>
-/// <remarks>A range is private when the transaction has drawn its id. No other transaction knows it, so its keys need neither locks nor
-/// epochs, and may be written in bulk before the commit.</remarks>
+/// <summary>The DDL state of a transaction: its job, its private key ranges, and its object ids.</summary>
+/// <remarks>
+/// A range is private if this transaction allocated its id. No other transaction knows it, so its keys need neither locks nor epochs, and
+/// may be written in bulk before the commit.
+/// </remarks>
 internal sealed class SchemaWork(SqlSession session, TransactionStore store, SchemaJob? outerJob = null)
 {
     private readonly List<byte[]> _private = [];
     private readonly List<ChangedRows> _feeds = [];
 
-    // Nodes of older builds take ids from the catalog's version row, so beside them DDL runs one transaction at a time, under its lock.
+    // Older versions take ids from the catalog's version row. While such nodes may exist, DDL is serialized by a lock on that row.
     private readonly bool _hasOlderNodes = !session.Engine.Client.Context.Features.AreKnown(FeatureLevels.Locks);
     private int _keptCount, _drawnCount;
     private TableLoad? _load;
@@ -26,21 +28,21 @@ internal sealed class SchemaWork(SqlSession session, TransactionStore store, Sch
 
     public CatalogMerge Merge { get; } = new(store, session.Engine.Catalogs);
 
-    /// <summary>The tables that the current statement has opened to writers for a copy, with the modes that it has to take again.</summary>
+    /// <summary>The tables whose lock the current statement has downgraded for a copy, with the modes that it must take again.</summary>
     public Dictionary<long, TableLockMode> Lowered { get; } = [];
 
     public bool HasLetWritersIn { get; set; }
 
-    /// <summary>The tables whose rows the current statement has checked or copied, so that writers have to stay out.</summary>
+    /// <summary>The tables whose rows the current statement has checked or copied, so that their locks must not be downgraded.</summary>
     public HashSet<long> Checked { get; } = [];
 
     public TableLoad Load => _load ??= new TableLoad(this, store);
 
-    /// <summary>What a savepoint has to remember.</summary>
+    /// <summary>The position that a savepoint remembers.</summary>
     public (int Ranges, TableLoad.Mark Load) Mark => (_keptCount, _load?.Position ?? default);
 
-    /// <summary>Comes before each DDL statement, and before each restart of one.</summary>
-    /// <exception cref="StatementOutdatedException">Definitions have changed since the snapshot of the statement.</exception>
+    /// <summary>Called before each DDL statement, and before each restart of one.</summary>
+    /// <exception cref="StatementOutdatedException">The catalog has changed since the statement's snapshot.</exception>
     public async ValueTask BeginAsync(CatalogImage catalog, CancellationToken cancellationToken)
     {
         Lowered.Clear();
@@ -68,7 +70,7 @@ internal sealed class SchemaWork(SqlSession session, TransactionStore store, Sch
 
     public bool IsPrivate(Table table) => table.StorageId < 0 && IsPrivate(RowSnapshot.RowsOf(table).Keys.Start.Span);
 
-    /// <summary><paramref name="key"/>: or the start of a range.</summary>
+    /// <summary>Whether a key, or the start key of a range, is in one of the transaction's private ranges.</summary>
     public bool IsPrivate(ReadOnlySpan<byte> key)
     {
         if (NamespaceKey.NamespaceOf(key) != KeyNamespace.Tables)
@@ -82,17 +84,20 @@ internal sealed class SchemaWork(SqlSession session, TransactionStore store, Sch
         return false;
     }
 
-    /// <summary>The feed stays open until the end: while it is, shards validate the table from memory.</summary>
+    /// <summary>
+    /// Opens a change feed on a table. It stays open until the transaction ends, because the shards can then validate the table from the
+    /// feed's buffer.
+    /// </summary>
     public ChangedRows Follow(Table table, Timestamp from)
     {
         _feeds.Add(new ChangedRows(Service.Client, table, from));
         return _feeds[^1];
     }
 
-    /// <summary>Makes what was loaded, or taken back, visible to the next statement.</summary>
+    /// <summary>Makes pending bulk loads, and their rollbacks, visible to the next statement.</summary>
     public ValueTask SettleAsync(CancellationToken cancellationToken) => _load?.SettleAsync(cancellationToken) ?? default;
 
-    /// <summary>Ranges that were drawn since the savepoint stay private, and are not published.</summary>
+    /// <summary>Rolls back to a savepoint. Ranges that were allocated after it remain private, but are not published.</summary>
     public void RollBackTo((int Ranges, TableLoad.Mark Load) mark, Timestamp snapshot)
     {
         _keptCount = mark.Ranges;
@@ -100,7 +105,7 @@ internal sealed class SchemaWork(SqlSession session, TransactionStore store, Sch
         _load?.RollBackTo(mark.Load, snapshot);
     }
 
-    /// <summary>Comes right before the commit.</summary>
+    /// <summary>Finishes the bulk loads and publishes the private ranges. Called just before the commit.</summary>
     public async ValueTask PublishAsync(CancellationToken cancellationToken)
     {
         await SettleAsync(cancellationToken).ConfigureAwait(false);
@@ -108,7 +113,7 @@ internal sealed class SchemaWork(SqlSession session, TransactionStore store, Sch
             Job.Publish(store.Transaction, prefix);
     }
 
-    /// <summary>The transaction has ended, either way.</summary>
+    /// <summary>Starts the cleanup after the transaction has committed or rolled back.</summary>
     public void End()
     {
         Service.Client.Context.Background.Track(EndAsync());

@@ -5,9 +5,11 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Numbers for key ranges that are written outside of a transaction. One for a node; safe for concurrent use.</summary>
-/// <remarks>They are drawn by a transaction of their own, so they are never given twice, even after a rollback (R43). They are apart from
-/// the ids of objects: negative for tables, and above every id that CREATE TABLE gives for indexes.</remarks>
+/// <summary>Allocates ids for key ranges that are written outside a transaction. There is one per node. Thread-safe.</summary>
+/// <remarks>
+/// The ids are allocated in a separate transaction, so none is reused, even after a rollback (R43). They cannot collide with object ids:
+/// those of tables are negative, and those of indexes are above any index id that CREATE TABLE assigns.
+/// </remarks>
 internal sealed class StorageIds(StoreClient client)
 {
     private const int BlockIds = 16;
@@ -34,7 +36,7 @@ internal sealed class StorageIds(StoreClient client)
         return id;
     }
 
-    /// <summary>Draws a block for <see cref="CatalogIds"/> from a counter of its own, and gives its first id.</summary>
+    /// <summary>Allocates a block of ids for <see cref="CatalogIds"/> from a separate counter, and returns the first.</summary>
     public Task<long> DrawObjectIdsAsync(long lowest, int count, CancellationToken cancellationToken) =>
         DrawAsync(counter: 1, lowest, count, cancellationToken);
 

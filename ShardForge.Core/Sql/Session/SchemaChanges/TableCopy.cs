@@ -10,9 +10,11 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Fills new key ranges from the rows of a table as of one snapshot, and moves them on to later ones.</summary>
-/// <remarks>Invariant between calls: the ranges hold exactly the entries of the rows at the last snapshot, and those rows pass the new
-/// rules. <paramref name="isBulk"/>: entries go to the shards at once; else into the transaction.</remarks>
+/// <summary>Fills new key ranges from a table's rows at one snapshot, and then catches up to later snapshots.</summary>
+/// <remarks>
+/// Invariant between calls: the ranges hold exactly the entries of the rows at the last snapshot, and those rows satisfy the new
+/// constraints. With <paramref name="isBulk"/>, entries are written directly to the shards, and otherwise into the transaction.
+/// </remarks>
 internal sealed class TableCopy(
     DefinitionContext context, Table old, RowConversion conversion, IReadOnlyList<ReferenceCheck> references, bool isBulk)
 {
@@ -26,7 +28,7 @@ internal sealed class TableCopy(
 
     private bool IsFull => isBulk && _entries.Bytes >= Math.Min(SortedBytesMax, _client.Context.Limits.StatementBytesMax);
 
-    /// <summary>Reads all rows. The last entries wait for <see cref="FlushAsync"/>.</summary>
+    /// <summary>Processes all rows of the snapshot. The last entries stay buffered until <see cref="FlushAsync"/>.</summary>
     public async ValueTask ScanAsync(RowSnapshot snapshot, RebuildProgress progress)
     {
         PlacedRange range = RowSnapshot.RowsOf(old);
@@ -47,7 +49,7 @@ internal sealed class TableCopy(
         progress.RowsTotal = progress.RowsDone;
     }
 
-    /// <summary>Applies what was committed up to a snapshot.</summary>
+    /// <summary>Applies the changes that were committed up to a snapshot.</summary>
     /// <returns>The number of rows that had changed.</returns>
     public async ValueTask<long> CatchUpAsync(ChangedRows changes, RowSnapshot upTo)
     {
@@ -60,7 +62,7 @@ internal sealed class TableCopy(
             RowSnapshot after = upTo with { At = changes.Position };
             count += keys.Length;
 
-            // All old entries go first: a unique value may have moved from one row to another.
+            // All old entries are deleted first, because a unique value may have moved from one row to another.
             foreach (byte[][] some in conversion.Indexes.Length == 0 ? [] : keys.Chunk(RowsAtOnce))
             {
                 EntryBuffer gone = new();
@@ -111,7 +113,9 @@ internal sealed class TableCopy(
         }
     }
 
-    /// <summary>Duplicates are found by sorting many pages together. Where there can be none, each is written as it comes.</summary>
+    /// <summary>
+    /// Writes the pages. With a unique index, many pages are sorted together to find duplicates. Otherwise each is written as it arrives.
+    /// </summary>
     private async ValueTask AddPagesAsync(IAsyncEnumerable<EntryBuffer> pages, RowSnapshot snapshot)
     {
         if (conversion.HasNoUniqueIndex)
@@ -145,7 +149,7 @@ internal sealed class TableCopy(
             await FlushAsync(snapshot).ConfigureAwait(false);
     }
 
-    /// <returns>A unique key that an earlier batch has written; null: there is none.</returns>
+    /// <returns>A unique key that an earlier batch has already written, or null.</returns>
     private async ValueTask<byte[]?> FindWrittenAsync(EntryBuffer entries, RowSnapshot snapshot)
     {
         if (!_mayHaveEntries || entries.Count == 0 || conversion.HasNoUniqueIndex)
@@ -164,7 +168,9 @@ internal sealed class TableCopy(
         return null;
     }
 
-    /// <summary>A key does not give back every value as it was, so the message takes them from a row that has it.</summary>
+    /// <summary>
+    /// Builds the unique violation error. Key encoding is lossy for some values, so they are taken from a row with that key.
+    /// </summary>
     private async ValueTask<SqlException> DescribeAsync(byte[] key, RowSnapshot snapshot)
     {
         TableIndex index = conversion.IndexOf(key);

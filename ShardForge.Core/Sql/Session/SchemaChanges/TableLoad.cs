@@ -8,9 +8,11 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Inserts into tables that the transaction has created or truncated, past its buffer and its limit of bytes.</summary>
-/// <remarks>Only keys that are absent and that the transaction has not written go this way. So going back to a savepoint means deleting
-/// what was loaded since. Rows become visible to the transaction when its snapshot moves past them, before its next statement.</remarks>
+/// <summary>Bulk-inserts into tables that the transaction has created or truncated, bypassing its write buffer and size limit.</summary>
+/// <remarks>
+/// Only keys that do not exist and that the transaction has not written are loaded this way, so a rollback to a savepoint just deletes what
+/// was loaded after it. The rows become visible when the transaction's snapshot advances, before its next statement.
+/// </remarks>
 internal sealed class TableLoad(SchemaWork work, TransactionStore store)
 {
     private const int RowsMin = 100, BufferedBytesMin = 256 * 1024, PendingBytesMax = 8 * 1024 * 1024;
@@ -18,28 +20,30 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
     private readonly StoreClient _client = work.Service.Client;
     private readonly HashSet<byte[]> _prefixes = new(ByteOrder.Instance);
 
-    // Keys of unique indexes among the pending entries.
+    // The keys of unique indexes among the pending entries.
     private readonly HashSet<byte[]> _pendingKeys = new(ByteOrder.Instance);
     private EntryBuffer _pending = new();
     private Timestamp _writtenUpTo;
     private Timestamp? _undoAfter;
     private bool _isBroken;
 
-    /// <summary><paramref name="IsUnsettled"/>: some of the batches are not in the transaction's snapshot.</summary>
+    /// <summary>
+    /// A position in the load. <paramref name="IsUnsettled"/> is true if some batches are not yet in the transaction's snapshot.
+    /// </summary>
     internal readonly record struct Mark(long Batches, bool IsUnsettled);
 
     public Mark Position { get; private set; }
 
-    /// <returns>Null: others know the table, or the statement has to read the rows that it inserts.</returns>
+    /// <returns>The loader, or null if other transactions know the table, or if a constraint must read the inserted rows.</returns>
     public static TableLoad? Find(TransactionStore store, Table table) =>
         store.Schema is { } work && work.IsPrivate(table)
         && !table.ForeignKeys.Any(key => key.ReferencedTable == table.Id) && !table.Indexes.Any(static index => index.IsDeferrable)
             ? work.Load : null;
 
-    /// <summary><paramref name="shown"/>: for each row what the statement knows it by.</summary>
+    /// <summary>Inserts rows. <paramref name="shown"/> holds the plan's row for each, which identifies the source row in errors.</summary>
     public async ValueTask InsertAsync(Table table, List<SqlValue[]> rows, List<SqlValue[]> shown, StatementRun run)
     {
-        // What is taken back goes first, or it would take these rows along.
+        // A pending rollback must run first, or it would delete these rows too.
         if (_undoAfter is not null)
             await SettleAsync(run.Cancellation).ConfigureAwait(false);
         TableStorage storage = table.Storage;
@@ -60,7 +64,7 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
             }
         }
 
-        // A bulk write costs each statement a flush, so one with few rows uses the buffer for as long as it can.
+        // A bulk write costs each statement an fsync, so statements with few rows use the write buffer as long as they can.
         long quarter = _client.Context.Limits.TransactionBytesMax / 4;
         long bytes = store.Transaction.Writes.Bytes + entries.Sum(static each => (long)each.Entry.Key.Length + each.Entry.Value!.Length);
         bool isBulk = Position.IsUnsettled || bytes > (rows.Count < RowsMin ? 3 * quarter : Math.Min(BufferedBytesMin, quarter));
@@ -93,13 +97,13 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
             await FlushAsync(deletes: false, run.Cancellation).ConfigureAwait(false);
     }
 
-    /// <summary><paramref name="snapshot"/>: of the transaction at the savepoint.</summary>
+    /// <summary>Rolls back to a savepoint, at which the transaction's snapshot was <paramref name="snapshot"/>.</summary>
     public void RollBackTo(Mark mark, Timestamp snapshot)
     {
         if (mark.Batches == Position.Batches)
             return;
 
-        // The rows from before a savepoint in the middle of a load cannot be told from those behind it.
+        // If the savepoint was set in the middle of a load, the rows before it cannot be told from those after it.
         _isBroken |= mark.IsUnsettled;
         _pending = new EntryBuffer();
         _undoAfter = Timestamp.Earlier(_undoAfter ?? snapshot, snapshot);
@@ -109,11 +113,11 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
     public async ValueTask SettleAsync(CancellationToken cancellationToken)
     {
         if (_isBroken)
-            throw new TransactionConflictException("Rows that the transaction had loaded could not be taken back. Nothing was written.");
+            throw new TransactionConflictException("A bulk load of the transaction could not be completed or rolled back. Nothing was written.");
         if (!Position.IsUnsettled)
             return;
 
-        // The statement that loaded these has succeeded, so they must not be lost to the cancellation of a later one.
+        // The statement that loaded these rows has succeeded, so the cancellation of a later statement must not lose them.
         await FlushAsync(deletes: false, CancellationToken.None).ConfigureAwait(false);
         if (_undoAfter is { } after)
             await UndoAsync(after, cancellationToken).ConfigureAwait(false);

@@ -5,13 +5,16 @@ using ShardForge.Sql.Session.Definitions;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 
-/// <summary>Brings the rows and index entries of a table into line with a new definition, while others write to it. Used once.</summary>
+/// <summary>
+/// Runs an online schema change on one table: builds its new indexes, validates constraints or rewrites its rows. Used once.
+/// </summary>
 /// <remarks><code>
 /// large table    lock ─► let writers in ─► copy at a snapshot ─► catch up, until little is left ─► lock ─► catch up ─► commit
 /// small table    lock ─► copy into the transaction ─► commit
 /// </code>
-/// The commit checks that no row has changed since the last lock, and gives the table a new epoch, which refuses whoever planned with
-/// the old definition (R47, R48). The lock only keeps either from happening.</remarks>
+/// The commit validates that no row has changed since the last lock. It also starts a new table epoch, which fails writers that planned
+/// with the old definition (R47, R48). The lock only serves to avoid these two conflicts.
+/// </remarks>
 internal sealed class TableRebuild(DefinitionContext context, Table old, Table wanted, RowRewrite? rewrite)
 {
     private const int SmallTableBytesMax = 256 * 1024, CatchUpsMax = 8, RowsLeftMax = 1_000;
@@ -94,7 +97,7 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
         await copy.FlushAsync(snapshot).ConfigureAwait(false);
     }
 
-    /// <returns>The moment that the copy has reached, with writers kept out.</returns>
+    /// <returns>The timestamp up to which the copy is complete. Writers are blocked by then.</returns>
     private async ValueTask<Timestamp> CatchUpAsync(TableCopy copy, ReferenceCheck[] references, Table[] closing, Timestamp from)
     {
         await EnterAsync(RebuildPhase.CatchingUp).ConfigureAwait(false);

@@ -6,16 +6,18 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Sequences;
 
-/// <summary>The sequences of the cluster, as the sessions of one node call them. Safe for concurrent use.</summary>
-/// <remarks>Numbers come from the <see cref="SequenceServer"/> of the node that leads the sequences' rows. A node has one request under
-/// way for each sequence, and the calls that arrive meanwhile share the next one. With <c>CACHE 1</c> a request asks for exactly the
-/// numbers that these calls need, so numbers are in the order of the calls over all nodes (R75). With <c>CACHE n</c> it asks for a
-/// multiple of n, and the node keeps the rest.</remarks>
+/// <summary>A node's client for the cluster's sequences. Thread-safe.</summary>
+/// <remarks>
+/// Numbers come from the <see cref="SequenceServer"/> of the node that leads the sequences' rows. A node has at most one request in flight
+/// per sequence, and the calls that arrive meanwhile share the next one. With <c>CACHE 1</c> a request asks for exactly the numbers that
+/// these calls need, so numbers follow call order across all nodes (R75). With <c>CACHE n</c> it asks for a multiple of n, and the node
+/// caches the rest.
+/// </remarks>
 internal sealed class ClusterSequences : IPeerRequestHandler
 {
     private readonly Lock _gate = new();
 
-    // By state id. A sequence is here while a request is under way, or while numbers of its cache are left.
+    // The sequences that have a request in flight or cached numbers, by state id.
     private readonly Dictionary<long, Calls> _calls = [];
     private readonly StoreClient _client;
     private readonly PeerBroadcast _peers;
@@ -44,7 +46,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
     /// <summary>How many requests for numbers this node has sent to others.</summary>
     public long RequestCount => Interlocked.Read(ref _requestCount);
 
-    /// <summary>Takes up to <paramref name="count"/> numbers, and none only if the sequence is used up.</summary>
+    /// <summary>Takes up to <paramref name="count"/> numbers. The result is empty only if the sequence is exhausted.</summary>
     public ValueTask<NumberRun> TakeAsync(Sequence sequence, SequenceScope scope, long count, CancellationToken cancellationToken)
     {
         SequenceRule rule = SequenceRule.Of(sequence);
@@ -76,13 +78,13 @@ internal sealed class ClusterSequences : IPeerRequestHandler
         return new(answer.Task.WaitAsync(cancellationToken));
     }
 
-    /// <summary>Sets where a sequence stands. A node that cannot be reached goes on with what it has cached.</summary>
+    /// <summary>Sets a sequence's state (<c>setval</c>). An unreachable node keeps using the numbers that it has cached.</summary>
     public async Task SetAsync(SequenceRule rule, bool isCached, SequenceState state, CancellationToken cancellationToken)
     {
         await Server.SetAsync(rule.StateId, state, cancellationToken).ConfigureAwait(false);
         Forget(rule.StateId);
 
-        // Older builds cache the numbers of every sequence.
+        // Older versions cache the numbers of every sequence.
         if (!isCached && _client.Context.Features.AreKnown(FeatureLevels.Locks))
             return;
         byte[] request = new byte[sizeof(long)];
@@ -90,7 +92,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
         await _peers.AskAsync(PeerService.Sequences, request).ConfigureAwait(false);
     }
 
-    /// <summary>The request is the state id of a sequence that was set.</summary>
+    /// <summary>Drops the cached numbers of a sequence that another node has set. The payload is the sequence's state id.</summary>
     public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
         Forget(BinaryPrimitives.ReadInt64LittleEndian(request.Payload.Span));
@@ -120,7 +122,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
                 failure = error;
             }
 
-            // Calls that came after the request had left get nothing of it, unless the sequence may be cached (R02).
+            // Calls that arrived after the request was sent get none of its numbers, unless the sequence allows caching (R02).
             List<(TaskCompletionSource<NumberRun> Answer, NumberRun Numbers)> served = [];
             lock (_gate)
             {
@@ -140,8 +142,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
         }
     }
 
-    /// <summary>Counts the calls that wait and the numbers that they want. If there are none, the next call sends its own request.
-    /// </summary>
+    /// <summary>Counts the waiting calls and the numbers that they need. If there are none, the next call sends its own request.</summary>
     private (int Calls, long Numbers) CountWaiting(Calls calls)
     {
         lock (_gate)
@@ -153,7 +154,9 @@ internal sealed class ClusterSequences : IPeerRequestHandler
         }
     }
 
-    /// <summary>Serving a call here is always right, and only slower. So that is done whenever the leader does not answer.</summary>
+    /// <summary>
+    /// Requests numbers from the leader. If it does not answer, this node serves the call itself, which is slower but always correct.
+    /// </summary>
     private async ValueTask<NumberRun> AskAsync(SequenceRule rule, SequenceScope scope, long count)
     {
         TransactionContext context = _client.Context;

@@ -4,7 +4,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Sequences;
 
-/// <summary>The numbers of one sequence that this node has reserved durably and not given out yet. Safe for concurrent use.</summary>
+/// <summary>The numbers of one sequence that this node has durably reserved and not yet handed out. Thread-safe.</summary>
 [SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
 internal sealed class SequenceBlock(long stateId)
 {
@@ -17,7 +17,7 @@ internal sealed class SequenceBlock(long stateId)
 
     public SharedKey Row { get; } = new(SequenceState.KeyOf(stateId));
 
-    /// <summary>Held by the one call that reserves the next block.</summary>
+    /// <summary>The semaphore that lets only one call at a time reserve the next block.</summary>
     public SemaphoreSlim Reserving { get; } = new(1, 1);
 
     /// <summary>How many numbers this node has given out since it started.</summary>
@@ -56,8 +56,10 @@ internal sealed class SequenceBlock(long stateId)
         }
     }
 
-    /// <summary>Returns the last number that was given out under a reservation, or null if this block is not that one.</summary>
-    /// <remarks>With <paramref name="surrenders"/>, that number stays the last one, so the caller may go on after it.</remarks>
+    /// <summary>Returns the last number handed out under a reservation, or null if this block belongs to another reservation.</summary>
+    /// <remarks>
+    /// With <paramref name="surrenders"/>, the rest of the block is discarded, so the caller may continue after that number.
+    /// </remarks>
     public long? FindLastGiven(Guid reservation, bool surrenders)
     {
         lock (_gate)

@@ -1,6 +1,6 @@
 namespace ShardForge.Sql.Session.Sequences;
 
-/// <summary>What nodes ask each other about sequences.</summary>
+/// <summary>The format of the sequence requests between nodes. Sizes are in bytes.</summary>
 /// <remarks><code>
 /// request                                                                   answer; it is empty if the node cannot tell
 /// 1 take        | scope 1 | rule 49 | count 8                               first 8 | increment 8 | count 8

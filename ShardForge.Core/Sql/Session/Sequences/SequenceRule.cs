@@ -2,20 +2,20 @@ using ShardForge.Sql.Catalog;
 
 namespace ShardForge.Sql.Session.Sequences;
 
-/// <summary>Which definition of a sequence counts for a call, and who else may be calling.</summary>
+/// <summary>Determines which definition of a sequence applies to a call, and whether other sessions may be using it.</summary>
 internal enum SequenceScope : byte
 {
-    /// <summary>The newest committed definition counts, whatever the snapshot of the caller shows.</summary>
+    /// <summary>The newest committed definition applies, regardless of the caller's snapshot.</summary>
     Committed,
 
-    /// <summary>The caller's transaction has altered the sequence, so the caller's definition counts.</summary>
+    /// <summary>The caller's transaction has altered the sequence, so the caller's definition applies.</summary>
     Altered,
 
     /// <summary>Only the caller's session can call: the sequence is temporary, or its transaction has created or restarted it.</summary>
     Private,
 }
 
-/// <summary>Consecutive numbers of a sequence. The default value has none.</summary>
+/// <summary>A run of consecutive sequence numbers. The default value is an empty run.</summary>
 internal readonly record struct NumberRun(long First, long Increment, long Count)
 {
     public long Last => unchecked(First + ((Count - 1) * Increment));
@@ -34,7 +34,7 @@ internal readonly record struct SequenceRule(long Id, long StateId, long Start, 
     public static SequenceRule Of(Sequence sequence) =>
         new(sequence.Id, sequence.StateId, sequence.Start, sequence.Increment, sequence.Min, sequence.Max, sequence.IsCycle);
 
-    /// <summary>Returns the numbers from the next one up to the bound. There are none if the sequence is used up.</summary>
+    /// <summary>Returns the numbers from the next one up to the bound, or an empty run if the sequence is exhausted.</summary>
     public NumberRun After(SequenceState state)
     {
         Int128 next = (Int128)state.Last + (state.IsCalled ? Increment : 0);

@@ -7,15 +7,16 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Sequences;
 
-/// <summary>Gives out the numbers of sequences from blocks that this node has reserved durably (R75, R76). Safe for concurrent use.
-/// </summary>
-/// <remarks>Node n1 reserves 1 to 32 by writing (32, n1, a new id) into the sequence's row. For each call it reads the row, and gives the
-/// next number from memory if the row is still the one that it wrote. On the row's leader that read is local, so calls are sent there.
-/// Any node may serve, though: its reservation changes the row, and so ends the block of n1. It first asks n1 to surrender the block,
-/// and goes on after the last number that n1 gave. If n1 does not answer, it goes on at 33.</remarks>
+/// <summary>Hands out sequence numbers from blocks that this node has durably reserved (R75, R76). Thread-safe.</summary>
+/// <remarks>
+/// Node n1 reserves 1 to 32 by writing (32, n1, a new id) into the sequence's row. For each call it reads the row, and returns the next
+/// number from memory if the row is unchanged. That read is local on the row's leader, so calls are sent there. Any other node may serve
+/// too: its reservation changes the row, which invalidates n1's block. It first asks n1 to surrender the block, and continues after the
+/// last number that n1 handed out. If n1 does not answer, it continues at 33.
+/// </remarks>
 internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : IPeerRequestHandler
 {
-    // At first as many numbers as PostgreSQL may lose in a crash; later an eighth of those that this node has given.
+    // A block starts with as many numbers as PostgreSQL may lose in a crash, and grows to an eighth of those handed out so far.
     private const int BlockNumbersMin = 32, BlockNumbersMax = 16_384;
     private const int ForgetAtMin = 1_024, UnknownOutcomesMax = 3;
 
@@ -46,7 +47,9 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
             && block.TryTake(rule, stored, count, out numbers);
     }
 
-    /// <summary>Takes the next numbers: fewer than <paramref name="count"/> at the sequence's bound, and none if it is used up.</summary>
+    /// <summary>
+    /// Takes the next numbers: fewer than <paramref name="count"/> near the sequence's bound, and none if it is exhausted.
+    /// </summary>
     public async ValueTask<NumberRun> TakeAsync(SequenceRule rule, SequenceScope scope, long count, CancellationToken cancellationToken)
     {
         if (TryTakeNow(rule, scope, count, out NumberRun numbers))
@@ -66,7 +69,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         }
     }
 
-    /// <summary>Returns the rule that counts now (R77).</summary>
+    /// <summary>Returns the definition that applies now (R77).</summary>
     /// <exception cref="SqlException">42P01: the sequence was dropped after the caller's snapshot.</exception>
     public async ValueTask<SequenceRule> ResolveAsync(SequenceRule rule, SequenceScope scope, CancellationToken cancellationToken)
     {
@@ -80,10 +83,12 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         return rule;
     }
 
-    /// <summary>Returns where the sequence stands. If the node with the block does not answer, that is the end of the block.</summary>
+    /// <summary>
+    /// Returns the sequence's current state. If the node that holds the block does not answer, the end of the block is reported.
+    /// </summary>
     public async ValueTask<SequenceState> ReadAsync(SequenceRule rule, CancellationToken cancellationToken)
     {
-        // The node may have reserved its next block between the read and the question.
+        // The node may have reserved its next block between our read and our request, so the loop reads again.
         for (SequenceState? before = null; ;)
         {
             byte[] key = SequenceState.KeyOf(rule.StateId);
@@ -97,7 +102,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         }
     }
 
-    /// <summary>Stores a state, which ends the block of whichever node has one.</summary>
+    /// <summary>Stores a new state, which invalidates the block of whichever node has one.</summary>
     public Task SetAsync(long stateId, SequenceState state, CancellationToken cancellationToken)
     {
         _blocks.GetValueOrDefault(stateId)?.Discard();
@@ -149,7 +154,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         }
         catch (Exception error) when (error is SqlException || SchemaChangeService.IsOfOutage(error))
         {
-            // The caller serves itself, and so meets the error itself if it lasts.
+            // The requesting node then serves itself, and gets the error directly if it persists.
             return PeerReply.Empty;
         }
     }
@@ -181,7 +186,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
             }
             catch (OutcomeUnknownException error)
             {
-                // A reservation that may have been written is only a gap. The caller's statement has written nothing.
+                // If the reservation was written, it only leaves a gap. The caller's statement has written nothing.
                 if (attempt == UnknownOutcomesMax)
                     throw new ShardUnavailableException("No numbers of the sequence could be reserved. Nothing was written.", error);
             }

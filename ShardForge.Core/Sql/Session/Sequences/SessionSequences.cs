@@ -7,15 +7,15 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Sequences;
 
-/// <summary>The sequences as one session uses them. It remembers the numbers that it got, for <c>currval</c> and <c>lastval</c>.</summary>
+/// <summary>One session's access to sequences. It remembers the numbers that it returned, for <c>currval</c> and <c>lastval</c>.</summary>
 internal sealed class SessionSequences(SqlSession session) : ISequences
 {
     private readonly Dictionary<long, long> _last = [];
 
-    // The states that the open transaction has created. No other session knows their ids yet.
+    // The ids of the sequence states that the open transaction has created. No other session knows them yet.
     private readonly HashSet<long> _private = [];
 
-    // By oid: the calls that the current batch of rows will still make, and the numbers that were taken for them.
+    // For each sequence oid: the calls that the current batch of rows will still make, and the numbers already taken for them.
     private readonly Dictionary<uint, (long Calls, NumberRun Numbers)> _expected = [];
     private long? _lastSequence;
 
@@ -74,7 +74,7 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
             _last[sequence.Id] = state.Last;
     }
 
-    /// <summary>Returns where the sequence stands now, whatever the snapshot of the statement is.</summary>
+    /// <summary>Returns the sequence's current state, regardless of the statement's snapshot.</summary>
     public async ValueTask<SequenceState> ReadAsync(Sequence sequence, CancellationToken cancellationToken)
     {
         SequenceRule rule = SequenceRule.Of(sequence);
@@ -84,13 +84,15 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
         }
         catch (SqlException error) when (error.SqlState == SqlState.UndefinedTable)
         {
-            // A list of all sequences does not fail because one of them was dropped a moment ago.
+            // Listing all sequences must not fail because one of them was just dropped.
         }
 
         return await Cluster.Server.ReadAsync(rule, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>DISCARD SEQUENCES: the next user of a pooled connection is not told the numbers of the last one.</summary>
+    /// <summary>
+    /// Runs DISCARD SEQUENCES, so that the next user of a pooled connection cannot see the previous user's <c>currval</c>.
+    /// </summary>
     public void Forget()
     {
         _last.Clear();
@@ -111,8 +113,10 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
                 $"currval of sequence \"{sequence.Name}\" is not yet defined in this session");
     }
 
-    /// <summary>Takes ROW EXCLUSIVE on the sequence, so that ALTER SEQUENCE and the transactions that call it wait for each other.
-    /// After a wait the statement need not be planned again, because the newest definition counts (R77).</summary>
+    /// <summary>
+    /// Takes ROW EXCLUSIVE on the sequence, so that ALTER SEQUENCE and the transactions that call it wait for each other. After a wait the
+    /// statement need not be planned again, because the newest definition applies (R77).
+    /// </summary>
     private async ValueTask<CallLock> LockAsync(Sequence sequence, CancellationToken cancellationToken)
     {
         if (ScopeOf(sequence) == SequenceScope.Private)
@@ -123,7 +127,9 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
         return locks.Shared.Transaction is null ? new CallLock(locks, mark) : default;
     }
 
-    /// <summary>A query that runs without a transaction has no end at which its locks go, so it holds one only during the call.</summary>
+    /// <summary>
+    /// Releases the sequence lock right after the call, for an autocommit query, which has no transaction end to release it.
+    /// </summary>
     private readonly struct CallLock(SessionTableLocks? locks, int mark) : IDisposable
     {
         public void Dispose() => locks?.ReleaseSince(mark);

@@ -11,24 +11,26 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Temporary;
 
-/// <summary>The temporary objects of one session: ordinary objects in a schema that no other session may use. So they are created, changed
-/// and rolled back like all others.</summary>
+/// <summary>
+/// The temporary objects of one session. They are ordinary objects in a schema that no other session may use, so they are created, changed
+/// and rolled back like all others.
+/// </summary>
 internal sealed class TemporaryObjects(SqlSession session)
 {
-    // A rolled back table leaves its entry behind, and the next table with that id replaces it.
+    // The ON COMMIT action of each table. A rolled-back table leaves its entry behind, which the next table with that id replaces.
     private readonly Dictionary<long, OnCommitAction> _actions = [];
 
-    // The lease under which the schema was created, and the key of the row that says so. Both are null while there is no schema.
+    // The lease under which the schema was created, and the key of the row that records this. Both are null while there is no schema.
     private NodeLease? _lease;
     private byte[]? _rowKey;
 
-    // Whether the schema is committed, and a commit that changes that if it succeeds.
+    // Whether the schema is committed, and the commit in progress that creates or drops it, if any.
     private bool _isCommitted;
     private (ClientTransaction Transaction, bool Creates)? _committing;
 
     private string? Schema => session.Settings.TemporarySchema;
 
-    /// <returns>Null: the statement creates nothing temporary.</returns>
+    /// <returns>The name of the temporary object that the statement creates, or null if it creates none.</returns>
     public static ObjectName? FindName(Statement statement)
     {
         (ObjectName? name, bool isTemporary) = statement switch
@@ -56,7 +58,7 @@ internal sealed class TemporaryObjects(SqlSession session)
         : throw new SqlException(RuntimeState.InvalidTableDefinition, "cannot create temporary relation in non-temporary schema",
             name.Position);
 
-    /// <summary>Creates the schema unless it is there, and has <paramref name="run"/> put the object into it.</summary>
+    /// <summary>Creates the temporary schema if needed, and calls <paramref name="run"/> to create the object in it.</summary>
     public async ValueTask<StatementResult> CreateAsync(Statement statement, DefinitionContext context, Func<Statement, CatalogImage,
         ValueTask<StatementResult>> run)
     {
@@ -97,9 +99,11 @@ internal sealed class TemporaryObjects(SqlSession session)
         _ => statement,
     };
 
-    /// <summary>Checks the catalog of a statement. If somebody else has dropped the schema, <c>delete from t</c> would find a permanent
-    /// table t in the place of the temporary one, so the session is terminated instead (R72).</summary>
-    /// <exception cref="SqlException">57P01.</exception>
+    /// <summary>
+    /// Terminates the session if another session has dropped its temporary schema. Otherwise <c>delete from t</c> could resolve to a
+    /// permanent table t instead of the temporary one (R72).
+    /// </summary>
+    /// <exception cref="SqlException">57P01: the schema is gone.</exception>
     public void RequireSchema(CatalogImage catalog, TransactionStore store)
     {
         if (_committing is { Transaction.IsOpen: false } ended)
@@ -112,7 +116,7 @@ internal sealed class TemporaryObjects(SqlSession session)
             throw session.Lease.Terminate();
     }
 
-    /// <summary>ON COMMIT, as the last work of the transaction.</summary>
+    /// <summary>Runs the ON COMMIT actions, just before the commit.</summary>
     public async ValueTask PrepareCommitAsync(TransactionStore store, CancellationToken cancellationToken)
     {
         if (_rowKey is not null && store.Transaction.Writes.TryGet(_rowKey, out byte[]? row))
@@ -147,7 +151,7 @@ internal sealed class TemporaryObjects(SqlSession session)
         await new ObjectDrops(own).RunAsync(new Drop(0, kind, [name], IfExists: true, IsCascade: true)).ConfigureAwait(false);
     }
 
-    /// <summary>DISCARD TEMP. In a transaction the schema stays, so that a rollback can bring the objects back.</summary>
+    /// <summary>Runs DISCARD TEMP. Inside a transaction the schema itself is kept, so that a rollback can restore the objects.</summary>
     public async ValueTask DiscardAsync(CancellationToken cancellationToken)
     {
         if (Schema is not { } schema)
@@ -167,7 +171,7 @@ internal sealed class TemporaryObjects(SqlSession session)
             .ConfigureAwait(false);
     }
 
-    /// <summary>Gives the schema up. The node drops it in the background.</summary>
+    /// <summary>Abandons the schema, which the node then drops in the background.</summary>
     public void Close()
     {
         if (_lease is not null)

@@ -7,12 +7,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Temporary;
 
-/// <summary>Drops the schema of a session when the session has ended or its node has died. One for a node.</summary>
+/// <summary>Drops a session's temporary schema when the session has ended or its node has died. There is one per node.</summary>
 /// <remarks><code>
 /// a session ends       its node drops the schema
 /// a lease ends         the node that sweeps leases drops the schemas that were created under it (LeaseSweep)
 /// </code>
-/// The name of a schema is never used again, so nobody can see what is left until then, and dropping twice does no harm.</remarks>
+/// Schema names are never reused, so no session sees the leftovers in the meantime, and dropping twice is harmless.
+/// </remarks>
 internal sealed class TemporarySchemas(SqlEngine engine)
 {
     private const string Prefix = "pg_temp_";
@@ -38,15 +39,16 @@ internal sealed class TemporarySchemas(SqlEngine engine)
         }
     }
 
-    /// <summary>Drops the schema of a session that has ended. It tries until it succeeds, or until the end of the lease leaves the schema
-    /// to the sweep.</summary>
+    /// <summary>
+    /// Drops the schema of a closed session. Retries until it succeeds, or until the lease ends and the sweep takes over.
+    /// </summary>
     public async Task DropClosedAsync(string schema, NodeLease lease)
     {
         while (!lease.Ended.IsCancellationRequested && !await TryAsync(() => DropAsync(schema, lease.Ended)).ConfigureAwait(false))
             await Task.Delay(engine.Leases.Round, lease.Ended).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
-    /// <summary>Drops the schemas whose leases have ended. What fails is tried again in the next round.</summary>
+    /// <summary>Drops the schemas whose leases have ended. A failed drop is retried in the next round.</summary>
     public Task DropAbandonedAsync() => TryAsync(async () =>
     {
         Table table = ObjectTables.Temporary;
