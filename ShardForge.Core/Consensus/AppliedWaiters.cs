@@ -1,10 +1,10 @@
 namespace ShardForge.Consensus;
 
-/// <summary>Who waits until an index is applied. Wakes only those whose index was reached.</summary>
+/// <summary>Tracks the callers that wait for a log index to be applied, and wakes only those whose index was reached.</summary>
 /// <remarks>
-/// A waiter names the term of the entry it waits for, and fails if another one was applied in its place: an index alone proves nothing,
-/// since a leader that lost its term may see the next leader's entry arrive there. For the same reason the token, which the library cancels
-/// before any foreign append, is looked at first.
+/// A waiter names the term of its entry, and fails if an entry of another term is applied at that index. The index alone proves nothing,
+/// because the next leader may have replaced the entry. For the same reason the cancellation token is checked first: DotNext cancels it
+/// before any entry of another leader is appended.
 /// </remarks>
 internal sealed class AppliedWaiters(LogIndex applied)
 {
@@ -32,7 +32,7 @@ internal sealed class AppliedWaiters(LogIndex applied)
 
     public ValueTask WaitForNextAsync(CancellationToken cancellationToken) => WaitAsync(Applied.Next, null, cancellationToken);
 
-    /// <summary>Entries up to the last of these are applied.</summary>
+    /// <summary>Wakes the waiters up to the last of <paramref name="entries"/>, which were just applied.</summary>
     public void Advance(LogIndex first, ReadOnlySpan<CommittedEntry> entries)
     {
         LogIndex last = new(first.Value + entries.Length - 1);
@@ -43,7 +43,7 @@ internal sealed class AppliedWaiters(LogIndex applied)
         }
     }
 
-    /// <summary>A snapshot covers everything up to an index; what the entries were is not known any more.</summary>
+    /// <summary>Wakes the waiters up to an installed snapshot's index. The terms of the covered entries are unknown.</summary>
     public void Advance(LogIndex snapshotIndex)
     {
         while (TryTake(snapshotIndex, out Waiter? waiter))
@@ -70,7 +70,9 @@ internal sealed class AppliedWaiters(LogIndex applied)
     {
         public LogIndex Index { get; } = index;
 
-        /// <summary>Null of an applied entry: it is not known; null of a waiter: any will do.</summary>
+        /// <summary>
+        /// Completes the wait. A waiter that named a term fails unless <paramref name="applied"/> is known and equal to that term.
+        /// </summary>
         public void Complete(Term? applied)
         {
             if (term is null || term == applied)
@@ -79,7 +81,7 @@ internal sealed class AppliedWaiters(LogIndex applied)
             {
                 string found = applied?.ToString() ?? "unknown";
                 TrySetException(new OperationCanceledException(
-                    $"Another entry than that of term {term} was applied at index {Index} (its term: {found})."));
+                    $"Expected an entry of term {term} at index {Index}, but the applied entry's term is {found}."));
             }
         }
     }

@@ -2,14 +2,15 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Says when a follower is to acknowledge no more entries, since its state machine is too far behind: its log must not grow
-/// without bound.</summary>
+/// <summary>
+/// Backpressure on a follower: withholds acknowledgements while the state machine is too far behind, to bound the log's size.
+/// </summary>
 /// <remarks>
-/// <para>What is not applied cannot be dropped from the log. So where entries come faster than they are applied, the leader has to wait. It
-/// does when <see cref="FollowerProgress.WindowBytes"/> are in flight, and an entry is in flight until it is acknowledged.</para>
-/// <para>Counted is only what is committed and not applied. The state machine gets through that whatever the others do, so the wait ends.
-/// An entry that is not committed may need the answer of just this follower: to count it too could stop the group for good.</para>
-/// <para>Entries are counted when so many bytes have come in, not one by one. Threads: any.</para>
+/// <para>Unapplied entries cannot be compacted, so the leader has to wait when entries arrive faster than they are applied. The leader
+/// stops sending when <see cref="FollowerProgress.WindowBytes"/> are unacknowledged.</para>
+/// <para>Only committed, unapplied entries count. The state machine can apply those without any other replica, so the wait always ends.
+/// Counting uncommitted entries could deadlock the group, because their commit may need this follower's acknowledgement.</para>
+/// <para>The backlog is measured each time a sixteenth of the limit has arrived, not for each entry. The class is thread-safe.</para>
 /// </remarks>
 internal sealed class ApplyBacklog(RaftGroup group)
 {
@@ -21,7 +22,7 @@ internal sealed class ApplyBacklog(RaftGroup group)
     /// <summary>Whether acknowledgements are held back.</summary>
     public bool IsOver => Volatile.Read(ref _isOver) != 0;
 
-    /// <summary>Entries came in. To be called before they are acknowledged.</summary>
+    /// <summary>Accounts for received entries. Call this before acknowledging them.</summary>
     public void OnTaken(int bytes)
     {
         if (Interlocked.Add(ref _bytesSinceLook, bytes) < _lookBytes)
@@ -30,15 +31,15 @@ internal sealed class ApplyBacklog(RaftGroup group)
         if (!IsTooMuch())
             return;
         Interlocked.Exchange(ref _isOver, 1);
-        // Again: the apply loop may have caught up before it could see that it is waited for.
+        // Check again: the apply loop may have caught up before it could see the flag.
         if (!IsTooMuch())
             Volatile.Write(ref _isOver, 0);
     }
 
-    /// <summary>More is applied than before: what was held back is acknowledged, if that is enough.</summary>
+    /// <summary>Called when the applied index advances. Sends the withheld acknowledgements once the backlog is within the limit.</summary>
     public void OnApplied()
     {
-        // Between the write of the applied index and the look at the flag: see OnTaken.
+        // Orders the write of the applied index before the read of the flag. Pairs with the second check for received entries above.
         Interlocked.MemoryBarrier();
         if (!IsOver || IsTooMuch())
             return;
@@ -46,7 +47,7 @@ internal sealed class ApplyBacklog(RaftGroup group)
         group.Receiver.OnDurable();
     }
 
-    /// <summary>Counts what is committed and not applied.</summary>
+    /// <summary>Whether the committed, unapplied entries exceed the byte limit.</summary>
     public bool IsTooMuch()
     {
         LogIndex applied = group.Applying.Applied, committed = group.Log.Committed;
@@ -59,7 +60,7 @@ internal sealed class ApplyBacklog(RaftGroup group)
         }
         catch (Exception error) when (error is ArgumentOutOfRangeException or InvalidOperationException or IOException)
         {
-            return false;           // reset to a snapshot in this moment; or removed or failed, which others notice
+            return false;           // the log was just reset to a snapshot, removed, or has failed; handled elsewhere
         }
     }
 }

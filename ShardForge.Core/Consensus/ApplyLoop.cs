@@ -4,27 +4,31 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Feeds the state machine: committed entries in the order of the log, snapshots that came in, and between two batches the wishes
-/// for a copy of the state.</summary>
-/// <remarks>One loop, so the state machine gets one call at a time. <see cref="Wake"/> costs nothing where the loop is at work.</remarks>
+/// <summary>
+/// Drives the state machine: applies committed entries in log order, installs received snapshots, and serves requests for a snapshot
+/// between two batches.
+/// </summary>
+/// <remarks>
+/// Because there is a single loop, the state machine gets one call at a time. <see cref="Wake"/> is cheap while the loop is busy.
+/// </remarks>
 internal sealed class ApplyLoop(RaftGroup group, LogIndex recovered)
 {
     private readonly IReplicaLog _log = group.Log.Stored;
     private readonly WorkSignal _signal = new();
-    private RaftSnapshot? _recorded;        // counts in the log, and waits to be opened by the state machine
+    private RaftSnapshot? _recorded;        // recorded in the log, but not yet installed in the state machine
     private long _applied = recovered.Value;
 
     public LogIndex Applied => new(Volatile.Read(ref _applied));
 
-    /// <summary>Ends with the loop. Never fails.</summary>
+    /// <summary>Completes when the loop exits, and never faults.</summary>
     public Task Ended { get; private set; } = Task.CompletedTask;
 
     public void Start() => Ended = RunAsync();
 
-    /// <summary>There is something to do: more is committed, a copy is wished for, or the replica stops.</summary>
+    /// <summary>Signals new work: the commit index advanced, a snapshot was requested, or the replica is stopping.</summary>
     public void Wake() => _signal.Set();
 
-    /// <summary>The log begins behind a snapshot now: the state machine opens it next.</summary>
+    /// <summary>Has the state machine install a snapshot to which the log was just reset.</summary>
     public void Open(RaftSnapshot snapshot)
     {
         Volatile.Write(ref _recorded, snapshot);
@@ -45,7 +49,7 @@ internal sealed class ApplyLoop(RaftGroup group, LogIndex recovered)
                     continue;
                 }
 
-                // Without the token: closing wakes it too, which is cheaper than an exception per group.
+                // The wait takes no token: closing wakes the loop too, which is cheaper than an exception for each group.
                 if (!await group.Copier.TryWriteNextAsync(stopping).ConfigureAwait(false)
                     && !await TryApplyBatchAsync(stopping).ConfigureAwait(false))
                     await _signal.WaitAsync().ConfigureAwait(false);
@@ -53,7 +57,7 @@ internal sealed class ApplyLoop(RaftGroup group, LogIndex recovered)
         }
         catch (OperationCanceledException) when (stopping.IsCancellationRequested)
         {
-            // Closed.
+            // The replica was closed.
         }
         catch (Exception error)
         {
@@ -69,7 +73,7 @@ internal sealed class ApplyLoop(RaftGroup group, LogIndex recovered)
     {
         LogIndex applied = Applied;
         LogIndex committed = group.Log.Committed;
-        // A log that begins behind the applied index was just reset to a snapshot; that comes next.
+        // If the log starts after the applied index, it was just reset to a snapshot, which the loop installs next.
         if (committed <= applied || _log.CompactedIndex > applied)
             return false;
 
@@ -80,7 +84,7 @@ internal sealed class ApplyLoop(RaftGroup group, LogIndex recovered)
         }
         catch (ArgumentOutOfRangeException) when (_log.CompactedIndex > applied)
         {
-            return false;           // reset in this moment
+            return false;           // the log was just reset to a snapshot
         }
 
         using (lease)

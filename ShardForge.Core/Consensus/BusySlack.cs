@@ -1,26 +1,28 @@
 namespace ShardForge.Consensus;
 
-/// <summary>How much longer a busy node waits for signs of leaders, votes and answers: it learns from its own heartbeats that it is
-/// late.</summary>
+/// <summary>
+/// Extra time that an overloaded node adds to its election and request timeouts. The node detects overload from the lateness of its own
+/// heartbeat timer.
+/// </summary>
 /// <remarks>
-/// A node whose threads have more to do than they can hears its leaders late. If it stood for election then, for hundreds of groups, that
-/// would be more work still, and the votes would come too late as well: the nodes would do nothing but vote, for good. Leases do not grow
-/// with it (R04), so each node may have its own, which comes and goes.
-/// <para>Decides only, without a clock. Threads: one caller at a time.</para>
+/// An overloaded node processes its leaders' heartbeats late. Starting elections for hundreds of groups would add load, the votes would be
+/// late too, and the cluster would never leave the election storm. Leases do not grow with the slack (R04), so each node can choose its
+/// own.
+/// <para>The class has no clock and does no I/O. Calls must not overlap.</para>
 /// </remarks>
 internal sealed class BusySlack(TimeSpan electionTimeout)
 {
-    // More would not help: what takes longer is a node that stands still. And a vote that was split is repeated only after it.
+    // More slack would not help: a longer delay means a stalled node, and a split vote is only retried after the slack has passed.
     private readonly TimeSpan _slack = electionTimeout * 4;
     private TimeSpan _lateAt;
 
-    /// <summary>Zero on a node that keeps up.</summary>
+    /// <summary>The current slack, which is zero on a node that keeps up.</summary>
     public TimeSpan Value { get; private set; }
 
-    /// <summary>Notes a heartbeat.</summary>
-    /// <param name="gap">Time since the one before. As long as an election timeout, and followers have heard nothing for one.</param>
-    /// <param name="now">On a clock that never goes back.</param>
-    /// <returns>Whether <see cref="Value"/> is another one now.</returns>
+    /// <summary>Records a tick of the heartbeat timer.</summary>
+    /// <param name="gap">The time since the previous tick. A gap of an election timeout or more counts as overload.</param>
+    /// <param name="now">The time on a monotonic clock.</param>
+    /// <returns>Whether <see cref="Value"/> changed.</returns>
     public bool Note(TimeSpan gap, TimeSpan now)
     {
         TimeSpan before = Value;

@@ -5,44 +5,45 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>When this replica stands for election, and when it must help nobody to be elected since a leader has its lease from
-/// it.</summary>
+/// <summary>Controls when this replica starts an election, and when it must not vote because a leader's lease depends on it.</summary>
 /// <remarks>
-/// <para>The promise. A leader counts its lease (R04) from each answer of a follower, so the follower helps nobody else to be elected for
-/// that long. The library has such a protection too, but looks whether a leader was heard <em>before</em> it waits for its lock, and an
-/// append may be ahead in that queue: it could answer a leader and then help to elect another one inside that lease. Nor does it protect
-/// for long where this replica was told to stand for election: the time between two tries is the same field. So there is a promise of our
-/// own, and each side looks again after the lock. An accepted append promises, and then looks for a newer term; a granted vote, also the
-/// own one, has raised the term, and then looks for a promise. One of the two sees the other.</para>
-/// <para>The timer is the library's; its length is set here. Usually it is drawn by chance. It is short for the heir of a leader that
-/// handed over and for the preferred first leader of a new group (a campaign), and long for the others of a new group, so that the
-/// preferred one comes first.</para>
+/// <para>The lease promise. A leader counts its lease (R04) from each follower response, so the follower must not help elect anyone else
+/// for that long. DotNext's leader stickiness is not enough, for two reasons. First, DotNext checks for a recent leader <em>before</em> it
+/// waits for its lock, and an append may be ahead in the lock's queue, so it could answer a leader and then vote within that lease. Second,
+/// its protection time is the election timeout, which is very short during a campaign.</para>
+/// <para>So the promise is kept here, and both sides check again after the lock. An accepted append records the promise, then checks for a
+/// newer term. A granted vote, also one for the replica itself, raises the term, then checks for a promise. At least one sees the
+/// other.</para>
+/// <para>The election timer belongs to DotNext, but its timeout is set here and is normally random. A <em>campaign</em> is a period with a
+/// short timeout, for the target of a leadership transfer and for the preferred first leader of a new group. The other replicas of a new
+/// group get a long timeout, so that the preferred one wins.</para>
 /// </remarks>
 internal sealed class Candidacy(RaftGroup group)
 {
-    /// <summary>Time between the first tries of a replica that was told to stand for election. Later ones come after a quarter of the time
-    /// that it tries already: where many groups do so on a busy machine, their questions would keep it from opening those who are to
-    /// answer.</summary>
+    /// <summary>
+    /// The interval between the first attempts of a campaign. Later attempts wait a quarter of the campaign's age. Otherwise the vote
+    /// requests of many groups could keep a busy machine from opening the replicas that must answer them.
+    /// </summary>
     private const int CampaignMilliseconds = 10;
 
     private readonly long _openedAt = Stopwatch.GetTimestamp();
     private readonly long _leaseTicks = Ticks.Of(group.Options.LeaseDuration);
     private readonly Lock _gate = new();
 
-    /// <summary>Which leader's term was last answered, and when, by the stopwatch; under the lock.</summary>
+    /// <summary>The term of the leader that was last answered, and the stopwatch time of the answer. Guarded by the lock.</summary>
     private (Term Term, long At) _promise;
 
-    private long _letGoIn;                      // the term whose leader has handed over, as this replica was told
-    private int _settledElectionTimeout;        // not 0: another one is set for a while, and this is what to go back to
+    private long _letGoIn;                      // the last term whose leader announced a leadership transfer
+    private int _settledElectionTimeout;        // the timeout to restore after a temporary one, or 0
     private bool _isHeldBack, _hasElectionTimer;
     private long _campaignSince, _campaignUntil;
-    private TimeSpan? _slack;                   // that the election timeout was drawn with
+    private TimeSpan? _slack;                   // the slack included in the current election timeout
 
-    /// <summary>Ends when the library's timer was started anew as often as it was to be.</summary>
+    /// <summary>Completes when all requested restarts of DotNext's election timer are done.</summary>
     public Task TimerRestarted { get; private set; } = Task.CompletedTask;
 
     /// <summary>Starts the election timer.</summary>
-    /// <param name="isElected">This replica leads already.</param>
+    /// <param name="isElected">Whether this replica is already the leader.</param>
     public void Start(bool isElected)
     {
         lock (_gate)
@@ -60,7 +61,7 @@ internal sealed class Candidacy(RaftGroup group)
         }
     }
 
-    /// <summary>Draws the election timeout anew where the node's slack is another one; also the first time.</summary>
+    /// <summary>Picks a new random election timeout on the first call, and whenever the node's slack has changed.</summary>
     public void ApplySlack()
     {
         if (!LeaderElection.CanSteer)
@@ -82,11 +83,14 @@ internal sealed class Candidacy(RaftGroup group)
         }
     }
 
-    /// <summary>Whether this replica may vote: after a start nobody knows what it promised a leader before (R05).</summary>
+    /// <summary>
+    /// Whether this replica may vote. After a restart it waits for one lease duration, because its earlier promises are lost (R05).
+    /// </summary>
     public bool MayVote() => group.OpenedAs.IsNew || group.Members.View.IsAlone || Stopwatch.GetTimestamp() - _openedAt >= _leaseTicks;
 
-    /// <summary>Before a leader is answered that counts a lease from it. After it comes the look whether its term is still the
-    /// latest.</summary>
+    /// <summary>
+    /// Records the lease promise before a leader is answered. The caller must then check that the leader's term is still current.
+    /// </summary>
     public void Promise(Term term)
     {
         lock (_gate)
@@ -94,7 +98,7 @@ internal sealed class Candidacy(RaftGroup group)
             if (term < _promise.Term || IsLetGo(term))
                 return;
             _promise = (term, Stopwatch.GetTimestamp());
-            EndCampaignLocked();        // a hand-over of an earlier leader may have come beside the append
+            EndCampaignLocked();        // an earlier leader's transfer message may have raced with the append
             if (!_isHeldBack)
                 return;
             _isHeldBack = false;
@@ -102,8 +106,10 @@ internal sealed class Candidacy(RaftGroup group)
         }
     }
 
-    /// <summary>Whether a leader may have its lease from this replica (R04), or was answered since a moment: then it does not vote, nor for
-    /// itself.</summary>
+    /// <summary>
+    /// Whether a leader's lease may depend on this replica (R04), or a leader was answered at or after <paramref name="since"/>. If so, the
+    /// replica must not vote, even for itself.
+    /// </summary>
     public bool HasPromised(long since)
     {
         lock (_gate)
@@ -113,25 +119,27 @@ internal sealed class Candidacy(RaftGroup group)
         }
     }
 
-    /// <summary>This replica is about to raise its term and to vote for itself.</summary>
+    /// <summary>Called just before this replica increments its term and votes for itself.</summary>
     public void OnStands()
     {
         lock (_gate)
         {
-            // The time that the vote is given is the same field: from here on it is the usual one.
+            // DotNext uses the same field as the time limit of the vote, so restore the normal timeout now.
             EndCampaignLocked();
             _isHeldBack = false;
         }
     }
 
-    /// <summary>The leader of a term gives up, and names its heir: see <see cref="LeaderHandOver"/>.</summary>
+    /// <summary>
+    /// Handles a leadership transfer message, in which the leader steps down and names its successor. See <see cref="LeaderHandOver"/>.
+    /// </summary>
     public PeerBuffer OnHandOver(RaftHeader header, ReadOnlyMemory<byte> body)
     {
         if (body.Length < 8)
-            throw new InvalidDataException($"A hand-over of {body.Length} bytes; it has 8.");
+            throw new InvalidDataException($"Invalid leadership transfer message: {body.Length} bytes instead of 8.");
         ReplicaId heir = new(BinaryPrimitives.ReadUInt64LittleEndian(body.Span));
         Term term = group.Log.Stored.Term;
-        // Of another term, or from somebody who does not lead in this one: it would end a lease that is not the sender's (R04).
+        // Ignore a message from another term or from a non-leader: it would end a lease that is not the sender's (R04).
         if (header.Term == term && group.Feed.IsLeader(header.Sender, term) && MayVote())
         {
             Volatile.Write(ref _letGoIn, term.Value);
@@ -143,17 +151,21 @@ internal sealed class Candidacy(RaftGroup group)
         return RaftMessage.Answer(RaftMessageKind.HandOver, RaftAnswerCode.Ok, term);
     }
 
-    /// <summary>Whether the leader of a term has handed over: nothing of it counts any more.</summary>
+    /// <summary>
+    /// Whether the leader of <paramref name="term"/> has transferred its leadership, so that its messages must be ignored.
+    /// </summary>
     public bool IsLetGo(Term term) => Volatile.Read(ref _letGoIn) == term.Value;
 
-    /// <summary>Lets go of the leader of a term, so that this replica may vote at once.</summary>
+    /// <summary>
+    /// Clears DotNext's record of contact with the leader of <paramref name="term"/>, so that this replica may vote at once.
+    /// </summary>
     public void ForgetLeader(Term term)
     {
         if (LeaderElection.CanSteer && group.Log.Stored.Term == term)
             group.Election.ForgetLeaderContact();
     }
 
-    /// <summary>A try of a campaign begins: the next one comes later than this one did.</summary>
+    /// <summary>Called at the start of each election attempt. During a campaign, lengthens the wait before the next attempt.</summary>
     public void OnAsksForVotes()
     {
         lock (_gate)
@@ -172,8 +184,10 @@ internal sealed class Candidacy(RaftGroup group)
         }
     }
 
-    /// <summary>The timer's length is also how long a heard leader is protected: back to the usual before anything of a leader is
-    /// answered.</summary>
+    /// <summary>
+    /// Restores the normal election timeout. Call this before answering a leader, because the timeout is also how long DotNext refuses
+    /// votes after hearing a leader.
+    /// </summary>
     public void EndCampaign()
     {
         if (Volatile.Read(ref _settledElectionTimeout) == 0)
@@ -182,12 +196,12 @@ internal sealed class Candidacy(RaftGroup group)
             EndCampaignLocked();
     }
 
-    /// <summary>Stands for election now, in the place of the leader of a term.</summary>
+    /// <summary>Starts an election now, to succeed the leader of <paramref name="term"/>.</summary>
     private void TakeOver(Term term)
     {
         lock (_gate)
         {
-            // Another one may lead since the hand-over was looked at.
+            // A newer leader may have been elected since the transfer message was checked.
             if (_promise.Term > term)
                 return;
             BeginCampaignLocked();
@@ -203,8 +217,8 @@ internal sealed class Candidacy(RaftGroup group)
     }
 
     /// <summary>
-    /// Begins to wait for the leader with the present election timeout. The library's timer keeps the length with which the replica began
-    /// to follow, for as long as it does: where that was long for a while, the end of a leader would be noticed late for good.
+    /// Restarts the election timer with the current timeout. DotNext's timer keeps the timeout with which the replica became a follower, so
+    /// a temporarily long timeout would otherwise delay failover for as long as it follows.
     /// </summary>
     private void WaitAnewLocked()
     {
@@ -214,7 +228,7 @@ internal sealed class Candidacy(RaftGroup group)
         {
             await before.ConfigureAwait(false);
             await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-            // Whoever leads or stands for election has no such timer, and would give up.
+            // A leader or candidate has no such timer, and a restart would make it step down.
             if (group.Election.IsFollowing)
                 await RestartTimerAsync().ConfigureAwait(false);
         }
@@ -222,7 +236,7 @@ internal sealed class Candidacy(RaftGroup group)
 
     private async Task RestartTimerAsync()
     {
-        // Started beside the first one, a second timer would run for good.
+        // A restart before the first start would leave a second timer running forever.
         if (!Volatile.Read(ref _hasElectionTimer))
             return;
         try
@@ -231,12 +245,14 @@ internal sealed class Candidacy(RaftGroup group)
         }
         catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException)
         {
-            // Closing.
+            // The replica is closing.
         }
     }
 
-    /// <summary>A new replica that is not the preferred leader lets that one come first, also where nodes open slowly. Over with the first
-    /// leader it hears.</summary>
+    /// <summary>
+    /// Lengthens the timeout of a new replica so that the preferred leader wins, even if nodes open slowly. The delay ends when any leader
+    /// is heard.
+    /// </summary>
     private void HoldBackLocked()
     {
         if (!LeaderElection.CanSteer)
@@ -246,7 +262,7 @@ internal sealed class Candidacy(RaftGroup group)
         group.Election.ElectionTimeoutMilliseconds = _settledElectionTimeout + (2 * (int)group.Node.PatienceMax.TotalMilliseconds);
     }
 
-    /// <summary>Stands for election as soon as possible, again and again for a while, until somebody leads.</summary>
+    /// <summary>Starts a campaign: elections are retried quickly until there is a leader, or for a limited time.</summary>
     private void BeginCampaignLocked()
     {
         if (!LeaderElection.CanSteer)

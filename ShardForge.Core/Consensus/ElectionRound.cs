@@ -2,10 +2,11 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge.Consensus;
 
-/// <summary>One round of (pre-)votes. Ends the wait for those who are silent as soon as the others have decided.</summary>
-/// <remarks>The library waits for every member's answer, and calls a round lost in which one is still missing at the end of the candidate's
-/// time: one node that hangs would cost two time limits per election, or every election. A majority of answers decides as well as
-/// all.</remarks>
+/// <summary>Counts the responses of one vote or pre-vote round, and cancels the outstanding requests once the result is certain.</summary>
+/// <remarks>
+/// DotNext waits for every member, and treats the round as lost if a response is still missing at the candidate's timeout. One hung node
+/// could therefore delay or prevent every election.
+/// </remarks>
 [SuppressMessage(
     "Design", "CA1001", Justification = "The source has no timer and no wait handle; late callers may still look at its token.")]
 internal sealed class ElectionRound(RaftMessageKind kind, Term term, int memberCount)
@@ -16,7 +17,9 @@ internal sealed class ElectionRound(RaftMessageKind kind, Term term, int memberC
 
     public CancellationToken Decided => _decided.Token;
 
-    /// <summary>Whether this round is the one that asks the member now; each is asked once in a round.</summary>
+    /// <summary>
+    /// Adds a vote request to this round. Returns false if it belongs to another round; each member is asked once in a round.
+    /// </summary>
     public bool TryJoin(RaftMessageKind askedKind, Term askedTerm, ReplicaId member)
     {
         if (askedKind != kind || askedTerm != term)

@@ -2,20 +2,24 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Places in a log of the entries that a follower is to get by a round. Their bytes are read when they are sent: a round names
-/// some also for a follower that is down.</summary>
+/// <summary>
+/// The index range of the entries for one follower in a replication round. The entries are read only when they are sent, because a round
+/// also computes a range for followers that are down.
+/// </summary>
 internal readonly struct EntryRange
 {
-    /// <summary>Entries of one append, at most. They are counted for each round and each follower, also for one that is down.</summary>
+    /// <summary>
+    /// The most entries in one append. The limit bounds the cost of sizing a range, which is paid for each follower in every round.
+    /// </summary>
     public const int CountMax = 1_024;
 
     private readonly IReplicaLog? _log;
     private readonly LogIndex _first;
 
-    /// <param name="log">Where they are.</param>
-    /// <param name="first">The first of them.</param>
-    /// <param name="count">How many.</param>
-    /// <param name="isCapped">Cut short of what the round covers: the next one should follow at once.</param>
+    /// <param name="log">The log that holds the entries.</param>
+    /// <param name="first">The index of the first entry.</param>
+    /// <param name="count">The number of entries.</param>
+    /// <param name="isCapped">Whether a size limit shortened the range, so that another round should follow at once.</param>
     public EntryRange(IReplicaLog log, LogIndex first, int count, bool isCapped)
         : this(log, first, count)
     {
@@ -35,15 +39,15 @@ internal readonly struct EntryRange
 
     public bool IsCapped { get; }
 
-    /// <summary>There is nothing to read any more: the entries are compacted.</summary>
+    /// <summary>Whether the entries were compacted and can no longer be read.</summary>
     public bool IsGone => _log is null && Count > 0;
 
-    /// <summary>Places of entries that are compacted.</summary>
+    /// <summary>Creates a range of entries that were compacted.</summary>
     public static EntryRange Gone(LogIndex first, LogIndex last) => new(null, first, checked((int)(last.Value - first.Value + 1)));
 
-    /// <summary>Reads them.</summary>
-    /// <returns>What holds the bytes; null where there are none.</returns>
-    /// <exception cref="ArgumentOutOfRangeException">The log does not have them any more.</exception>
+    /// <summary>Reads the entries from the log.</summary>
+    /// <returns>A lease on the entries, or null if the range is empty or compacted.</returns>
+    /// <exception cref="ArgumentOutOfRangeException">The log no longer has the entries.</exception>
     public ReplicaLogLease? Read()
     {
         if (_log is null)

@@ -5,34 +5,37 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>The follower's side of an entry's way: takes what a leader sends, and answers when it is durable here.</summary>
+/// <summary>The follower's side of log replication: appends the leader's entries, and acknowledges them once they are durable.</summary>
 /// <remarks><code>
-/// entries without rounds   Take     ─► log ─► (flush) ─► OnDurable ─► the answer: "taken up to ..."
-/// entries by a round       OnAppend ─► the library's lock ─► log ─► (flush) ─► the answer
-/// heartbeats               OnBeat   ─► the library: a leader was heard ─► a promise ─► the answer: "heard"
+/// pipelined entries   append ─► (fsync) ─► OnDurable ─► acknowledgement: "durable up to ..."
+/// replication round   DotNext's lock ─► append ─► (fsync) ─► response
+/// heartbeat           DotNext resets its timer ─► lease promise ─► response
 /// </code>
-/// Why the first way is safe: <see cref="EntrySender"/>.</remarks>
+/// <see cref="EntrySender"/> explains why pipelining without DotNext's lock is safe.
+/// </remarks>
 internal sealed class EntryReceiver(RaftGroup group)
 {
-    /// <summary>Before a round is answered whose entries were not taken: the leader sends them again.</summary>
+    /// <summary>
+    /// The delay before answering a round whose entries were dropped because of the apply backlog. The leader then resends them.
+    /// </summary>
     private static readonly TimeSpan s_backlogPause = TimeSpan.FromMilliseconds(20);
 
     private readonly IReplicaLog _log = group.Log.Stored;
     private readonly Lock _gate = new();
 
-    /// <summary>Entries that were taken without a round, from whom, and up to where that was answered; under the lock.</summary>
+    /// <summary>The last pipelined entry received, its sender, and the index acknowledged so far. Guarded by the lock.</summary>
     private (Term Term, ReplicaId Leader, string NodeId, long Last, long Answered) _owed;
 
-    private long _toldCommit;               // under the lock: committed, and committed here as soon as it is durable here
+    private long _toldCommit;               // the leader's commit index, adopted as entries become durable; under the lock
     private long _timerRefreshedAt;
 
-    /// <summary>A leader sends entries by a round.</summary>
+    /// <summary>Handles the AppendEntries request of a replication round.</summary>
     public async ValueTask<PeerBuffer> OnAppendAsync(RaftHeader header, ReadOnlyMemory<byte> body)
     {
         RaftAppendHead head = RaftMessage.ReadAppend(body, out ReplicaLogEntry[] entries, out int count, out _);
         try
         {
-            // Late: sent before it let this replica go, which may vote, or stand for election, in this moment.
+            // The leader sent this before it transferred leadership. This replica may already be voting or campaigning.
             if (group.Candidacy.IsLetGo(header.Term))
                 return Answer(_log.Term, RaftAppendResult.Rejected, group.Log.Committed);
             if (header.Term >= _log.Term)
@@ -40,13 +43,13 @@ internal sealed class EntryReceiver(RaftGroup group)
 
             if (count > 0 && group.Backlog.IsTooMuch())
             {
-                // The leader is followed, and gets no further with its entries for now.
+                // Treat the request as a heartbeat: keep following the leader, but drop its entries for now.
                 await Task.Delay(s_backlogPause, group.Stopping).ConfigureAwait(false);
                 count = 0;
             }
 
-            // Not stopped with the link: who sent it may be gone when the log has taken it in, and members that came with it count all the
-            // same (R39). Without them this replica would ask for no votes, and nobody would send them again.
+            // A broken link must not cancel this. A configuration entry takes effect once it is appended (R39), even if its sender is gone.
+            // Without the membership switch this replica might never ask for votes, and nobody would resend the entry.
             AppendOutcome outcome = await group.Election.OnAppendAsync(
                 header.Sender, header.Term, entries.AsMemory(0, count), head.Previous, head.PreviousTerm,
                     group.Stopping).ConfigureAwait(false);
@@ -69,15 +72,15 @@ internal sealed class EntryReceiver(RaftGroup group)
 
             if (outcome.Result == RaftAppendResult.Rejected)
             {
-                // The leader is told what certainly agrees with its log, not what this one ends with: it finds the place in one step.
+                // Return an index that certainly matches the leader's log, so that the leader finds the match point in one step.
                 LogIndex committed = group.Log.Committed;
                 return Answer(outcome.Term, outcome.Result, outcome.Last < committed ? outcome.Last : committed);
             }
 
-            // What lies behind the entries of the round was not compared with the leader's log.
+            // Entries after those of this request were not compared with the leader's log.
             LogIndex end = new(head.Previous.Value + count), last = outcome.Last < end ? outcome.Last : end;
-            // Without entries, a round names one that was taken otherwise and may not be on the disk yet: the leader is followed, but that
-            // must not count towards commit.
+            // An empty round may refer to a pipelined entry that is not durable yet. Accept the leader, but report only the durable index,
+            // so that the entry does not count towards a commit.
             return isAccepted && last > durable
                 ? Answer(outcome.Term, RaftAppendResult.Replicated, durable)
                 : Answer(outcome.Term, outcome.Result, last);
@@ -89,7 +92,7 @@ internal sealed class EntryReceiver(RaftGroup group)
         }
     }
 
-    /// <summary>Entries that another node sends as the leader of a term, without a round; all of it in so many bytes.</summary>
+    /// <summary>Appends pipelined entries from the leader. <paramref name="bytes"/> is their total encoded size.</summary>
     public void Take(in RaftHeader header, string nodeId, in RaftAppendHead head, ReadOnlyMemory<ReplicaLogEntry> entries, int bytes)
     {
         if (!TryTake(header, head, entries))
@@ -104,7 +107,7 @@ internal sealed class EntryReceiver(RaftGroup group)
             if (!entries.IsEmpty)
             {
                 bool isSame = _owed.Term == header.Term && _owed.Leader == header.Sender;
-                // What it sends again it has not heard of.
+                // If the leader resends entries, it did not get their acknowledgement, so acknowledge them again.
                 long answered = isSame ? Math.Min(_owed.Answered, head.Previous.Value) : head.Previous.Value;
                 _owed = (header.Term, header.Sender, nodeId, isSame ? Math.Max(_owed.Last, last) : last, answered);
             }
@@ -116,12 +119,13 @@ internal sealed class EntryReceiver(RaftGroup group)
         RefreshElectionTimer(header);
     }
 
-    /// <summary>The leader is there: it is answered after the library knows, which then helps nobody else to be elected for an election
-    /// timeout (R04).</summary>
-    /// <param name="header">From the leader.</param>
-    /// <param name="nodeId">Its node.</param>
-    /// <param name="sentAt">What is answered.</param>
-    /// <param name="commit">Committed; the leader knows, in its term, that this replica has everything up to there, durably.</param>
+    /// <summary>
+    /// Handles a heartbeat. The response is sent only after DotNext has seen it and so refuses votes for an election timeout (R04).
+    /// </summary>
+    /// <param name="header">The leader's message header.</param>
+    /// <param name="nodeId">The leader's node.</param>
+    /// <param name="sentAt">The leader's send time, which the response echoes.</param>
+    /// <param name="commit">A committed index that the leader knows, in its term, to be durable on this replica.</param>
     public void OnBeat(in RaftHeader header, string nodeId, long sentAt, LogIndex commit)
     {
         if (!IsFromLeader(header))
@@ -131,8 +135,10 @@ internal sealed class EntryReceiver(RaftGroup group)
         _ = HearAsync(header, nodeId, sentAt);                  // ends soon, and never fails
     }
 
-    /// <summary>What of the log became durable counts: towards commit where this replica leads, as an answer where it follows. On the log's
-    /// thread, or where entries came in.</summary>
+    /// <summary>
+    /// Reacts to a new durable index: a leader tries to commit, and a follower acknowledges. Runs on the log thread, or on the thread that
+    /// received entries.
+    /// </summary>
     public void OnDurable()
     {
         if (group.Leader.Current is { } leadership)
@@ -146,8 +152,8 @@ internal sealed class EntryReceiver(RaftGroup group)
         long last, commit;
         lock (_gate)
         {
-            // After the look at what was taken, which is in the log by then: read before, it could be of entries that were cut off to make
-            // room for these.
+            // Read the durable index under the lock, when the received entries are already in the log. Read earlier, it could refer to
+            // entries that were since truncated and replaced by these.
             long durable = _log.DurableIndex.Value;
             Term term = _log.Term;
             commit = Math.Min(_toldCommit, durable);
@@ -173,7 +179,9 @@ internal sealed class EntryReceiver(RaftGroup group)
             AnswerTaken(header, nodeId, new LogIndex(last));
     }
 
-    /// <summary>A leader tells what is committed, with entries after which this log is that leader's up to the last of them.</summary>
+    /// <summary>
+    /// Records the leader's commit index, capped at the message's last entry, up to which the two logs are known to match.
+    /// </summary>
     private void HearOfCommit(in RaftAppendHead head, int count)
     {
         lock (_gate)
@@ -183,7 +191,7 @@ internal sealed class EntryReceiver(RaftGroup group)
 
     private bool TryTake(in RaftHeader header, in RaftAppendHead head, ReadOnlyMemory<ReplicaLogEntry> entries)
     {
-        // Members change by rounds only: a follower switches to a configuration before it answers it (R39).
+        // Configuration entries travel only in rounds, because a follower must switch to a configuration before it acknowledges it (R39).
         if (!IsFromLeader(header) || EntrySender.UpToConfiguration(entries).Length < entries.Length)
             return false;
         try
@@ -192,7 +200,7 @@ internal sealed class EntryReceiver(RaftGroup group)
         }
         catch (OverloadedException)
         {
-            return false;           // the disk is full; it passes
+            return false;           // the disk is full, which is transient
         }
         catch (Exception error)
         {
@@ -201,8 +209,7 @@ internal sealed class EntryReceiver(RaftGroup group)
         }
     }
 
-    /// <summary>Entries are a sign of life: under load, when heartbeats may come late, they keep this replica from standing for
-    /// election.</summary>
+    /// <summary>Treats entries as a heartbeat, so that late heartbeats under load do not start an election.</summary>
     private void RefreshElectionTimer(in RaftHeader header)
     {
         long now = Stopwatch.GetTimestamp(), before = Volatile.Read(ref _timerRefreshedAt);
@@ -215,7 +222,7 @@ internal sealed class EntryReceiver(RaftGroup group)
         try
         {
             Term term = await group.Election.OnHeartbeatAsync(header.Sender, header.Term, group.Stopping).ConfigureAwait(false);
-            // Its leader has let this replica go meanwhile: what arrived before that must not count after it.
+            // The leader transferred its leadership meanwhile, so this heartbeat must not block votes.
             if (group.Candidacy.IsLetGo(header.Term))
                 group.Candidacy.ForgetLeader(header.Term);
             else if (nodeId is not null && term <= header.Term)
@@ -223,15 +230,15 @@ internal sealed class EntryReceiver(RaftGroup group)
         }
         catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or IOException or UnreachableException)
         {
-            // Closing, or stopped, which others have noticed.
+            // The replica is closing or has stopped, which is handled elsewhere.
         }
     }
 
     private void AnswerBeat(in RaftHeader header, string nodeId, long sentAt)
     {
-        // First the promise, then the look for a newer term: see Candidacy.
+        // Record the promise first, then check for a newer term (see Candidacy).
         group.Candidacy.Promise(header.Term);
-        // What was answered is not told again: a leader that still waits for it has lost the answer, and is to notice.
+        // Report only entries that are not acknowledged yet. If an acknowledgement was lost, the leader then sees a stall and probes.
         long taken;
         lock (_gate)
             taken = _owed.Term == header.Term && _owed.Leader == header.Sender && _owed.Last > _owed.Answered ? _owed.Last : 0;

@@ -3,43 +3,47 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Sends a leader's entries to the followers that are level: many messages in flight to each, and one message a node for all
-/// groups.</summary>
+/// <summary>
+/// Pipelines a leader's entries to up-to-date followers. Many messages are in flight to each follower, and all groups share the messages to
+/// a node.
+/// </summary>
 /// <remarks><code>
-/// leader    TryPropose ─► log ─┬─► (flush) ──────────────────────────────────────────────────────► LeaderRole.Commit
-///                              └─► RaftShipping ─► Ship ═╗                              ╔═► OnTaken ─┘
-/// follower                       EntryReceiver.Take ◄════╝ ─► log ─► (flush) ─► answer ═╝
+/// leader    TryPropose ─► log ─┬─► (fsync) ──────────────────────────────────────────────────────► LeaderRole.Commit
+///                              └─► RaftShipping ─► Ship ═╗                              ╔═► ack ─────┘
+/// follower                       EntryReceiver ◄═════════╝ ─► log ─► (fsync) ─► answer ═╝
 /// </code>
-/// <para>Elections, followers that are behind, and changes of members go by the library's rounds (<see cref="FollowerRounds"/>), which
-/// carry no entries for a follower that is <see cref="FollowerState.Replicating"/>. Only heartbeats and rounds renew leases: who takes
-/// entries promises nothing.</para>
-/// <para>Why it is safe. (1) A follower takes entries only in the term they were sent in, decided in one critical section with the append:
-/// a vote raises the log's term first and looks at the log's end after, so what was taken is what the candidate is measured by. (2) A
-/// follower takes only what continues its log, or is there already, and truncates nothing. (3) It answers what is durable, if its term is
-/// still that one when it looked: a successor of the leader cuts off nothing before the term is raised. (4) The leader commits what a
-/// majority has durably, itself always included, in its own term only, and nothing else commits; it looks whether it still leads after it
-/// has read how far its own log is durable.</para>
+/// <para>New leaders, lagging followers and membership changes use DotNext's replication rounds (<see cref="FollowerRounds"/>), which carry
+/// no entries for a follower in state <see cref="FollowerState.Replicating"/>. Only heartbeats and rounds renew the lease; a pipelined
+/// append promises nothing.</para>
+/// <para>Pipelining is safe for four reasons. (1) A follower accepts entries only in the sender's term, checked in the same critical
+/// section as the append. A vote raises the term before it reads the end of the log, so the candidate is compared with every accepted
+/// entry. (2) A follower accepts only entries that extend its log or are already in it, and never truncates. (3) A follower acknowledges a
+/// durable index only if the term was unchanged after it read that index; a newer leader truncates nothing before the term is raised. (4)
+/// The leader commits only entries of its own term that are durable on a majority including itself, and checks that it still leads after
+/// reading its own durable index. Nothing else commits.</para>
 /// </remarks>
 internal sealed class EntrySender(RaftGroup group)
 {
-    /// <summary>Payload of one part of a message; an entry that is larger travels alone.</summary>
+    /// <summary>The payload limit of one part of a shipment. A larger entry gets a part to itself.</summary>
     private const int ShipmentBytesMax = 32 * 1024;
 
     private readonly IReplicaLog _log = group.Log.Stored;
-    private long _toldCommit;               // the highest commit index that left for a follower
-    private int _isDue;                     // 1: it is in the next turn of RaftShipping
+    private long _toldCommit;               // the highest commit index sent to any follower
+    private int _isDue;                     // 1 while queued for the next send pass of RaftShipping
 
     /// <summary>The highest commit index that was sent to a follower.</summary>
     public LogIndex ToldCommit => new(Volatile.Read(ref _toldCommit));
 
-    /// <summary>False: it is in the next turn already.</summary>
+    /// <summary>Marks the group as queued for the next send pass. Returns false if it was already queued.</summary>
     public bool TryBecomeDue() => Interlocked.Exchange(ref _isDue, 1) == 0;
 
-    /// <summary>Sends the followers what they have not got, as far as that goes without rounds, and has a round begun for the others. In a
-    /// turn of <see cref="RaftShipping"/>.</summary>
+    /// <summary>
+    /// Sends new entries to the pipelined followers, and starts a replication round for the others. Called in a send pass of
+    /// <see cref="RaftShipping"/>.
+    /// </summary>
     public void Ship(RaftShipping shipping)
     {
-        // Before the look at what there is, so that what comes after it gets a turn of its own.
+        // Clear the flag before reading the log, so that an entry appended later queues the group again.
         Interlocked.Exchange(ref _isDue, 0);
         if (group.Leader.Current is not { } leadership || group.IsStopped)
             return;
@@ -61,7 +65,7 @@ internal sealed class EntrySender(RaftGroup group)
         }
         catch (OutOfMemoryException)
         {
-            // As if it had been lost on its way: that is noticed, and a round sends it again.
+            // Treat the message as lost: the stall is detected, and a round resends the entries.
             group.Node.Shipping.Add(this);
         }
         catch (Exception error)
@@ -70,7 +74,9 @@ internal sealed class EntrySender(RaftGroup group)
         }
     }
 
-    /// <summary>What a follower says to have taken, durably; 0: it refused.</summary>
+    /// <summary>
+    /// Handles a follower's acknowledgement. <paramref name="last"/> is its durable index, or 0 if it rejected the entries.
+    /// </summary>
     public void OnTaken(in RaftHeader header, LogIndex last, bool hasRoom)
     {
         if (group.Leader.Current is not { } leadership || leadership.Term != header.Term
@@ -103,7 +109,7 @@ internal sealed class EntrySender(RaftGroup group)
         return commit;
     }
 
-    /// <summary>False: that was all, for now.</summary>
+    /// <summary>Sends one part to a follower. Returns false if nothing more can be sent now.</summary>
     private bool ShipNext(RaftShipping shipping, RaftLeadership leadership, RaftPeer peer, Follower follower)
     {
         LogIndex last = _log.LastIndex, commit = group.Log.Committed;
@@ -122,14 +128,14 @@ internal sealed class EntrySender(RaftGroup group)
             }
             catch (ArgumentOutOfRangeException)
             {
-                return LeaveToRound(follower);       // cut off or compacted in this moment
+                return LeaveToRound(follower);       // just truncated or compacted
             }
 
             if (entries.IsEmpty)
-                return LeaveToRound(follower);       // members change by rounds
+                return LeaveToRound(follower);       // configuration entries travel only in rounds
         }
 
-        // Before anything of another leader is appended it is over: what was read before this look is this one's.
+        // A leadership ends before any entry of another leader is appended, so if it is not over, the entries just read are ours.
         if (leadership.IsOver)
             return false;
         int bytes = RaftShipment.BytesOf(entries.Span);
@@ -152,10 +158,10 @@ internal sealed class EntrySender(RaftGroup group)
     {
         long before = Volatile.Read(ref _toldCommit);
         if (commit.Value > before)
-            Interlocked.CompareExchange(ref _toldCommit, commit.Value, before);       // somebody else's higher one is as good
+            Interlocked.CompareExchange(ref _toldCommit, commit.Value, before);       // losing the race to another update is harmless
     }
 
-    /// <summary>The entries before the first one that changes the members.</summary>
+    /// <summary>Returns the entries before the first configuration entry.</summary>
     public static ReadOnlyMemory<ReplicaLogEntry> UpToConfiguration(ReadOnlyMemory<ReplicaLogEntry> entries)
     {
         for (int i = 0; i < entries.Length; i++)
@@ -167,7 +173,7 @@ internal sealed class EntrySender(RaftGroup group)
         return entries;
     }
 
-    // A round brings the follower to where it can replicate again.
+    // Stops pipelining to the follower until a replication round has brought it up to date.
     private static bool LeaveToRound(Follower follower)
     {
         follower.Probe();

@@ -1,33 +1,36 @@
 namespace ShardForge.Consensus;
 
-/// <summary>What a leader knows, in its term, of one of the others: how far its log is, when it was last heard, whether its disk has
-/// room.</summary>
-/// <remarks>Threads: any. <see cref="FollowerProgress"/> decides, under the lock; what each proposal and each look at the lease needs is
-/// read without.</remarks>
+/// <summary>
+/// The leader's view of one follower during a term: its replication progress, its last response, and whether its disk is full.
+/// </summary>
+/// <remarks>
+/// This is a thread-safe wrapper around <see cref="FollowerProgress"/>. The values that every proposal and lease check needs are read
+/// without the lock.
+/// </remarks>
 internal sealed class Follower
 {
     private readonly Lock _gate = new();
     private readonly FollowerProgress _progress = new();
-    private int _state;             // this and the next one: copies of what _progress has
+    private int _state;             // _state and _matched mirror _progress for lock-free reads
     private long _matched;
     private long _answeredSend;
     private bool _hasNoRoom;
 
     public FollowerState State => (FollowerState)Volatile.Read(ref _state);
 
-    /// <summary>Whether it gets entries without rounds.</summary>
+    /// <summary>Whether entries are pipelined to the follower.</summary>
     public bool IsReplicating => State == FollowerState.Replicating;
 
-    /// <summary>What it is known to have, durably; 0 until it took an append in this term.</summary>
+    /// <summary>The follower's durable match index, or 0 until it has accepted an append in this term.</summary>
     public LogIndex Matched => new(Volatile.Read(ref _matched));
 
-    /// <summary>When the latest of the messages left that it answered, on the stopwatch; 0: none in this term.</summary>
+    /// <summary>The stopwatch time at which the newest answered request was sent, or 0 if none was answered in this term.</summary>
     public long AnsweredSend => Volatile.Read(ref _answeredSend);
 
-    /// <summary>Whether its disk is full (R34). One that did not say has room.</summary>
+    /// <summary>Whether the follower reported a full disk (R34).</summary>
     public bool HasNoRoom => Volatile.Read(ref _hasNoRoom);
 
-    /// <summary>It answered, in this term, what was sent at a moment.</summary>
+    /// <summary>Records that the follower answered, in this term, a request sent at <paramref name="sentAt"/>.</summary>
     public void OnAnswered(long sentAt)
     {
         long before = Volatile.Read(ref _answeredSend);
@@ -63,7 +66,9 @@ internal sealed class Follower
         }
     }
 
-    /// <summary>Back to probes for some time, if something is in flight of which nothing was heard since a moment.</summary>
+    /// <summary>
+    /// Falls back to probing until <paramref name="until"/> if entries in flight have made no progress since <paramref name="since"/>.
+    /// </summary>
     public void ProbeIfStalled(long since, long until)
     {
         lock (_gate)

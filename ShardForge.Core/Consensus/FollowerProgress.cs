@@ -1,50 +1,51 @@
 namespace ShardForge.Consensus;
 
-/// <summary>How far the log of one follower is, as the leader of a term knows it, and what the leader sends it next. Decides only: no lock,
-/// clock or link.</summary>
+/// <summary>
+/// The state machine that tracks one follower's log during a term and decides what the leader sends next. It has no lock, clock or I/O.
+/// </summary>
 /// <remarks><code>
 ///                 an append was answered, and little is missing
 ///   Probing ─────────────────────────────────────────────────────► Replicating
 ///    ▲    ▲                                                         │      │
-///    │    └──── refused, lost on the way, or silent for too long ───┘      │ the entries that it needs
-///    │                                                                     │ are gone from the leader's log
-///    └──────── installed, or given up ──── ReceivingSnapshot ◄─────────────┘ (from Probing just so)
+///    │    └──── rejected, lost, or silent for too long ─────────────┘      │ the entries that it needs
+///    │                                                                     │ were compacted
+///    └──────── installed, or abandoned ─── ReceivingSnapshot ◄─────────────┘ (also from Probing)
 ///
-///   the leader's log     ── has them, durably ──┬── in flight ──┬── not sent yet ──►       while Replicating
+///   the leader's log     ── durable there ──────┬── in flight ──┬── not sent yet ──►       while Replicating
 ///                                            Matched          Next
 /// </code>
-/// <para>Replicating is the fast way: many messages are in flight, and none waits for the answer to the one before. Nothing is repaired on
-/// it. Whatever did not go as expected ends it, and probes, one at a time, find out where the follower is. So a message may be lost, late
-/// or doubled.</para>
-/// <para>A large entry travels in several frames, and a message that is sent after it may arrive before it: nothing follows until it is
-/// answered.</para>
-/// <para>Times are numbers that the caller reads off its clock; they are only compared. Threads: one at a time, see
-/// <see cref="Follower"/>.</para>
+/// <para>Replicating is the fast path (pipelining): a message does not wait for the previous response. The fast path repairs nothing.
+/// Anything unexpected falls back to probing, where one append at a time finds the follower's position, so messages may be lost, late or
+/// duplicated.</para>
+/// <para>A large entry spans several frames and could be overtaken by a later message, so nothing is sent until it is acknowledged.</para>
+/// <para>Times come from the caller's clock and are only compared. Calls must not overlap; see <see cref="Follower"/>.</para>
 /// </remarks>
 internal sealed class FollowerProgress
 {
-    /// <summary>Bytes in flight to one follower of one group, beyond which the next entries wait for an answer.</summary>
+    /// <summary>The flow-control window: with this many unacknowledged bytes in flight to a follower, further entries wait.</summary>
     public const int WindowBytes = 1024 * 1024;
 
     private readonly Queue<(LogIndex Last, int Bytes)> _inFlight = [];
     private long _inFlightBytes;
-    private LogIndex _sentCommit;           // the highest commit index that it was told
-    private LogIndex _largeInFlight;        // a large entry that is not answered; 0: none
-    private LogIndex _taken;                // what it said last to have taken, durable or not
-    private long _movedAt;                  // when something of what is in flight was last heard of
+    private LogIndex _sentCommit;           // the highest commit index sent to the follower
+    private LogIndex _largeInFlight;        // the index of an unacknowledged large entry, or 0
+    private LogIndex _taken;                // the last index reported as received, durable or not
+    private long _movedAt;                  // when the entries in flight last made progress
     private long _probesUntil;
 
     public FollowerState State { get; private set; }
 
-    /// <summary>Everything up to here is in its log, durably, as it is in the leader's. Never falls within a term. 0: nothing is known
-    /// yet.</summary>
+    /// <summary>
+    /// Raft's matchIndex: the follower's log is durable and equal to the leader's up to here. It starts at 0 and never decreases within a
+    /// term.
+    /// </summary>
     public LogIndex Matched { get; private set; }
 
-    /// <summary>The entry to send next; 0 but for <see cref="FollowerState.Replicating"/>.</summary>
+    /// <summary>Raft's nextIndex: the next entry to send. It is 0 unless the state is <see cref="FollowerState.Replicating"/>.</summary>
     public LogIndex Next { get; private set; }
 
-    /// <summary>A probe has shown where the follower is: from now on it is sent what follows.</summary>
-    /// <returns>False: it is not probed, or must be for some time yet.</returns>
+    /// <summary>Starts pipelining after a probe has found the follower's position.</summary>
+    /// <returns>False if the follower is not being probed, or must stay in that state for longer.</returns>
     public bool TryReplicate(long now)
     {
         if (State != FollowerState.Probing || now < _probesUntil)
@@ -57,7 +58,7 @@ internal sealed class FollowerProgress
         return true;
     }
 
-    /// <summary>Something went wrong on the fast way: back to probes, at least until a moment (0: as long as they take).</summary>
+    /// <summary>Falls back to probing, at least until the time <paramref name="until"/> (0 for no minimum).</summary>
     public void Probe(long until)
     {
         _probesUntil = until;
@@ -65,21 +66,23 @@ internal sealed class FollowerProgress
             Leave(FollowerState.Probing);
     }
 
-    /// <summary>What the follower needs is gone from the log: it gets a copy of the state, and nothing else meanwhile.</summary>
+    /// <summary>
+    /// Starts sending a snapshot, because the entries that the follower needs were compacted. No entries are sent meanwhile.
+    /// </summary>
     public void BeginSnapshot() => Leave(FollowerState.ReceivingSnapshot);
 
-    /// <summary>The copy was installed, or given up.</summary>
+    /// <summary>Returns to probing after the snapshot was installed or abandoned.</summary>
     public void EndSnapshot()
     {
         if (State == FollowerState.ReceivingSnapshot)
             Leave(FollowerState.Probing);
     }
 
-    /// <summary>From where on to send now.</summary>
-    /// <param name="last">End of the leader's log.</param>
-    /// <param name="commit">What is committed.</param>
-    /// <param name="next">The entry to begin with; behind <paramref name="last"/> where there is only a commit index to tell.</param>
-    /// <returns>False: there is nothing to send, or no room for it in flight.</returns>
+    /// <summary>Decides whether to send now, and from which index.</summary>
+    /// <param name="last">The last index of the leader's log.</param>
+    /// <param name="commit">The leader's commit index.</param>
+    /// <param name="next">The first entry to send. It is after <paramref name="last"/> if only the commit index is new.</param>
+    /// <returns>False if there is nothing to send, or the window is full.</returns>
     public bool TryNext(LogIndex last, LogIndex commit, out LogIndex next)
     {
         next = Next;
@@ -88,9 +91,10 @@ internal sealed class FollowerProgress
         return Next <= last ? _inFlightBytes < WindowBytes : commit > _sentCommit;
     }
 
-    /// <summary>Entries from <paramref name="next"/> to <paramref name="last"/> are about to leave; none where <paramref name="last"/> lies
-    /// before.</summary>
-    /// <returns>False: it is elsewhere meanwhile; they must not leave.</returns>
+    /// <summary>
+    /// Records that the entries from <paramref name="next"/> to <paramref name="last"/> are about to be sent. The range may be empty.
+    /// </summary>
+    /// <returns>False if the follower's state has changed meanwhile, in which case the entries must not be sent.</returns>
     public bool TrySend(LogIndex next, LogIndex last, int bytes, bool isLarge, LogIndex commit, long now)
     {
         if (State != FollowerState.Replicating || Next != next)
@@ -109,7 +113,9 @@ internal sealed class FollowerProgress
         return true;
     }
 
-    /// <summary>The follower has everything up to an index, durably: by whatever way that came.</summary>
+    /// <summary>
+    /// Records that the follower's log is durable up to <paramref name="matched"/>, whether through pipelining or a round.
+    /// </summary>
     public void OnAcknowledged(LogIndex matched, long now)
     {
         if (matched > Matched)
@@ -131,8 +137,8 @@ internal sealed class FollowerProgress
     }
 
     /// <summary>
-    /// The follower says up to where it has taken entries that it has not acknowledged, since they are not durable. While that is all that
-    /// was sent, or more than the last time, nothing was lost: its disk just has much to do.
+    /// Records the last entry that the follower has received but not yet made durable. If that index has advanced, or covers everything
+    /// sent, the follower's disk is merely slow and the pipeline does not count as stalled.
     /// </summary>
     public void OnTaken(LogIndex taken, long now)
     {
@@ -142,7 +148,7 @@ internal sealed class FollowerProgress
         _movedAt = now;
     }
 
-    /// <summary>Whether something is in flight of which nothing was heard since a moment.</summary>
+    /// <summary>Whether entries are in flight and have made no progress since <paramref name="since"/>.</summary>
     public bool IsStalled(long since) => State == FollowerState.Replicating && _inFlight.Count > 0 && _movedAt < since;
 
     private void Leave(FollowerState state)
@@ -152,15 +158,15 @@ internal sealed class FollowerProgress
     }
 }
 
-/// <summary>By which way a follower gets what it lacks.</summary>
+/// <summary>How the leader currently replicates to a follower.</summary>
 internal enum FollowerState
 {
-    /// <summary>It is not known what the follower has: appends go one at a time, each waits for its answer.</summary>
+    /// <summary>The follower's position is unknown, so each append waits for its response.</summary>
     Probing,
 
-    /// <summary>It has what the leader believes it has: entries follow each other without waiting.</summary>
+    /// <summary>The follower's position is known, so entries are pipelined.</summary>
     Replicating,
 
-    /// <summary>A copy of the state is on its way.</summary>
+    /// <summary>A snapshot is being sent.</summary>
     ReceivingSnapshot,
 }

@@ -6,26 +6,30 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>The leader's rounds: one append to a follower, which waits for the answer. They find out who still follows and from where on a
-/// follower needs entries, and bring it level.</summary>
-/// <remarks>The library begins a round, for all members at once (see <see cref="OnDotNext.LeaderElection"/>). A follower that gets its
-/// entries by <see cref="EntrySender"/> is only asked whether it is there, and not even that where it has just answered something else.
-/// Every append has a time limit: a majority that hangs would else keep a leader in office without ever asking.</remarks>
+/// <summary>
+/// Sends the leader's request-and-response appends (replication rounds). They confirm who still follows, find each follower's position in
+/// the log, and bring it up to date.
+/// </summary>
+/// <remarks>
+/// DotNext starts a round for all members at once (see <see cref="OnDotNext.LeaderElection"/>). A follower that <see cref="EntrySender"/>
+/// pipelines to gets only an empty append, or nothing if it has just answered. Every append has a time limit; otherwise a hung majority
+/// would keep the leader in office indefinitely.
+/// </remarks>
 internal sealed class FollowerRounds(RaftGroup group)
 {
-    /// <summary>After a follower stalled, the way without rounds is not trusted for a while: perhaps only the other way works.</summary>
+    /// <summary>How long pipelining stays off after a follower stalled, in case only requests with responses get through.</summary>
     private static readonly TimeSpan s_distrust = TimeSpan.FromSeconds(1);
 
     private readonly IReplicaLog _log = group.Log.Stored;
 
-    /// <summary>A follower's part of a round.</summary>
+    /// <summary>Sends one follower its append of a round.</summary>
     /// <param name="peer">The follower.</param>
-    /// <param name="term">Of the leader.</param>
-    /// <param name="entries">What the library believes it lacks.</param>
-    /// <param name="previous">The entry before them.</param>
-    /// <param name="previousTerm">Term of that one.</param>
-    /// <param name="cancellationToken">Ends with the leadership.</param>
-    /// <exception cref="ReplicaUnavailableException">There was no answer.</exception>
+    /// <param name="term">The leader's term.</param>
+    /// <param name="entries">The entries that DotNext believes the follower lacks.</param>
+    /// <param name="previous">The index of the entry before them.</param>
+    /// <param name="previousTerm">The term of that entry.</param>
+    /// <param name="cancellationToken">Cancelled when the leadership ends.</param>
+    /// <exception cref="ReplicaUnavailableException">The follower did not answer.</exception>
     public ValueTask<AppendOutcome> SendAsync(
         RaftPeer peer, Term term, EntryRange entries, LogIndex previous, Term previousTerm, CancellationToken cancellationToken)
     {
@@ -40,24 +44,24 @@ internal sealed class FollowerRounds(RaftGroup group)
         if (follower is null || _log.TermAt(matched) is not { } matchedTerm || !(follower.IsReplicating || entries.IsGone))
         {
             return entries.IsGone
-                ? ValueTask.FromException<AppendOutcome>(new ReplicaUnavailableException($"What {peer} needs is compacted."))
+                ? ValueTask.FromException<AppendOutcome>(new ReplicaUnavailableException($"Entries for {peer} were compacted."))
                 : SendAppendAsync(peer, term, entries, previous, previousTerm, cancellationToken);
         }
 
-        // Entries reach it otherwise; and where it is, is known better here than to the library, whose place for it may be compacted.
+        // The follower's entries are pipelined, or DotNext's idea of its position is stale and compacted. Use our own match index.
         if (matched.Value < previous.Value + entries.Count)
-            // nothing that the follower waits for is ever forgotten for longer than until the next round
+            // A missed send is made up for here, so it is never delayed beyond the next round.
             group.Node.Shipping.Add(group.Sender);
         return follower.IsReplicating && group.Pulse.HasJustAnswered(follower)
             ? new(new AppendOutcome(term, RaftAppendResult.ReplicatedWithLeaderTerm, matched))
             : SendHeartbeatAsync(peer, follower, term, matched, matchedTerm, cancellationToken);
     }
 
-    /// <summary>A follower's part of a round that found its entries gone: it gets a copy of the state.</summary>
+    /// <summary>Sends one follower a snapshot, in a round that found the needed entries compacted.</summary>
     public async ValueTask<AppendOutcome> SendSnapshotAsync(
         RaftPeer peer, Term term, RaftSnapshot snapshot, CancellationToken cancellationToken)
     {
-        // It was read for another member, which is behind; but this one counts for the round, so it is asked whether it is there.
+        // The snapshot was made for another, lagging member. This follower still counts towards the round, so send it a heartbeat.
         if (group.Leader.In(term)?.Of(peer.Ordinal) is { } follower && follower.Matched is var matched
             && _log.TermAt(matched) is { } matchedTerm)
             return await SendHeartbeatAsync(peer, follower, term, matched, matchedTerm, cancellationToken).ConfigureAwait(false);
@@ -68,7 +72,7 @@ internal sealed class FollowerRounds(RaftGroup group)
         return new(answered, isRefused ? RaftAppendResult.Rejected : RaftAppendResult.ReplicatedWithLeaderTerm, default);
     }
 
-    /// <summary>Sends entries and takes note of what the answer says of the follower.</summary>
+    /// <summary>Sends entries, and updates the follower's progress from the response.</summary>
     private async ValueTask<AppendOutcome> SendAppendAsync(
         RaftPeer peer, Term term, EntryRange entries, LogIndex previous, Term previousTerm, CancellationToken cancellationToken)
     {
@@ -83,7 +87,8 @@ internal sealed class FollowerRounds(RaftGroup group)
         PeerBuffer message = WriteAppend(peer, term, head, entries);
         if (cancellationToken.IsCancellationRequested)
         {
-            // It is cancelled before anything of another leader is appended: what was read may be another leader's, under this one's term.
+            // The token is cancelled before any entry of another leader is appended, so the message may hold that leader's entries under
+            // our term.
             message.Dispose();
             cancellationToken.ThrowIfCancellationRequested();
         }
@@ -101,22 +106,22 @@ internal sealed class FollowerRounds(RaftGroup group)
 
         if (isAccepted)
         {
-            // To the library, whoever follows has everything: its rounds find out who is there, not what is committed.
+            // Report every accepting follower as up to date: DotNext's rounds only confirm leadership and do not decide commits.
             result = RaftAppendResult.ReplicatedWithLeaderTerm;
-            if (entries.IsCapped && last >= end)        // else it took less, since it has much to apply
+            if (entries.IsCapped && last >= end)        // a follower with an apply backlog accepts less
                 group.Election.Kick();
         }
         else if (result == RaftAppendResult.Rejected && answer.Term <= term && last < previous)
         {
-            // Its commit index: what lies up to there agrees, so the next round succeeds. Only where that is a step back, so that nothing
-            // spins.
+            // The follower returned its commit index, up to which the logs match, so the next round succeeds. Retry at once only if that is
+            // a step back, to avoid spinning.
             group.Election.Kick();
         }
 
         return new(answer.Term, result, last);
     }
 
-    /// <summary>Asks a follower that gets its entries otherwise whether it is there: where it is known to be, and nothing more.</summary>
+    /// <summary>Sends an empty append at the follower's known match index, to check that it still follows.</summary>
     private async ValueTask<AppendOutcome> SendHeartbeatAsync(
         RaftPeer peer, Follower follower, Term term, LogIndex matched, Term matchedTerm, CancellationToken cancellationToken)
     {
@@ -136,11 +141,11 @@ internal sealed class FollowerRounds(RaftGroup group)
         return outcome;
     }
 
-    /// <param name="peer">Who answered.</param>
-    /// <param name="term">Of the append.</param>
-    /// <param name="sentAt">On the stopwatch.</param>
-    /// <param name="matched">What it then has; 0: it did not take it.</param>
-    /// <param name="hasRoom">Whether its disk has room (R34).</param>
+    /// <param name="peer">The follower that answered.</param>
+    /// <param name="term">The term of the append.</param>
+    /// <param name="sentAt">The stopwatch time at which the append was sent.</param>
+    /// <param name="matched">The follower's new match index, or 0 if it rejected the append.</param>
+    /// <param name="hasRoom">Whether the follower's disk has space (R34).</param>
     private void OnAnswered(RaftPeer peer, Term term, long sentAt, LogIndex matched, bool hasRoom)
     {
         if (group.Leader.In(term) is not { } leadership)
@@ -168,12 +173,14 @@ internal sealed class FollowerRounds(RaftGroup group)
         }
         catch (ArgumentOutOfRangeException error)
         {
-            throw new ReplicaUnavailableException($"The entries that {peer} needs went while they were counted.", error);
+            throw new ReplicaUnavailableException($"The entries that {peer} needs were compacted before they could be sent.", error);
         }
     }
 
-    /// <summary>At most the lower election timeout, or a majority that hangs is never noticed; more only for what could not travel in that
-    /// time.</summary>
+    /// <summary>
+    /// The time limit of an append: the minimum election timeout, so that a hung majority is noticed, or longer for a message too large to
+    /// send in that time.
+    /// </summary>
     private TimeSpan TimeLimit(int bytes)
     {
         const long SlowBytesPerSecond = 4 * 1024 * 1024;
@@ -182,10 +189,9 @@ internal sealed class FollowerRounds(RaftGroup group)
     }
 }
 
-/// <summary>What became of an append.</summary>
-/// <param name="Term">The follower's.</param>
-/// <param name="Result">Whether it took the entries.</param>
-/// <param name="Last">Where it did: the last that it has of them. Where not: up to where its log certainly agrees with the
-/// leader's.</param>
+/// <summary>A follower's response to an append.</summary>
+/// <param name="Term">The follower's term.</param>
+/// <param name="Result">Whether the follower accepted the entries.</param>
+/// <param name="Last">The last accepted entry or, after a rejection, an index up to which the two logs certainly match.</param>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct AppendOutcome(Term Term, RaftAppendResult Result, LogIndex Last);

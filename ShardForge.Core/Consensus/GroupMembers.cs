@@ -3,26 +3,26 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Who belongs to the group, as this replica counts: by the last configuration in its log, committed or not (R39).</summary>
+/// <summary>The group's membership as this replica sees it: the last configuration in its log, committed or not (R39).</summary>
 /// <remarks><code>
-/// leader    MemberChanges: configuration entry appended ──► SwitchAsync ──► sent
-/// follower  an append with a configuration, or one that cuts it off ──► SwitchAsync ──► the answer
+/// leader    MemberChanges: configuration entry appended ──► SwitchAsync ──► entry sent
+/// follower  an append adds or truncates a configuration ──► SwitchAsync ──► response
 /// start     the last configuration in the log
 /// </code>
-/// <para>Why the leader may switch a moment after its append: any majority of a configuration meets any majority of the next one, so a
-/// round that still counts by the former commits nothing that the latter could lose. A follower switches before it answers, and asks for no
-/// votes before it has switched: else two changes in a row could leave it with a majority of its own that meets none of the present
-/// ones.</para>
-/// <para>The library's list always has the local replica, member or not: without, it would freeze for good. A replica that is no member
+/// <para>The leader may switch shortly after its append, because majorities of consecutive configurations overlap: counting by the old one
+/// commits nothing that the new one could lose. A follower switches before it responds, and asks for no votes until it has switched.
+/// Otherwise two changes in a row could leave it with a majority that is disjoint from the current one.</para>
+/// <para>DotNext's member list always contains the local replica, because DotNext would freeze without it. A replica that is not a member
 /// asks for no votes.</para>
-/// <para>Locks: one change of the library's list at a time; then the library's lock; then <c>_gate</c>.</para></remarks>
+/// <para>The lock order is the semaphore that serializes changes of DotNext's list, then DotNext's lock, then <c>_gate</c>.</para>
+/// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
 internal sealed class GroupMembers
 {
     private readonly RaftGroup _group;
     private readonly IReplicaLog _log;
     private readonly Lock _gate = new();
-    private readonly SemaphoreSlim _turn = new(1, 1);                      // no wait handle is made of it, so it holds nothing
+    private readonly SemaphoreSlim _turn = new(1, 1);                      // its wait handle is never used, so it needs no disposal
     private readonly Dictionary<ReplicaId, RaftPeer> _learners = [];       // under the lock
     private volatile RaftMembers _view;
     private int _lastOrdinal = -1;          // under the lock
@@ -36,26 +36,29 @@ internal sealed class GroupMembers
         Local = new RaftPeer(group, _view.Find(group.LocalReplica) ?? new RaftMember(group.LocalReplica, ""), RaftPeer.LocalOrdinal);
     }
 
-    /// <summary>The members that count now.</summary>
+    /// <summary>The configuration in effect.</summary>
     public RaftMembers View => _view;
 
-    /// <summary>The local replica, member or not.</summary>
+    /// <summary>The local replica, whether or not it is a member.</summary>
     public RaftPeer Local { get; }
 
-    /// <summary>Whether this replica may ask for votes: it is a member, by the configuration that its log ends with.</summary>
+    /// <summary>
+    /// Whether this replica may ask for votes: it has switched to the last configuration in its log, and is a member of it.
+    /// </summary>
     public bool MayCampaign => _view is { HasLocal: true } view && view.Is(_log.LastConfiguration.Configuration);
 
     /// <summary>
-    /// Whether a message is heard: its sender is a member, on the node that the link says. A leader need not be known yet: a replica that
-    /// is behind learns of it by what it sends, so entries and snapshots are listened to; so are questions for a vote, which the member may
-    /// ask whose addition is not known here yet. Only a hand-over comes from the leader that is followed.
+    /// Whether to accept a message from <paramref name="nodeId"/>. A known member must send from its own node. Unknown senders are accepted
+    /// too, because a lagging replica may not have the entry that added the leader or a candidate. Only a leadership transfer must come
+    /// from a known member.
     /// </summary>
     public bool MayHear(in RaftHeader header, string nodeId) => _view.Find(header.Sender) is { } member
         ? string.Equals(member.NodeId, nodeId, StringComparison.Ordinal)
         : header.Kind != RaftMessageKind.HandOver;
 
-    /// <summary>Begins a leadership with the present members, in one step with their changes: whichever comes second sees the
-    /// other.</summary>
+    /// <summary>
+    /// Creates the leadership for the current members. This is atomic with membership changes, so whichever comes second sees the other.
+    /// </summary>
     public RaftLeadership BeginLeadership(Term term, LogIndex barrier, CancellationToken token)
     {
         lock (_gate)
@@ -67,7 +70,7 @@ internal sealed class GroupMembers
         }
     }
 
-    /// <summary>A member, or a replica that may become one: the same object before and after.</summary>
+    /// <summary>Returns the peer for a member or learner. A learner keeps the same object when it becomes a member.</summary>
     public RaftPeer PeerFor(RaftMember learner)
     {
         lock (_gate)
@@ -80,13 +83,14 @@ internal sealed class GroupMembers
         }
     }
 
-    /// <summary>Where the log ends with another configuration than the one that counts here, that one counts from now on. Not from inside
-    /// the library's lock.</summary>
+    /// <summary>
+    /// Switches to the last configuration in the log, if it is not in effect yet. Must not be called under DotNext's lock.
+    /// </summary>
     public async ValueTask SwitchAsync(CancellationToken cancellationToken)
     {
         if (_view.Is(_log.LastConfiguration.Configuration))
             return;
-        // Not while a guest is in the library's list: it may be the one that is added.
+        // Wait until no guest is in DotNext's list, because the guest may be the replica that is being added.
         await _turn.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
@@ -98,13 +102,13 @@ internal sealed class GroupMembers
         }
 
         _group.Feed.Publish();
-        _group.Receiver.OnDurable();            // of fewer members, a majority may have more
+        _group.Receiver.OnDurable();            // with fewer members, more entries may now be on a majority
     }
 
     /// <summary>
-    /// Lets the library answer a question for a vote of a replica that is no member by the configuration here. It has to be answered: the
-    /// entry that added the asking one may have reached others only, which cannot win without this vote. Terms and logs decide, as ever.
-    /// The library refuses whom it does not know, so it knows that one for so long, as a member that never answers.
+    /// Lets DotNext answer a vote request from a replica that is not in the local configuration. The entry that added the candidate may
+    /// have reached only others, which cannot win without this vote; terms and logs decide as usual. DotNext rejects unknown senders, so
+    /// the candidate is registered for the duration of the call as a <em>guest</em>, a member that never answers.
     /// </summary>
     public async ValueTask<T> AskAsMemberAsync<T>(ReplicaId sender, Func<ValueTask<T>> ask, CancellationToken cancellationToken)
     {
@@ -132,11 +136,13 @@ internal sealed class GroupMembers
         }
     }
 
-    /// <summary>Not while this replica leads: it would refuse anyway, and a member that never answers would count against its
-    /// majorities.</summary>
+    /// <summary>
+    /// Whether the sender must be registered as a guest. A leader registers none: it refuses the vote anyway, and a silent member would
+    /// count against its majority.
+    /// </summary>
     private bool IsStranger(ReplicaId sender) => _view.Find(sender) is null && _group.Leader.Current is null;
 
-    /// <summary>Under the library's lock, so that followers append nothing meanwhile.</summary>
+    /// <summary>Computes the members to add and remove. Runs under DotNext's lock, so that no round appends entries meanwhile.</summary>
     private (IReadOnlyList<RaftPeer> Added, IReadOnlyList<RaftPeer> Removed) WorkOutSwitch()
     {
         lock (_gate)

@@ -1,13 +1,13 @@
 namespace ShardForge.Consensus;
 
-/// <summary>One Raft group on this node: the seam above which no type of the consensus library appears.</summary>
+/// <summary>One Raft group on this node. No DotNext type appears above this interface.</summary>
 /// <remarks>
-/// One conformance suite holds it to what is said here, on <see cref="RaftNode"/> and on a scripted, deterministic group that the tests of
-/// the layers above use.
-/// <para>Outcome of a proposal: <see cref="TryPropose"/> returning false means it was not appended and never will be. True gives its
-/// place (index, term). The feed then tells: an entry applied at that index with that term is the proposal, committed; one with another
-/// term means the proposal is lost for ever (it was not and will not be committed); no entry there yet: unknown.</para>
-/// <para>Threads: safe for concurrent use. Callbacks of <see cref="IRaftStateMachine"/> come one at a time.</para>
+/// One conformance suite checks this contract against <see cref="RaftNode"/> and against the scripted, deterministic group that the tests
+/// of the upper layers use.
+/// <para>If <see cref="TryPropose"/> returns false, the entry was not appended and never will be. Otherwise the proposal is identified by
+/// its index and term. If the entry applied at that index has that term, the proposal is committed. If it has another term, the proposal
+/// will never be committed. Until then, the outcome is unknown.</para>
+/// <para>The interface is thread-safe. Calls to <see cref="IRaftStateMachine"/> come one at a time.</para>
 /// </remarks>
 internal interface IRaftGroup : IAsyncDisposable
 {
@@ -15,140 +15,153 @@ internal interface IRaftGroup : IAsyncDisposable
 
     ReplicaId LocalReplica { get; }
 
-    /// <summary>The latest status; the same as the last one given to <see cref="IRaftStateMachine.OnStatusChanged"/>, or newer.</summary>
+    /// <summary>
+    /// The current status, which is at least as new as the last one passed to <see cref="IRaftStateMachine.OnStatusChanged"/>.
+    /// </summary>
     RaftStatus Status { get; }
 
-    /// <summary>Highest index known to be committed.</summary>
+    /// <summary>The highest index known to be committed.</summary>
     LogIndex CommitIndex { get; }
 
-    /// <summary>Highest index that the state machine has applied.</summary>
+    /// <summary>The highest index that the state machine has applied.</summary>
     LogIndex AppliedIndex { get; }
 
     /// <summary>
-    /// Appends an entry if this replica leads in exactly <paramref name="term"/> (R11), and starts its replication. Never blocks on
-    /// the disk; does not wait for durability. The bytes are kept: leave them unchanged for ever.
+    /// Appends an entry and starts replicating it, if this replica is the leader in exactly <paramref name="term"/> (R11). The call never
+    /// waits for the disk. The log keeps a reference to the bytes, so never change them afterwards.
     /// </summary>
-    /// <returns>False: not appended, and it never will be: another term, not the leader, handing over, stopped, or the log's disk is full
-    /// (R34).</returns>
+    /// <returns>False if the entry was not appended and never will be: the replica does not lead in that term, is transferring leadership
+    /// or has stopped, or the log's disk is full (R34).</returns>
     bool TryPropose(Term term, ReadOnlyMemory<byte> entry, out LogIndex index);
 
-    /// <summary>How many bytes the entries of a <see cref="JointProposal"/> may have together; 0: this group cannot take part, since this
-    /// replica does not lead it in that term, or is not its only member.</summary>
+    /// <summary>
+    /// The limit on the total bytes of a <see cref="JointProposal"/>. It is 0 unless this replica leads in that term and is the group's
+    /// only member.
+    /// </summary>
     int GetJointBytesMax(Term term) => 0;
 
     /// <summary>
-    /// Whether commands that take room should be proposed (R34): this node's disk has some, and, where it leads, so have enough others for
-    /// a majority. Where not, those that free some still may be; what is in the log already is never refused.
+    /// Whether commands that use more disk space should be proposed (R34): this node has space and, on a leader, so does a majority.
+    /// Commands that free space may always be proposed, and entries already in the log are never refused.
     /// </summary>
     bool HasRoom { get; }
 
     /// <summary>
-    /// Whether this replica leads in <paramref name="term"/> and certainly nobody else can have been elected up to now: by the
-    /// times at which a majority's positive answers were asked for, on <see cref="System.Diagnostics.Stopwatch"/> (R03, R04). Call it
-    /// after the request arrived.
+    /// Whether this replica holds the leader lease in <paramref name="term"/>, so that no other leader can exist yet. The lease runs from
+    /// the <see cref="System.Diagnostics.Stopwatch"/> time at which the requests that a majority answered were sent (R03, R04). Call this
+    /// after the client's request has arrived.
     /// </summary>
     bool HasLease(Term term);
 
     /// <summary>
-    /// A read barrier: confirms with a majority, in a round begun after the call, that this replica leads in <paramref name="term"/>.
+    /// A read barrier (Raft's ReadIndex): confirms with a majority, in a round that starts after the call, that this replica leads in
+    /// <paramref name="term"/>.
     /// </summary>
-    /// <returns>The commit index to apply up to before serving; null: it does not lead in that term any more.</returns>
+    /// <returns>The index that must be applied before the read is served, or null if the replica no longer leads in that term.</returns>
     ValueTask<LogIndex?> ConfirmLeadershipAsync(Term term, CancellationToken cancellationToken);
 
-    /// <summary>Hands leadership to a member (or to the best one); gives up the lease first (R04). False: it did not happen in
-    /// time.</summary>
+    /// <summary>
+    /// Transfers leadership to <paramref name="target"/>, or to the most up-to-date member, giving up the lease first (R04). Returns false
+    /// if the transfer did not complete in time.
+    /// </summary>
     ValueTask<bool> TransferLeadershipAsync(ReplicaId? target, CancellationToken cancellationToken);
 
-    /// <summary>Brings a replica that is no member yet level with the log, by a snapshot and entries; tries until the token ends.</summary>
-    /// <returns>False: this replica does not lead in that term any more.</returns>
+    /// <summary>Brings a learner (a future member) up to date with a snapshot and entries, retrying until it is cancelled.</summary>
+    /// <returns>False if this replica no longer leads in that term.</returns>
     ValueTask<bool> CatchUpAsync(Term term, RaftMember learner, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Adds or removes one member (R39), if this replica leads in <paramref name="term"/>: a new one is brought level first, and the change
-    /// counts from its append. True: it is so, and committed. False: it is not, or not known: not the leader, another change is under way,
-    /// or what is to be removed is the leader itself (hand over first) or the only member. May be asked again, also of another leader.
+    /// Adds or removes one member (R39), if this replica leads in <paramref name="term"/>. A new member is brought up to date first, and
+    /// the change takes effect when it is appended. The call may be retried, also on another leader.
     /// </summary>
+    /// <returns>True if the change is committed. False if it was not made or its outcome is unknown: this replica is not the leader,
+    /// another change is in progress, or the member to remove is the leader (transfer leadership first) or the only member.</returns>
     ValueTask<bool> ChangeMemberAsync(Term term, RaftMember member, MemberChange change, CancellationToken cancellationToken);
 
-    /// <summary>Everything up to <paramref name="index"/> is in the state machine's durable state: the log may drop it (R32).</summary>
+    /// <summary>
+    /// Reports that the state machine is durable up to <paramref name="index"/>, so that the log may be compacted up to there (R32).
+    /// </summary>
     void ReleaseLog(LogIndex index);
 }
 
-/// <summary>What a group feeds: the replica above it. Calls come one at a time, in order; the next starts when the task of the last has
-/// ended.</summary>
+/// <summary>
+/// The replicated state machine that a Raft group drives. Calls come in order, and each starts after the previous one's task has completed.
+/// </summary>
 internal interface IRaftStateMachine
 {
-    /// <summary>Index that the recovered state covers; asked for once, at start.</summary>
+    /// <summary>The last index that the recovered state includes. The group reads it once, at start.</summary>
     LogIndex RecoveredIndex { get; }
 
     /// <summary>
-    /// Committed entries in log order, without gaps, each exactly once per run, no-ops and configurations too. When the task ends they are
-    /// applied, and <see cref="IRaftGroup.AppliedIndex"/> moves. An exception faults the group (<see cref="RaftStatus.Fault"/>).
+    /// Applies committed entries, including no-ops and configurations, in log order, without gaps, and once for each run of the node.
+    /// <see cref="IRaftGroup.AppliedIndex"/> advances when the task completes. An exception stops the group
+    /// (<see cref="RaftStatus.Fault"/>).
     /// </summary>
     ValueTask ApplyAsync(ReadOnlyMemory<CommittedEntry> entries, CancellationToken cancellationToken);
 
-    /// <summary>Role, term, leader, members or fault have changed. Must return quickly; may come while <see cref="ApplyAsync"/> runs (the
-    /// one exception to "one at a time").</summary>
+    /// <summary>
+    /// Reports a change of role, term, leader, members or fault, and must return quickly. Unlike the other calls, this one may overlap with
+    /// <see cref="ApplyAsync"/>.
+    /// </summary>
     void OnStatusChanged(RaftStatus status);
 
-    /// <summary>
-    /// This replica leads and is about to hand over to another: what would be lost with its leadership may come to an end first. Short.
-    /// </summary>
-    /// <param name="canWait">The hand-over may as well come later.</param>
+    /// <summary>Called before a leadership transfer, to briefly let work finish that would be lost with the leadership.</summary>
+    /// <param name="canWait">Whether the transfer may be postponed.</param>
     /// <param name="cancellationToken">Ends the wait.</param>
-    /// <returns>False: it should; only where it can wait.</returns>
+    /// <returns>False to postpone the transfer, which is allowed only if <paramref name="canWait"/> is true.</returns>
     ValueTask<bool> PrepareHandOverAsync(bool canWait, CancellationToken cancellationToken) => new(true);
 
     /// <summary>
-    /// Writes a consistent, flushed copy of the applied state for a follower that is behind the log: files into
-    /// <paramref name="directory"/> (absent or empty).
+    /// Writes a consistent, durable snapshot of the applied state into <paramref name="directory"/>, which is absent or empty.
     /// </summary>
-    /// <returns>The index that the copy covers; at or below <see cref="IRaftGroup.AppliedIndex"/>.</returns>
+    /// <returns>The last index that the snapshot includes, which is at most <see cref="IRaftGroup.AppliedIndex"/>.</returns>
     ValueTask<LogIndex> WriteSnapshotAsync(string directory, CancellationToken cancellationToken);
 
-    /// <summary>Where the staged files of a new generation belong (R33); the caller fills it, flushes it and then records the
-    /// generation.</summary>
+    /// <summary>
+    /// The directory for the files of a new generation (R33). The caller fills and fsyncs it, and then records the generation in the log.
+    /// </summary>
     string GetGenerationDirectory(long generation);
 
     /// <summary>
-    /// Replaces the whole state by the copy that lies, complete and flushed, in the directory of <paramref name="generation"/>. Called
-    /// between two
-    /// <see cref="ApplyAsync"/>, after the node log recorded the generation (the moment it counts); the state machine opens it and removes
-    /// the others.
+    /// Replaces the whole state with the complete, durable snapshot in the directory of <paramref name="generation"/>, and removes the
+    /// other generations. Called between two <see cref="ApplyAsync"/> calls, after the node log has recorded the generation, which is the
+    /// commit point of the installation.
     /// </summary>
     ValueTask InstallSnapshotAsync(long generation, LogIndex index, CancellationToken cancellationToken);
 }
 
-/// <summary>Role of a replica in its group.</summary>
+/// <summary>The role of a replica in its group.</summary>
 internal enum RaftRole
 {
-    /// <summary>Follows, or does not know whom to follow.</summary>
+    /// <summary>The replica follows a leader, or knows of none.</summary>
     Follower,
 
-    /// <summary>Stands for election.</summary>
+    /// <summary>The replica is asking for votes.</summary>
     Candidate,
 
-    /// <summary>Leads in <see cref="RaftStatus.Term"/>. It serves only after an entry of that term is applied (R10).</summary>
+    /// <summary>
+    /// The replica leads in <see cref="RaftStatus.Term"/>. It serves requests only after an entry of that term is applied (R10).
+    /// </summary>
     Leader,
 
-    /// <summary>Does not take part any more; see <see cref="RaftStatus.Fault"/>.</summary>
+    /// <summary>The replica no longer takes part; see <see cref="RaftStatus.Fault"/>.</summary>
     Stopped,
 }
 
-/// <summary>What a replica knows of its group. Immutable.</summary>
+/// <summary>An immutable view of what a replica knows about its group.</summary>
 internal sealed record RaftStatus
 {
     public required RaftRole Role { get; init; }
 
     public required Term Term { get; init; }
 
-    /// <summary>The leader of <see cref="Term"/>; null where none is known.</summary>
+    /// <summary>The leader of <see cref="Term"/>, or null if none is known.</summary>
     public ReplicaId? Leader { get; init; }
 
-    /// <summary>Members by the configuration that counts now (from its append on).</summary>
+    /// <summary>The members of the latest appended configuration, which may not be committed yet.</summary>
     public required IReadOnlyList<RaftMember> Members { get; init; }
 
-    /// <summary>Why the replica stopped serving (R35, a broken invariant); null while it is well.</summary>
+    /// <summary>The error that stopped the replica (R35, or a broken invariant), or null while it is healthy.</summary>
     public Exception? Fault { get; init; }
 
     public bool IsLeader => Role == RaftRole.Leader;
@@ -157,20 +170,20 @@ internal sealed record RaftStatus
 /// <summary>A member of a group: a replica and the node that hosts it.</summary>
 internal readonly record struct RaftMember(ReplicaId Replica, string NodeId);
 
-/// <summary>What an entry is to the consensus.</summary>
+/// <summary>The kind of a Raft log entry.</summary>
 internal enum RaftEntryKind : byte
 {
     None = 0,
 
-    /// <summary>A new leader's first entry; no payload.</summary>
+    /// <summary>A new leader's first entry, which has no payload.</summary>
     NoOp = 1,
 
-    /// <summary>What <see cref="IRaftGroup.TryPropose"/> was given.</summary>
+    /// <summary>A command passed to <see cref="IRaftGroup.TryPropose"/>.</summary>
     Command = 2,
 
-    /// <summary>A configuration (members); payload: <see cref="RaftConfiguration"/>.</summary>
+    /// <summary>A membership change, whose payload is a <see cref="RaftConfiguration"/>.</summary>
     Configuration = 3,
 }
 
-/// <summary>An entry that a majority has. Its payload lives until the task of the call that carries it has ended.</summary>
+/// <summary>A committed log entry. Its payload is valid until the task of the call that delivers it completes.</summary>
 internal readonly record struct CommittedEntry(LogIndex Index, Term Term, RaftEntryKind Kind, ReadOnlyMemory<byte> Payload);

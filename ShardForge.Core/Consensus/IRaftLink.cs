@@ -2,47 +2,46 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>What the Raft groups of a node need of the links to the other nodes. <see cref="PeerRaftLink"/> is the real one; tests have one
-/// in the process.</summary>
-/// <remarks>A request is delivered at most once and may be lost, late or out of order; consensus stands all of that. Safe for concurrent
-/// use.</remarks>
+/// <summary>
+/// The transport between the Raft groups of different nodes. <see cref="PeerRaftLink"/> uses the network, and tests use an in-process one.
+/// </summary>
+/// <remarks>A message is delivered at most once, and may be lost, delayed or reordered. Implementations are thread-safe.</remarks>
 internal interface IRaftLink
 {
-    /// <summary>Sets who answers requests of peers. Once per link.</summary>
+    /// <summary>Sets the handler of incoming messages. Call this once.</summary>
     void Register(IRaftLinkHandler handler);
 
-    /// <summary>Whether a request to a node would fail at once, since attempts to reach it have failed. False where that is not
-    /// known.</summary>
+    /// <summary>Whether the node is known to be unreachable, so that a request to it would fail at once.</summary>
     bool IsDown(string nodeId) => false;
 
-    /// <summary>Sends a request and waits for its answer, which is the caller's to dispose.</summary>
-    /// <param name="nodeId">Whom.</param>
-    /// <param name="message">Taken over, also when the call fails.</param>
-    /// <param name="bulk">A part of something large that gives way to everything else.</param>
-    /// <param name="limit">Bound of the whole call.</param>
-    /// <param name="cancellationToken">Stops the wait, not the request.</param>
-    /// <exception cref="PeerUnavailableException">No answer.</exception>
+    /// <summary>Sends a request and waits for the response, which the caller must dispose.</summary>
+    /// <param name="nodeId">The target node.</param>
+    /// <param name="message">The request. The link takes ownership, even if the call fails.</param>
+    /// <param name="bulk">Whether this is part of a large transfer, which has the lowest priority.</param>
+    /// <param name="limit">The timeout of the whole call.</param>
+    /// <param name="cancellationToken">Stops the wait, but not the request.</param>
+    /// <exception cref="PeerUnavailableException">No response arrived.</exception>
     /// <exception cref="OverloadedException">A queue is full.</exception>
     ValueTask<PeerBuffer> RequestAsync(string nodeId, PeerBuffer message, bool bulk, TimeSpan limit, CancellationToken cancellationToken);
 
-    /// <summary>Sends what nobody answers. False: it was dropped here. True: it may arrive.</summary>
-    /// <param name="nodeId">Whom.</param>
-    /// <param name="message">Taken over, also when it is dropped.</param>
-    /// <param name="isUrgent">Goes before all else, and at once.</param>
+    /// <summary>Sends a one-way message. Returns false if it was dropped locally; true does not guarantee delivery.</summary>
+    /// <param name="nodeId">The target node.</param>
+    /// <param name="message">The message. The link takes ownership, even if it drops the message.</param>
+    /// <param name="isUrgent">Whether to send the message at once, ahead of all other traffic.</param>
     bool TrySend(string nodeId, PeerBuffer message, bool isUrgent);
 }
 
-/// <summary>Answers what peers send: <see cref="RaftNode"/>.</summary>
+/// <summary>Handles Raft messages from other nodes. <see cref="RaftNode"/> implements it.</summary>
 internal interface IRaftLinkHandler
 {
-    /// <param name="from">Node id of the sender, as the link authenticated it.</param>
-    /// <param name="message">Valid until the task ends.</param>
-    /// <param name="cancellationToken">Ends with the link.</param>
-    /// <returns>The answer; taken over by the link.</returns>
+    /// <param name="from">The sender's node id, as authenticated by the link.</param>
+    /// <param name="message">The request, which is valid until the task completes.</param>
+    /// <param name="cancellationToken">Cancelled when the link closes.</param>
+    /// <returns>The response, of which the link takes ownership.</returns>
     ValueTask<PeerBuffer> HandleAsync(string from, ReadOnlyMemory<byte> message, CancellationToken cancellationToken);
 
-    /// <summary>A message that wants no answer. Must be quick.</summary>
-    /// <param name="from">Node id of the sender, as the link authenticated it.</param>
-    /// <param name="message">Valid until the call ends.</param>
+    /// <summary>Handles a one-way message, and must return quickly.</summary>
+    /// <param name="from">The sender's node id, as authenticated by the link.</param>
+    /// <param name="message">The message, which is valid until the call returns.</param>
     void Take(string from, ReadOnlyMemory<byte> message);
 }

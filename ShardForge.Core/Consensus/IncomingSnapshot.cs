@@ -2,10 +2,11 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus;
 
-/// <summary>A snapshot that comes in chunk by chunk, into the directory of a generation that does not count yet.</summary>
-/// <remarks>Chunks come in order: a file's from its start to its end, then the next file's. One whose answer was lost may come again, right
-/// after itself. Everything here runs on the thread of <see cref="SnapshotFiles"/>. A crash at any point leaves a directory that no log
-/// record names; the next open removes it (R33).</remarks>
+/// <summary>Writes a snapshot that arrives in chunks into the directory of a generation that is not current yet.</summary>
+/// <remarks>
+/// Chunks arrive in order, one file after another. A chunk is repeated at once if its response was lost. All methods run on the thread of
+/// <see cref="SnapshotFiles"/>. A crash leaves a directory that no log record names, which the next open removes (R33).
+/// </remarks>
 internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex index, Term term, long generation, string directory)
 {
     private readonly HashSet<string> _directories = [directory];
@@ -29,22 +30,22 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
 
     public bool Is(ReplicaId from, long number) => from == sender && number == transfer;
 
-    /// <summary>Makes the directory, empty.</summary>
+    /// <summary>Creates the directory, or empties it.</summary>
     public void Prepare(IFileSystem files)
     {
         files.DeleteDirectory(Directory);
         DurableDirectory.Create(files, Directory);
     }
 
-    /// <exception cref="InvalidDataException">Out of order, or of a name that leads out of the directory.</exception>
+    /// <exception cref="InvalidDataException">The chunk is out of order, or its file name points outside the directory.</exception>
     public void Write(IFileSystem files, string name, long offset, ReadOnlySpan<byte> bytes, bool isLastOfFile)
     {
         if (name == _name && offset + bytes.Length == _offset)
-            return;         // it is here already
+            return;         // a repeated chunk
         if (_file is null)
             Begin(files, name);
         if (name != _name || offset != _offset)
-            throw new InvalidDataException($"A snapshot chunk for {name} at {offset:N0}; expected is {_name} at {_offset:N0}.");
+            throw new InvalidDataException($"Snapshot chunk out of order: got {name} at {offset:N0}, expected {_name} at {_offset:N0}.");
         _file!.Write(bytes, offset);
         _offset += bytes.Length;
         Bytes += bytes.Length;
@@ -56,11 +57,11 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
         FileCount++;
     }
 
-    /// <summary>Makes the names durable, after the files were one by one.</summary>
+    /// <summary>Fsyncs the directories. Each file was already fsynced after its last chunk.</summary>
     public void Complete(IFileSystem files)
     {
         if (_file is not null)
-            throw new InvalidDataException($"A snapshot ends inside {_name}.");
+            throw new InvalidDataException($"The snapshot is incomplete: it ends in the middle of file {_name}.");
         foreach (string filled in _directories)
             files.FlushDirectory(filled);
         if (Path.GetDirectoryName(Directory) is { Length: > 0 } parent)
@@ -73,7 +74,7 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
         _file = null;
     }
 
-    /// <summary>Nobody needs it: what came so far goes.</summary>
+    /// <summary>Deletes the partial snapshot.</summary>
     public void Discard(IFileSystem files)
     {
         Close();
@@ -87,7 +88,7 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
         for (int i = 0; i < parts.Length; i++)
         {
             if (parts[i].Length == 0 || parts[i] is "." or ".." || parts[i].AsSpan().IndexOfAny('\\', ':', '\0') >= 0)
-                throw new InvalidDataException($"A snapshot's file is called '{name}', which is no name inside a directory.");
+                throw new InvalidDataException($"Invalid snapshot file name '{name}': it must be a path inside the snapshot.");
             path = Path.Combine(path, parts[i]);
             if (i < parts.Length - 1 && _directories.Add(path))
                 files.CreateDirectory(path);

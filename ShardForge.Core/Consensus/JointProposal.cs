@@ -3,21 +3,23 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>An entry of a <see cref="JointProposal"/>, as <see cref="IRaftGroup.TryPropose"/> takes one.</summary>
+/// <summary>One group's entry in a <see cref="JointProposal"/>, with the arguments of <see cref="IRaftGroup.TryPropose"/>.</summary>
 internal record struct JointEntry(IRaftGroup Group, Term Term, ReadOnlyMemory<byte> Payload)
 {
-    /// <summary>Its place, once it is appended.</summary>
+    /// <summary>The entry's log index, which is set when it is appended.</summary>
     public LogIndex Index { get; set; }
 }
 
-/// <summary>Proposes one entry each to several groups of this node that have no other member. All are committed, or none (R57).</summary>
-/// <remarks>Such a group commits what is durable here, so one flush decides for all. A member that is added behind the entry, and gets it
-/// before that flush, cannot commit it: no majority of the two is without this replica, which begins a new term if it has lost the
-/// entry.</remarks>
+/// <summary>Atomically proposes one entry to each of several single-member groups on this node, for a one-phase commit (R57).</summary>
+/// <remarks>
+/// A single-member group commits whatever is durable locally, so one fsync commits all entries or none. A member added after the entry may
+/// receive it before that fsync, but cannot commit it: every majority of two includes this replica, which starts a new term if it lost the
+/// entry.
+/// </remarks>
 internal static class JointProposal
 {
-    /// <param name="entries">Each group once, in the order of their slots.</param>
-    /// <returns>False: none was appended, and none ever will be.</returns>
+    /// <param name="entries">One entry for each group, in the order of the groups' slots.</param>
+    /// <returns>False if no entry was appended, in which case none ever will be.</returns>
     public static bool TryPropose(Span<JointEntry> entries)
     {
         InlineArray4<ReplicaLog> few = default;
@@ -33,7 +35,7 @@ internal static class JointProposal
             return false;
         foreach (JointEntry entry in entries)
         {
-            // A member that was added in this moment.
+            // If a member was added just now, it needs the entry too.
             RaftGroup group = (RaftGroup)entry.Group;
             if (!group.Members.View.IsAlone)
                 group.Node.Shipping.Add(group.Sender);

@@ -3,13 +3,14 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Leadership goes to another member, at once: the leader brings the heir level, gives up, and tells everybody whom to
-/// elect.</summary>
-/// <remarks>Without it nobody would lead until the first election timeout. What the others do with the message:
-/// <see cref="Candidacy.OnHandOver"/>.</remarks>
+/// <summary>Leadership transfer: the leader brings a successor up to date, steps down, and tells all members whom to elect.</summary>
+/// <remarks>
+/// Simply stepping down would leave the group without a leader for an election timeout. <see cref="Candidacy.OnHandOver"/> is the receiving
+/// side.
+/// </remarks>
 internal sealed class LeaderHandOver(RaftGroup group)
 {
-    /// <summary>A replica that was chosen to lead may be so many entries behind when the hand-over begins.</summary>
+    /// <summary>The most entries by which an explicitly chosen successor may lag when the transfer starts.</summary>
     private const int ChosenHeirLagMax = 1_000;
 
     /// <inheritdoc cref="IRaftGroup.TransferLeadershipAsync"/>
@@ -20,8 +21,8 @@ internal sealed class LeaderHandOver(RaftGroup group)
         if (target == group.LocalReplica || PickHeir(leadership, target) is not { } heir)
             return false;
         Follower follower = leadership.Of(heir.Ordinal);
-        // One that was chosen for where it is can wait; to bring it level with proposals closed would cost the callers more than it is
-        // worth.
+        // A transfer to a chosen replica is only for balance and can wait. Blocking proposals while it catches up would cost clients too
+        // much.
         if (target is not null && group.Log.Stored.LastIndex.Value - follower.Matched.Value > ChosenHeirLagMax)
             return false;
 
@@ -48,8 +49,7 @@ internal sealed class LeaderHandOver(RaftGroup group)
 
             if (!await group.Election.GiveUpAsync(limit.Token).ConfigureAwait(false))
                 return false;
-            // The lease has ended with the resignation, for the rest of the term, before anything leaves that could help another to be
-            // elected (R04).
+            // Stepping down has ended the lease for this term, before any message is sent that could help elect another leader (R04).
             if (OnDotNext.LeaderElection.CanSteer)
                 await TellAllAsync(leadership.Term, heir, limit.Token).ConfigureAwait(false);
             return await group.Feed.WaitForLeaderAsync(heir.Member.Replica, limit.Token).ConfigureAwait(false);
@@ -81,7 +81,7 @@ internal sealed class LeaderHandOver(RaftGroup group)
     private async Task TellAllAsync(Term term, RaftPeer heir, CancellationToken cancellationToken)
     {
         group.Candidacy.ForgetLeader(term);
-        // The heir last, when the others are free to vote for it; but it does not wait long for one that may be down.
+        // Tell the successor last, when the others are free to vote for it, but do not wait long for a member that may be down.
         Task others = Task.WhenAll(group.Members.View.Remote
             .Where(peer => peer != heir)
             .Select(peer => TellAsync(peer, term, heir.Member.Replica, cancellationToken)));
@@ -102,7 +102,7 @@ internal sealed class LeaderHandOver(RaftGroup group)
         }
         catch (ReplicaUnavailableException)
         {
-            // It will find out by its election timer.
+            // The member will notice through its election timeout.
         }
     }
 }

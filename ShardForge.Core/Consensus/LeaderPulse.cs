@@ -3,31 +3,36 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>What a leader does by the clock: heartbeats, and telling followers of a commit that no entries have carried to them.</summary>
-/// <remarks>The clock is the node's, one for all groups (see <see cref="RaftNode"/>). A group at rest costs a note in a message that all
-/// groups share, and no round.</remarks>
+/// <summary>A leader's timed work: heartbeats, and notifying followers of a commit index that no append has carried to them.</summary>
+/// <remarks>
+/// All groups share the node's timers (see <see cref="RaftNode"/>). An idle group costs one item in a shared heartbeat message, and no
+/// replication round.
+/// </remarks>
 internal sealed class LeaderPulse(RaftGroup group)
 {
-    /// <summary>After which a commit that no entries have carried to the followers gets a message of its own: without, they would learn it
-    /// by the next heartbeat.</summary>
+    /// <summary>
+    /// The delay before a new commit index gets a message of its own. Without one, followers would learn it with the next heartbeat.
+    /// </summary>
     private static readonly TimeSpan s_loneNoticeDelay = TimeSpan.FromMilliseconds(4);
 
-    /// <summary>The same where commits come closer together than this: more entries are likely, and carry it. A message of its own costs
-    /// about as much as an entry.</summary>
+    /// <summary>
+    /// The longer delay that is used when commits are less than this far apart. The next append probably carries the commit index, and a
+    /// separate message costs about as much as an entry.
+    /// </summary>
     private static readonly TimeSpan s_streamNoticeDelay = TimeSpan.FromMilliseconds(25);
 
     private readonly IReplicaLog _log = group.Log.Stored;
-    private int _owesNotice;                            // 1: the node asks soon whether to tell a commit
+    private int _owesNotice;                            // 1 while a commit notification is scheduled
     private long _committedAt, _noticeDueAt;            // on the stopwatch
-    private LogIndex _durableAtBeat;                    // this and the next one: of the node's heartbeat timer
+    private LogIndex _durableAtBeat;                    // this and _logMovedAt belong to the node's heartbeat timer
     private long _logMovedAt;
-    private (Term Term, LogIndex HeldByAll) _toldHeldByAll;        // of the node's slower timer
+    private (Term Term, LogIndex HeldByAll) _toldHeldByAll;        // used by the node's slow timer only
 
     /// <summary>
-    /// A heartbeat is due where this replica leads. For followers that are level it shares a message with those of all other groups. A
-    /// round begins where there is something to find out: whether a majority is still there or has room again, or what keeps an entry.
+    /// Queues heartbeats for the pipelined followers, if this replica leads. Also starts a replication round if entries are outstanding,
+    /// the lease is getting old, or a majority has reported full disks.
     /// </summary>
-    /// <param name="isLogGrowing">Whether the node's log is longer than at the last beat.</param>
+    /// <param name="isLogGrowing">Whether the node log has grown since the previous heartbeat.</param>
     public void Beat(bool isLogGrowing)
     {
         if (group.Leader.Current is not { } leadership || group.IsStopped)
@@ -54,10 +59,10 @@ internal sealed class LeaderPulse(RaftGroup group)
             group.Election.Kick();
     }
 
-    /// <summary>A follower heard a heartbeat.</summary>
-    /// <param name="header">From the follower.</param>
-    /// <param name="sentAt">When the heartbeat left, on this node's stopwatch.</param>
-    /// <param name="taken">What the follower has taken and not acknowledged; 0: nothing.</param>
+    /// <summary>Handles a follower's response to a heartbeat.</summary>
+    /// <param name="header">The response's header.</param>
+    /// <param name="sentAt">When the heartbeat was sent, on this node's stopwatch.</param>
+    /// <param name="taken">The last entry that the follower has received but not acknowledged, or 0.</param>
     public void OnHeard(in RaftHeader header, long sentAt, LogIndex taken)
     {
         long now = Stopwatch.GetTimestamp();
@@ -70,18 +75,20 @@ internal sealed class LeaderPulse(RaftGroup group)
     }
 
     /// <summary>
-    /// Whether a round may count a follower without asking it: it answered what was sent a moment ago, and nobody waits for a round that
-    /// must begin later than that. So a round for the sake of one follower costs no messages to the others.
+    /// Whether a round may count a follower without contacting it, because it answered very recently and no read barrier is waiting. A
+    /// round for one lagging follower then sends nothing to the others.
     /// </summary>
-    /// <remarks>A follower whose disk was full is always asked: the answer to a heartbeat does not say that it has room again, and a leader
-    /// that refuses writes for want of room sends no entries (R34).</remarks>
+    /// <remarks>
+    /// A follower whose disk was full is always contacted. Heartbeat responses do not report disk space, and a leader that refuses writes
+    /// sends no entries that would reveal it (R34).
+    /// </remarks>
     public bool HasJustAnswered(Follower follower) => !group.Leader.IsConfirming && !follower.HasNoRoom
         && follower.AnsweredSend > Stopwatch.GetTimestamp() - Ticks.Of(
             group.Node.Patience * Math.Min(1.25 * group.Options.HeartbeatFraction, 0.5));
 
     /// <summary>
-    /// Now and then a leader begins a round, for what no heartbeat looks at. Where followers may drop more of their log than they were
-    /// told, it travels: a group at rest would else keep it.
+    /// Starts a periodic replication round, for the state that heartbeats do not cover. If the index held by all members has changed, the
+    /// round contacts every follower, so that the followers of an idle group can compact their logs.
     /// </summary>
     public void LookAround()
     {
@@ -95,10 +102,10 @@ internal sealed class LeaderPulse(RaftGroup group)
         }
 
         _toldHeldByAll = held;
-        _ = group.Leader.ConfirmAsync(leadership.Term, CancellationToken.None).AsTask();       // ends with the leadership, and never fails
+        _ = group.Leader.ConfirmAsync(leadership.Term, CancellationToken.None).AsTask();       // never faults
     }
 
-    /// <summary>Something was committed: followers are told soon, by entries that go to them anyway or by a notice.</summary>
+    /// <summary>Schedules a commit notification, which is sent unless an append carries the new commit index first.</summary>
     public void OnCommitted()
     {
         if (group.Members.View.IsAlone || group.Leader.Current is null)
@@ -111,16 +118,16 @@ internal sealed class LeaderPulse(RaftGroup group)
         group.Node.OweNotice(this);
     }
 
-    /// <summary>Tells the followers what is committed, if that is due and no entries have done it.</summary>
-    /// <returns>False: not yet; ask again.</returns>
+    /// <summary>Sends the commit notification if it is due and no append has made it unnecessary.</summary>
+    /// <returns>False if the caller must try again later.</returns>
     public bool TryEndNotice(long now)
     {
-        // Before the look, so that a commit that comes after it is noticed anew.
+        // Clear the flag before reading the commit index, so that a later commit schedules a new notification.
         Volatile.Write(ref _owesNotice, 0);
         Interlocked.MemoryBarrier();
         if (group.IsStopped || group.Sender.ToldCommit >= group.Log.Committed || group.Leader.Current is null)
             return true;
-        // Writes that are on their way carry it.
+        // Wait while uncommitted entries exist, because their messages will carry the commit index.
         if (now < Volatile.Read(ref _noticeDueAt) || _log.LastIndex > group.Log.Committed)
             return Interlocked.Exchange(ref _owesNotice, 1) != 0;
         group.Node.Shipping.Add(group.Sender);
@@ -128,9 +135,9 @@ internal sealed class LeaderPulse(RaftGroup group)
     }
 
     /// <summary>
-    /// Whether what was appended becomes durable, or nothing waits for it. A leader whose disk hangs commits nothing, and a leader that
-    /// says it is there keeps others from taking over: so it falls silent. Where the node's log grows, the group's entries only wait behind
-    /// others, and would elsewhere too.
+    /// Whether the local disk is making progress, or has nothing to write. A leader whose disk hangs cannot commit, so it stops sending
+    /// heartbeats to let another replica take over. While the node log grows, the group's entries are merely queued behind others, as they
+    /// would be on any node.
     /// </summary>
     private bool IsLogMoving(long now, bool isLogGrowing)
     {

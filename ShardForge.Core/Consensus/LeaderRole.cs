@@ -2,50 +2,53 @@ using System.Diagnostics;
 
 namespace ShardForge.Consensus;
 
-/// <summary>This replica as the leader: when its leadership begins and ends, what is committed by it, its lease, and read
-/// barriers.</summary>
-/// <remarks>A leadership begins when the library says that the replica is elected, in a term in which it has appended a first, empty entry:
-/// the barrier. What earlier leaders have appended is committed together with the barrier, and never before.</remarks>
+/// <summary>The leader's duties: starting a leadership, advancing the commit index, the lease, and read barriers.</summary>
+/// <remarks>
+/// A leadership begins when DotNext reports the election, after the replica has appended the term's first, empty entry, called the
+/// <em>barrier</em>. Entries of earlier terms are committed together with the barrier, never before it.
+/// </remarks>
 internal sealed class LeaderRole(RaftGroup group)
 {
     private readonly long _leaseTicks = Ticks.Of(group.Options.LeaseDuration);
     private readonly Lock _gate = new();
     private RaftLeadership? _latest;
     private (Term Term, LogIndex Index) _barrier;           // under _gate
-    private int _confirmations;                             // under way: rounds must travel for them
+    private int _confirmations;                             // waiting read barriers, for which rounds must contact followers
 
-    /// <summary>The last leadership of this replica, which may be over. Set by <see cref="GroupMembers"/>, in one step with the look who
-    /// the members are.</summary>
+    /// <summary>
+    /// This replica's latest leadership, which may have ended. <see cref="GroupMembers"/> sets it atomically with reading the members.
+    /// </summary>
     public RaftLeadership? Latest
     {
         get => Volatile.Read(ref _latest);
         set => Volatile.Write(ref _latest, value);
     }
 
-    /// <summary>The leadership that lasts; null: this replica does not lead.</summary>
+    /// <summary>The current leadership, or null if this replica is not the leader.</summary>
     public RaftLeadership? Current => Latest is { IsOver: false } leadership ? leadership : null;
 
-    /// <summary>Whether enough members have room on their disks for a majority (R34). True where this replica does not lead: it is not
-    /// asked then.</summary>
+    /// <summary>Whether a majority of the members has disk space (R34). Always true on a replica that is not the leader.</summary>
     public bool MajorityHasRoom => Current is not { } leadership || leadership.MajorityHasRoom;
 
-    /// <summary>Whether somebody waits for a round that begins after it asked.</summary>
+    /// <summary>Whether a read barrier is waiting for a round that starts after its call.</summary>
     public bool IsConfirming => Volatile.Read(ref _confirmations) != 0;
 
-    /// <summary>The leadership of a term, over or not; null: this replica did not lead in it, or has led again since.</summary>
+    /// <summary>
+    /// The leadership of <paramref name="term"/>, even if it has ended, or null if that is not the latest term that this replica led.
+    /// </summary>
     public RaftLeadership? In(Term term) => Latest is { } leadership && leadership.Term == term ? leadership : null;
 
-    /// <summary>All members have the entries up to here, as far as this replica knows as the leader; 0 where it is none.</summary>
+    /// <summary>The highest index that all members are known to have, or 0 if this replica is not the leader.</summary>
     public LogIndex HeldByAll() => Current is { } leadership ? leadership.MatchedByAll(group.Log.Stored.LastIndex) : default;
 
-    /// <summary>The first entry of a term that is about to be led is in the log.</summary>
+    /// <summary>Records the index of the no-op entry that starts this replica's term as leader.</summary>
     public void SetBarrier(Term term, LogIndex index)
     {
         lock (_gate)
             _barrier = (term, index);
     }
 
-    /// <summary>The replica is elected, in the present term of its log.</summary>
+    /// <summary>Starts the leadership after this replica has won the election for its current term.</summary>
     public void Begin()
     {
         Term term = group.Log.Stored.Term;
@@ -59,17 +62,19 @@ internal sealed class LeaderRole(RaftGroup group)
 
         RaftLeadership leadership = group.Members.BeginLeadership(term, barrier, token);
 
-        // Runs inside the step-down, before the library takes anything of another leader.
+        // The callback runs during the step-down, before DotNext accepts anything from another leader.
         token.UnsafeRegister(static feed => ((StatusFeed)feed!).Publish(), group.Feed);
         group.Feed.Publish();
-        Commit(leadership);     // alone, the barrier may have been durable before
+        Commit(leadership);     // in a single-member group the barrier may already be durable
     }
 
-    /// <summary>Commits what a majority has durably, this replica always one of them, if that reaches the barrier. Only here is anything
-    /// committed by the leader.</summary>
+    /// <summary>
+    /// Commits the entries that are durable on a majority that includes this replica, once they reach the barrier. A leader commits nowhere
+    /// else.
+    /// </summary>
     public void Commit(RaftLeadership leadership)
     {
-        // Read before the look whether it still leads: what is durable then is this leader's.
+        // Read the durable index before checking the leadership, so that it cannot refer to another leader's entries.
         LogIndex durable = group.Log.Stored.DurableIndex;
         if (leadership.IsOver || group.IsStopped)
             return;
@@ -102,10 +107,10 @@ internal sealed class LeaderRole(RaftGroup group)
             }
         }
 
-        // The round may have been another leadership's: only if this one still stands was it this one's.
+        // The round proves something only if this same leadership is still in place.
         if (leadership.IsOver || group.IsStopped)
             return null;
-        // Up to the barrier in any case: a new leader learns what its predecessors committed by committing its own first entry.
+        // Wait for the barrier at least: a new leader knows what its predecessors committed only once its own first entry is committed.
         LogIndex commit = group.Log.Committed;
         return commit > leadership.Barrier ? commit : leadership.Barrier;
     }

@@ -2,12 +2,14 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>The leader brings a replica that is no member level with its log: by a snapshot where it has nothing, or where the entries are
-/// gone, and then by entries.</summary>
-/// <remarks>So a member that is added counts towards majorities from the first moment, and does not hold them up.</remarks>
+/// <summary>
+/// Brings a learner (a replica that is not a member yet) up to date: with a snapshot if it is empty or the entries were compacted, and then
+/// with entries.
+/// </summary>
+/// <remarks>A new member can therefore contribute to majorities at once, and does not delay commits.</remarks>
 internal sealed class LearnerCatchUp(RaftGroup group)
 {
-    /// <summary>Before a replica is asked again that does not answer yet.</summary>
+    /// <summary>The delay before retrying a replica that did not answer.</summary>
     public static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
     private readonly IReplicaLog _log = group.Log.Stored;
@@ -29,7 +31,7 @@ internal sealed class LearnerCatchUp(RaftGroup group)
         }
     }
 
-    /// <summary>The same for a leadership in hand, which the token ends with.</summary>
+    /// <summary>Brings a learner up to date under a given leadership. The token must be cancelled when that leadership ends.</summary>
     public async ValueTask<bool> CatchUpAsync(RaftLeadership leadership, RaftPeer learner, CancellationToken cancellationToken)
     {
         Term term = leadership.Term;
@@ -61,8 +63,8 @@ internal sealed class LearnerCatchUp(RaftGroup group)
                         return false;
                     if (outcome.Result == RaftAppendResult.Rejected)
                     {
-                        // What an empty one starts with is not the beginning of the log (a split child, a group that was formed otherwise):
-                        // it takes the state.
+                        // An empty learner always needs a snapshot: the group's initial state, such as a split child's data, is not in the
+                        // log.
                         needsSnapshot = outcome.Last.Value <= 0;
                         next = new(Math.Min(previous.Value, Math.Max(outcome.Last.Value, 0) + 1));
                         continue;
@@ -74,7 +76,7 @@ internal sealed class LearnerCatchUp(RaftGroup group)
                 }
                 catch (Exception error) when (error is ReplicaUnavailableException or IOException or OverloadedException)
                 {
-                    // Not there yet, or its replica is not: whoever asked says for how long to try.
+                    // The node or its replica is not available yet. The caller's token decides how long to retry.
                     await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
                 }
             }
@@ -106,7 +108,7 @@ internal sealed class LearnerCatchUp(RaftGroup group)
             if (answered > term)
                 return null;
             return result == SnapshotResult.Rejected
-                ? throw new ReplicaUnavailableException($"{learner} did not take the snapshot.")
+                ? throw new ReplicaUnavailableException($"{learner} rejected the snapshot.")
                 : snapshot.Index;
         }
         finally

@@ -3,10 +3,12 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Consensus;
 
-/// <summary>How far a node's log is durable, over the life of its directory (R38).</summary>
+/// <summary>
+/// The durable end of a node's log, counted over the life of its data directory. Peers use it to detect a rolled-back directory (R38).
+/// </summary>
 /// <remarks><code>| run 8 | end 8 |      little-endian</code></remarks>
-/// <param name="Run">Random id of the opening that says so.</param>
-/// <param name="End">In bytes. Only what is durable: less can be there after a crash of what was only written.</param>
+/// <param name="Run">The random id of the node's run that reports the position.</param>
+/// <param name="End">The position in bytes. Bytes that are written but not fsynced do not count, because a crash may lose them.</param>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct LogReach(ulong Run, long End)
 {

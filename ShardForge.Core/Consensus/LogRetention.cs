@@ -3,25 +3,27 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>How much of its log a replica keeps: what its own state machine has not made durable, and a tail for members that are
-/// behind.</summary>
+/// <summary>
+/// Decides how far a replica compacts its log. It keeps the entries that are not durable in the state machine, and a tail for lagging
+/// members.
+/// </summary>
 /// <remarks><code>
-/// log | dropped | held by all, or beyond the tail | tail for those behind | not durable in the state machine |
-///               └── goes next ────────────────────┴── stays: pins, options └── stays always (R32) ───────────
+/// log | compacted | held by all, or before the tail | tail for lagging members | not durable in the state machine |
+///                 └── compacted next ───────────────┴── kept: pins, options ───┴── always kept (R32) ─────────────
 /// </code></remarks>
 internal sealed class LogRetention(RaftGroup group)
 {
     private readonly IReplicaLog _log = group.Log.Stored;
     private readonly LogTail _tail = new(group.Options.LogTailBytesMax);
     private readonly Lock _gate = new();
-    private readonly Dictionary<string, Pin> _pins = new(StringComparer.Ordinal);      // by the copy's directory, or a name: under the lock
+    private readonly Dictionary<string, Pin> _pins = new(StringComparer.Ordinal);      // by snapshot directory or learner; under the lock
     private long _released;                 // durable in the state machine
-    private long _heldByAllAsTold;          // all members have the entries up to here, says the leader
+    private long _heldByAllAsTold;          // the index that all members have, as reported by the leader
 
-    /// <summary>What all members have, as far as this one knows.</summary>
+    /// <summary>The highest index that all members are known to have.</summary>
     private LogIndex HeldByAll => group.Leader.Current is null ? new(Volatile.Read(ref _heldByAllAsTold)) : group.Leader.HeldByAll();
 
-    /// <summary>A leader says up to where all members have the entries.</summary>
+    /// <summary>Records the index up to which, according to the leader, all members have the entries.</summary>
     public void SetHeldByAll(LogIndex index) => Volatile.Write(ref _heldByAllAsTold, index.Value);
 
     /// <inheritdoc cref="IRaftGroup.ReleaseLog"/>
@@ -39,11 +41,13 @@ internal sealed class LogRetention(RaftGroup group)
         Compact();
     }
 
-    /// <summary>Entries up to an index are applied, of so many bytes since the last call. From the apply loop only.</summary>
+    /// <summary>Records the applied index, and the bytes applied since the previous call. Only the apply loop calls this.</summary>
     public void OnApplied(LogIndex index, long bytes) => _tail.Note(index, bytes);
 
-    /// <summary>What all members have, and this one has applied, need not grow old in memory: it would survive collections that cost the
-    /// callers a pause.</summary>
+    /// <summary>
+    /// Releases the cached payloads of applied entries that all members have. Kept longer, they would survive garbage collections and
+    /// lengthen the pauses.
+    /// </summary>
     public void LetGoOfBytes(LogIndex applied)
     {
         LogIndex held = HeldByAll;
@@ -51,9 +55,8 @@ internal sealed class LogRetention(RaftGroup group)
     }
 
     /// <summary>
-    /// Drops what nobody needs: durable in the state machine, and either held by all members or beyond the tail that is kept for those who
-    /// are behind. That tail is as long as the options say, and shorter where the tails of all groups are too much for the node's log
-    /// (R30).
+    /// Compacts the entries that are durable in the state machine, and are either on all members or older than the tail kept for lagging
+    /// ones. The options set the tail's size; it shrinks when the tails of all groups make the node log too large (R30).
     /// </summary>
     public void Compact()
     {
@@ -76,30 +79,31 @@ internal sealed class LogRetention(RaftGroup group)
         }
     }
 
-    /// <summary>Keeps what follows an index, until <see cref="EndPin"/>.</summary>
-    /// <param name="name">Of the pin; one that exists is moved.</param>
-    /// <param name="index">What is not needed any more.</param>
-    /// <param name="yields">Whether it ends where the log becomes too long.</param>
+    /// <summary>Retains the entries after an index until <see cref="EndPin"/> is called.</summary>
+    /// <param name="name">The pin's name. An existing pin of that name is moved.</param>
+    /// <param name="index">The last entry that may be compacted.</param>
+    /// <param name="yields">Whether the pin is ignored when the log becomes too long.</param>
     public void SetPin(string name, LogIndex index, bool yields = false)
     {
         lock (_gate)
             _pins[name] = new(index.Value, long.MaxValue, yields);
     }
 
-    /// <summary>The follower that it was for still needs what came behind the snapshot: without a while for that, the next one would have
-    /// to follow at once.</summary>
+    /// <summary>
+    /// Lets a pin expire after a grace period. The follower still needs the entries after its snapshot, and would otherwise need another
+    /// snapshot at once.
+    /// </summary>
     public void EndPin(string name)
     {
         lock (_gate)
         {
-            if (_pins.TryGetValue(name, out Pin pin))      // not where another catch-up of the same replica ended it before
+            if (_pins.TryGetValue(name, out Pin pin))      // a concurrent catch-up of the replica may have ended it
                 _pins[name] = pin with { Until = Stopwatch.GetTimestamp() + Ticks.Of(group.Node.PatienceMax * 10) };
         }
     }
 
     /// <summary>
-    /// Behind which index the log stays for followers that a snapshot is, or just was, on its way to. Not where that is more than the
-    /// options allow (R30): such a follower takes another one.
+    /// The lowest pinned index. Yielding pins are ignored when the log exceeds its limit (R30), and their followers get another snapshot.
     /// </summary>
     private long PinnedFromLocked()
     {
@@ -109,7 +113,7 @@ internal sealed class LogRetention(RaftGroup group)
         foreach ((string name, Pin pin) in _pins)
         {
             if (pin.Until < now)
-                _pins.Remove(name);        // allowed inside the loop
+                _pins.Remove(name);        // Dictionary allows removal during enumeration
             else if (!isTooLong || !pin.Yields)
                 lowest = Math.Min(lowest, pin.Index);
         }
@@ -117,9 +121,9 @@ internal sealed class LogRetention(RaftGroup group)
         return lowest;
     }
 
-    /// <summary>Why the log behind an index stays.</summary>
-    /// <param name="Index">The index.</param>
-    /// <param name="Until">As <see cref="Stopwatch"/> counts.</param>
-    /// <param name="Yields">Whether it ends where the log becomes too long.</param>
+    /// <summary>A request to retain the log after an index.</summary>
+    /// <param name="Index">The last entry that may be compacted.</param>
+    /// <param name="Until">The expiry time, as a <see cref="Stopwatch"/> timestamp.</param>
+    /// <param name="Yields">Whether the pin is ignored when the log becomes too long.</param>
     private readonly record struct Pin(long Index, long Until, bool Yields);
 }

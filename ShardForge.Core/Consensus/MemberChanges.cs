@@ -3,15 +3,16 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>The leader adds or removes a member: one at a time, and by an entry that counts from its append (R39).</summary>
-/// <remarks>A change is appended only where a majority of the members after it answers now and has what is committed: else the group would
-/// stop with it, and, if the silent ones never come back, for good. Taking a silent member out never needs more answers than there are
-/// already.</remarks>
+/// <summary>Adds or removes one member at a time on the leader. A change takes effect when its entry is appended (R39).</summary>
+/// <remarks>
+/// A change is appended only if a majority of the new configuration is responding and has all committed entries. Otherwise the group would
+/// stall, permanently if the silent members never return. Removing a silent member never needs more responses than before.
+/// </remarks>
 internal sealed class MemberChanges(RaftGroup group)
 {
     private readonly IReplicaLog _log = group.Log.Stored;
     private int _isChanging;
-    private ReplicaId _heldBack;            // whose change had no majority behind it; of the one change that is under way
+    private ReplicaId _heldBack;            // the replica whose change was last refused for lack of a majority
 
     /// <inheritdoc cref="IRaftGroup.ChangeMemberAsync"/>
     public async ValueTask<bool> ChangeAsync(Term term, RaftMember member, MemberChange change, CancellationToken cancellationToken)
@@ -28,7 +29,7 @@ internal sealed class MemberChanges(RaftGroup group)
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
         {
-            return false;           // another leads now; it knows the change if that was appended, and may be asked again
+            return false;           // leadership was lost; the caller may retry on the new leader
         }
         finally
         {
@@ -39,14 +40,14 @@ internal sealed class MemberChanges(RaftGroup group)
     private async ValueTask<bool> ChangeAsync(
         RaftLeadership leadership, RaftMember member, MemberChange change, CancellationToken cancellationToken)
     {
-        // R39: an entry of the own term first, and the change before this one.
+        // R39: an entry of this term and the previous change must be committed first.
         await group.Log.Waiters.WaitAsync(leadership.Barrier, leadership.Term, cancellationToken).ConfigureAwait(false);
         await group.Log.Waiters.WaitAsync(_log.LastConfiguration.Index, null, cancellationToken).ConfigureAwait(false);
         RaftMembers view = group.Members.View;
         bool isMember = view.Find(member.Replica) is not null;
         if (isMember == (change == MemberChange.Add))
             return true;
-        // A leader that left would leave the others without one until their timers run out: leadership is handed over before.
+        // Removing the leader would leave the group without one for an election timeout, so the caller must transfer leadership first.
         if (change == MemberChange.Remove && (member.Replica == group.LocalReplica || view.Members.Count == 1))
             return false;
         if (change == MemberChange.Add
@@ -59,7 +60,7 @@ internal sealed class MemberChanges(RaftGroup group)
         members.Sort(static (left, right) => left.Replica.Value.CompareTo(right.Replica.Value));
         if (!await WouldHaveMajorityAsync(leadership, members, cancellationToken).ConfigureAwait(false))
         {
-            // Whoever asked asks again, for as long as it lasts: that is said once.
+            // The caller keeps retrying, so log this only once.
             if (_heldBack != member.Replica)
                 RaftLogMessages.MembersNotChanged(
                     group.Options.Logger, group.Shard, group.LocalReplica, change, member.Replica, member.NodeId);
@@ -81,8 +82,10 @@ internal sealed class MemberChanges(RaftGroup group)
         return true;
     }
 
-    /// <summary>Whether a majority of those members, this replica one of them, answers and has all that was committed before the call.
-    /// Silence is waited for as long as elections take.</summary>
+    /// <summary>
+    /// Whether a majority of <paramref name="members"/>, counting this replica, responds and has every entry committed before the call.
+    /// Waits up to two election timeouts for that.
+    /// </summary>
     private async ValueTask<bool> WouldHaveMajorityAsync(
         RaftLeadership leadership, List<RaftMember> members, CancellationToken cancellationToken)
     {
@@ -116,7 +119,7 @@ internal sealed class MemberChanges(RaftGroup group)
         }
         catch (OverloadedException)
         {
-            return false;           // the disk is full; it passes
+            return false;           // the disk is full, which is transient
         }
         catch (Exception error)
         {

@@ -2,7 +2,7 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>The messages of a node's groups over its peer links. Snapshots go as a service of their own, behind everything else.</summary>
+/// <summary>Carries a node's Raft messages over its peer links. Snapshots use a separate service with the lowest priority.</summary>
 internal sealed class PeerRaftLink(IPeerNetwork network) : IRaftLink
 {
     private readonly IPeerNetwork _network = network;

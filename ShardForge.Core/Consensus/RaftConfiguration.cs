@@ -4,12 +4,13 @@ using System.Text;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Members of a group, as a configuration entry, a compaction mark and a snapshot carry them.</summary>
+/// <summary>The members of a group, and their encoding in configuration entries, compaction marks and snapshots.</summary>
 /// <remarks><code>
 /// configuration | version 1 | count 2 | member | member | ...
 /// member        | replica id 8 | node id length 1 | node id (UTF-8) |                        little-endian
 /// </code>
-/// Versions of the format: 1 (this one). The record or frame around it carries the checksum.</remarks>
+/// The only format version is 1. The record or frame around it carries the checksum.
+/// </remarks>
 internal sealed class RaftConfiguration(IReadOnlyList<RaftMember> members)
 {
     private const byte Version = 1;
@@ -37,7 +38,7 @@ internal sealed class RaftConfiguration(IReadOnlyList<RaftMember> members)
         return writer.WrittenSpan.ToArray();
     }
 
-    /// <summary>Reads what <see cref="Encode"/> wrote; <see cref="InvalidDataException"/> for anything else.</summary>
+    /// <summary>Decodes the output of <see cref="Encode"/>, and throws <see cref="InvalidDataException"/> for anything else.</summary>
     public static RaftConfiguration Decode(ReadOnlySpan<byte> bytes)
     {
         if (bytes.Length < 3 || bytes[0] != Version)
@@ -54,6 +55,6 @@ internal sealed class RaftConfiguration(IReadOnlyList<RaftMember> members)
             rest = rest[(9 + rest[8])..];
         }
 
-        return rest.IsEmpty ? new(members) : throw new InvalidDataException($"{rest.Length} bytes behind a group configuration.");
+        return rest.IsEmpty ? new(members) : throw new InvalidDataException($"{rest.Length} extra bytes after a group configuration.");
     }
 }

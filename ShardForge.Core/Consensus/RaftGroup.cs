@@ -6,40 +6,42 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>One replica of a Raft group: opens and closes its parts, takes proposals, and hands each part the messages that are for
-/// it.</summary>
-/// <remarks>The parts, each with its own state, in the order of an entry's way:
+/// <summary>
+/// One replica of a Raft group. It opens and closes the replica's components, accepts proposals, and dispatches incoming messages.
+/// </summary>
+/// <remarks>
+/// An entry takes this path, and each component owns its own state:
 /// <code>
-/// TryPropose ─► log ─► EntrySender ══► EntryReceiver ─► log ─► (flush) ══► EntrySender ─► LeaderRole ─► ApplyLoop ─► state machine
+/// TryPropose ─► log ─► EntrySender ══► EntryReceiver ─► log ─► (fsync) ══► EntrySender ─► LeaderRole ─► ApplyLoop ─► state machine
 ///                                                                                         committed
 ///
-/// at the leader     LeaderRole        who follows how far (RaftLeadership, Follower), what is committed, lease, read barriers
-///                   EntrySender       entries to followers that are level, many messages in flight
-///                   FollowerRounds    appends that wait for their answers, to followers that are behind
-///                   LeaderPulse       heartbeats; commits that followers have not heard of
-///                   LeaderHandOver    leadership goes to another member
-/// at a follower     EntryReceiver     entries and heartbeats that come in, and their answers
-///                   ApplyBacklog      holds answers back where entries come faster than they are applied
-/// at both           ApplyLoop         committed entries to the state machine
-///                   LogRetention      which entries are kept, and for whom
-///                   Candidacy, Votes  when it stands for election, and for whom it votes
-///                   LeaderElection    the library: who leads, in which term
-///                   GroupMembers      who belongs to the group; MemberChanges and LearnerCatchUp change that
-///                   StateCopier       copies of the state, for SnapshotSender ══► SnapshotReceiver
-///                   StatusFeed        tells role, term, leader and members
+/// on the leader     LeaderRole        follower progress (RaftLeadership, Follower), commit index, lease, read barriers
+///                   EntrySender       pipelined entries for followers that are up to date
+///                   FollowerRounds    request-and-response appends for followers that lag
+///                   LeaderPulse       heartbeats and commit notifications
+///                   LeaderHandOver    leadership transfer
+/// on a follower     EntryReceiver     incoming entries and heartbeats, and their acknowledgements
+///                   ApplyBacklog      backpressure when entries arrive faster than they are applied
+/// on both           ApplyLoop         passes committed entries to the state machine
+///                   LogRetention      log compaction
+///                   Candidacy, Votes  election timing, and vote requests
+///                   LeaderElection    DotNext: who leads, in which term
+///                   GroupMembers      the configuration; MemberChanges and LearnerCatchUp change it
+///                   StateCopier       creates snapshots, for SnapshotSender ══► SnapshotReceiver
+///                   StatusFeed        publishes role, term, leader and members
 /// </code>
-/// <para>A replica that cannot go on (failed log, broken invariant, error of the state machine, a library that gave up) stops: it answers
-/// nobody, and its status says why. There is no way back but to dispose it and to open another one on the same log, which the node does
-/// where the error can pass.</para>
-/// <para>Lock order: the library's transition lock (held while our log appends and flushes), <see cref="GroupMembers"/>,
-/// <see cref="RaftLeadership"/>. Every other part has a lock of its own, under which it takes none but the log's. Nothing is awaited under
-/// a lock of ours.</para>
+/// <para>A replica stops after a log failure, a broken invariant, a state machine error, or a fatal error in DotNext. It then answers
+/// nobody, and its status holds the cause. To recover, dispose it and open a new one on the same log, as the node does for transient
+/// errors.</para>
+/// <para>The lock order is DotNext's transition lock (held while the log appends and fsyncs), <see cref="GroupMembers"/>, then
+/// <see cref="RaftLeadership"/>. Every other component has its own lock, under which it takes only the log's. Nothing is awaited under
+/// ShardForge's locks.</para>
 /// </remarks>
 internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 {
     private readonly CancellationTokenSource _stopping = new();
     private readonly Lock _gate = new();
-    private bool _leadsAtOnce;              // while the library starts a group of one, whose leadership begins by hand
+    private bool _leadsAtOnce;              // set while DotNext starts a single-member group; StartAsync begins that leadership
     private Task? _electionClosed;          // under _gate
     private Exception? _fault;
     private int _disposed;
@@ -56,7 +58,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         if (recovered < log.CompactedIndex || recovered > log.LastIndex)
         {
             throw new CorruptionException($"shard {shard}, replica {log.Replica}", recovered.Value,
-                $"the state covers index {recovered}, but the log holds what follows {log.CompactedIndex} up to {log.LastIndex}. "
+                $"the state covers index {recovered}, but the log covers only {log.CompactedIndex} to {log.LastIndex}. "
                     + "Nothing was changed.");
         }
 
@@ -145,17 +147,19 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     internal StatusFeed Feed { get; }
 
-    /// <summary>Ends when the replica is closed.</summary>
+    /// <summary>Cancelled when the replica is closed.</summary>
     internal CancellationToken Stopping => _stopping.Token;
 
-    /// <summary>Whether the replica takes no part any more: closed, or stopped by an error.</summary>
+    /// <summary>Whether the replica was closed or was stopped by an error.</summary>
     internal bool IsStopped => Volatile.Read(ref _disposed) != 0 || Volatile.Read(ref _fault) is not null;
 
-    /// <summary>Why it stopped by itself; null while it is well.</summary>
+    /// <summary>The error that stopped the replica, or null while it is healthy.</summary>
     internal Exception? Fault => Volatile.Read(ref _fault);
 
-    /// <summary>Opens the replica and lets it take part. <paramref name="log"/> and <paramref name="stateMachine"/> stay the
-    /// caller's.</summary>
+    /// <summary>
+    /// Opens the replica and starts taking part in the group. The caller still owns <paramref name="log"/> and
+    /// <paramref name="stateMachine"/>.
+    /// </summary>
     internal static async ValueTask<RaftGroup> OpenAsync(
         RaftNode node, ShardId shard, IReplicaLog log, IRaftStateMachine stateMachine, RaftGroupOptions openedAs,
         CancellationToken cancellationToken)
@@ -181,14 +185,14 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
             return false;
         try
         {
-            // Between the look above and here the term may end: then the log refuses. Or only the leadership, in the same term: then the
-            // entry is as good as one appended a moment earlier, since nobody else appends in this term.
+            // If the term ends after the check above, the log refuses the entry. If only the leadership ends, the entry is as valid as one
+            // appended a moment earlier, because nobody else appends in this term.
             if (!Log.Stored.TryAppend(term, RaftEntryKind.Command, entry, out index))
                 return false;
         }
         catch (Exception error) when (Faults.Passes(error))
         {
-            return false;           // a full disk or no memory: the log has nothing of it
+            return false;           // a full disk or no memory: nothing was appended
         }
         catch (Exception error)
         {
@@ -196,7 +200,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
             return false;
         }
 
-        // Alone, there is nobody to send to: it is committed when it is durable.
+        // A single-member group has nobody to send to, and commits the entry when it is durable.
         if (!Members.View.IsAlone)
             Node.Shipping.Add(Sender);
         return true;
@@ -204,7 +208,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     public int GetJointBytesMax(Term term) => FindLoneLog(term)?.Node.JointBytesMax ?? 0;
 
-    /// <summary>Null: it has other members, or takes no proposals in that term.</summary>
+    /// <summary>Returns the log if this replica is the only member and accepts proposals in that term, or null otherwise.</summary>
     internal ReplicaLog? FindLoneLog(Term term) =>
         Leader.In(term) is { LeadsAlone: true, TakesProposals: true } && !IsStopped ? Log.Stored as ReplicaLog : null;
 
@@ -239,7 +243,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         _stopping.Dispose();
     }
 
-    /// <summary>Ends the replica's part in the group; it says why in its status. Returns at once, may be called under any lock.</summary>
+    /// <summary>Stops the replica and publishes the fault in its status. This does not block, and may be called under any lock.</summary>
     internal void Stop(Exception fault)
     {
         if (Interlocked.CompareExchange(ref _fault, fault, null) is not null)
@@ -253,8 +257,10 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
     internal void OnLogFailed(Exception error) =>
         Stop(error as IOException ?? new IOException($"The log of replica {LocalReplica} of shard {Shard} failed: {error.Message}", error));
 
-    /// <summary>Now and then, by the node's timer: looks whether the library or the log gave up without an event of its own, and does what
-    /// no event asks for.</summary>
+    /// <summary>
+    /// Periodic maintenance: detects failures of DotNext or the log that raise no event, compacts the log, and discards abandoned
+    /// snapshots.
+    /// </summary>
     internal void CheckHealth()
     {
         if (IsStopped)
@@ -275,7 +281,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         }
         catch (ObjectDisposedException)
         {
-            // It is being closed.
+            // The replica is closing.
             return;
         }
 
@@ -284,12 +290,12 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         _ = SnapshotsIn.DiscardSilentAsync();       // ends soon, and never fails
     }
 
-    /// <summary>Another replica asks something; the body's format is in <see cref="RaftMessage"/>.</summary>
+    /// <summary>Handles a request from another replica. <see cref="RaftMessage"/> describes the body.</summary>
     internal async ValueTask<PeerBuffer> HandleAsync(RaftHeader header, ReadOnlyMemory<byte> body, CancellationToken cancellationToken)
     {
         try
         {
-            // A newer term has to be written down first: without room for that, whoever asks does not wait for some (R34).
+            // A newer term must be made durable first. If the disk has no space for that, refuse rather than keep the sender waiting (R34).
             if (IsStopped || (header.Term > Log.Stored.Term && !Log.Stored.HasRoomForElections))
                 return RaftMessage.Answer(header.Kind, RaftAnswerCode.Stopped, default);
             return header.Kind switch
@@ -317,13 +323,15 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         catch (Exception error) when (
             error is OperationCanceledException or ObjectDisposedException or IOException or UnreachableException or OverloadedException)
         {
-            // Closing; or the log failed, which has stopped the replica already; or its disk is full; or the link is gone.
+            // The replica is closing, the log has failed (which already stopped the replica), the disk is full, or the link is gone.
             return RaftMessage.Answer(header.Kind, RaftAnswerCode.Stopped, default);
         }
     }
 
-    /// <summary>This replica leads now. Under the library's lock, after the change of state: its term and token are the
-    /// leadership's.</summary>
+    /// <summary>
+    /// Called when this replica has become the leader. It runs under DotNext's lock after the role change, so the current term and token
+    /// belong to this leadership.
+    /// </summary>
     internal void OnElected()
     {
         if (_leadsAtOnce)
@@ -334,12 +342,12 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         }
         catch (Exception error)
         {
-            // The library would take it for a reason to stand by, in silence.
+            // If this reached DotNext, it would silently switch to standby mode.
             Stop(error);
         }
     }
 
-    /// <summary>Nobody leads, as far as the library knows. Under its lock.</summary>
+    /// <summary>Called under DotNext's lock when it no longer knows a leader.</summary>
     internal void OnLeaderLost() => Feed.OnLeaderLost();
 
     void IDotNextLogOwner.OnStandsForElection()
@@ -375,8 +383,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         bool leadsAtOnce = Members.View.IsAlone;
         if (leadsAtOnce)
         {
-            // The library leads such a group at once, in the term it finds and without an entry of its own. A term that was led before must
-            // not be led again, and nothing is known to be committed before an own entry is (R39).
+            // DotNext makes the only member the leader at once, without a new term or a no-op entry. Add both: a term must not be led
+            // twice, and nothing is known to be committed until an entry of the leader's own term is (R39).
             await log.SetHardStateAsync(new Term(log.Term.Value + 1), LocalReplica, cancellationToken).ConfigureAwait(false);
         }
 
@@ -393,7 +401,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
         Applying.Start();
         Node.Add(this);
-        Candidacy.ApplySlack();       // it may have changed since
+        Candidacy.ApplySlack();       // the slack may have changed meanwhile
         Candidacy.Start(isElected: leadsAtOnce);
         Feed.Publish();
     }
@@ -405,7 +413,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
         async Task CloseAsync()
         {
-            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);      // the caller may hold the library's lock
+            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);      // the caller may hold DotNext's lock
             try
             {
                 await Election.CloseAsync().ConfigureAwait(false);

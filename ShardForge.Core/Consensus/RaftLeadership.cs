@@ -1,38 +1,41 @@
 namespace ShardForge.Consensus;
 
-/// <summary>One replica leading in one term: from the change of state to the step-down. Its lease is in here.</summary>
+/// <summary>
+/// The state of one replica's leadership in one term, from election to step-down: the followers' progress and the leader lease.
+/// </summary>
 /// <remarks>
-/// <para>The lease (R04): a follower that answers an append positively promises not to help anybody else to be elected for at least the
-/// lower election timeout from then on. So nobody can be elected before (the send time that a majority has answered) + lower timeout, and
-/// the lease ends at 4/5 of that. Counted from the moment of sending, on <see cref="System.Diagnostics.Stopwatch"/>: the answer's way back
-/// costs lease, never safety. The leader itself is one of the majority.</para>
-/// <para>Not the library's lease: that one is ended by a timer, which a busy thread pool delays by seconds.</para>
-/// <para>Threads: any. <see cref="Token"/> is cancelled synchronously at the step-down, before anything of another leader is
+/// <para>The lease (R04): a follower that accepts an append promises not to help elect another leader for the minimum election timeout. If
+/// a majority has answered requests sent at time t, and that timeout is 300 ms, nobody can be elected before t + 300 ms. The lease ends
+/// after 4/5 of that, at t + 240 ms. It is counted from the send time on the <see cref="System.Diagnostics.Stopwatch"/>, so a slow response
+/// shortens the lease but never endangers it. The leader counts towards the majority.</para>
+/// <para>DotNext's lease is not used, because it is ended by a timer, which a busy thread pool can delay by seconds.</para>
+/// <para>The class is thread-safe. <see cref="Token"/> is cancelled synchronously at the step-down, before any entry of another leader is
 /// appended.</para>
 /// </remarks>
 internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCount, CancellationToken token)
 {
     private readonly Lock _gate = new();
     private volatile Follower[] _followers = Create(remoteCount);      // by ordinal; learners too
-    private volatile Follower[]? _voters;                                       // null: all of them
+    private volatile Follower[]? _voters;                                       // null means all followers
     private volatile bool _proposalsClosed;
 
     public Term Term { get; } = term;
 
-    /// <summary>Index of the term's no-op: once it is committed, all of earlier terms is.</summary>
+    /// <summary>The index of the term's no-op entry. Committing it commits all entries of earlier terms.</summary>
     public LogIndex Barrier { get; } = barrier;
 
     public CancellationToken Token { get; } = token;
 
     public bool IsOver => Token.IsCancellationRequested;
 
-    /// <summary>There is nobody else who could be elected, so its lease needs no clock.</summary>
+    /// <summary>Whether the leader is the only voter. Nobody else can be elected then, so the lease needs no clock.</summary>
     public bool LeadsAlone => Voters.Length == 0 && !IsOver;
 
     public bool TakesProposals => !_proposalsClosed && !IsOver;
 
-    /// <summary>Whose answers count from now on, by ordinal: the members but for the leader. Those of others are kept, for when they become
-    /// members.</summary>
+    /// <summary>
+    /// Sets the ordinals of the voting members other than the leader. The progress of non-voters is kept, in case they become members.
+    /// </summary>
     public void SetVoters(ReadOnlySpan<int> ordinals)
     {
         Follower[] voters = new Follower[ordinals.Length];
@@ -41,14 +44,16 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
         _voters = voters;
     }
 
-    /// <summary>What is known of one of the others, learners too.</summary>
+    /// <summary>Returns the progress of the member or learner with this ordinal.</summary>
     public Follower Of(int ordinal)
     {
         Follower[] followers = _followers;
         return ordinal < followers.Length ? followers[ordinal] : Extend(ordinal);
     }
 
-    /// <summary>What a majority has, this replica always one of them: of its own log, what is durable.</summary>
+    /// <summary>
+    /// The highest index that is durable on a majority that includes the leader, whose durable index is <paramref name="own"/>.
+    /// </summary>
     public LogIndex HeldByMajority(LogIndex own)
     {
         Follower[] voters = Voters;
@@ -62,7 +67,7 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
         return new(Math.Min(matched[^needed], own.Value));
     }
 
-    /// <summary>Whether enough members have room, with this one, for a majority; who did not say has some.</summary>
+    /// <summary>Whether a majority, counting the leader, has disk space. A follower has space unless it reported otherwise.</summary>
     public bool MajorityHasRoom
     {
         get
@@ -71,11 +76,11 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
             int without = 0;
             foreach (Follower voter in voters)
                 without += voter.HasNoRoom ? 1 : 0;
-            return without <= voters.Length / 2;       // of 3 members one may be without, of 5 two, of 2 none
+            return without <= voters.Length / 2;       // full disks allowed: 0 of 2 members, 1 of 3, 2 of 5
         }
     }
 
-    /// <summary>What all members are known to have.</summary>
+    /// <summary>The highest index that all members are known to have.</summary>
     public LogIndex MatchedByAll(LogIndex own)
     {
         long lowest = own.Value;
@@ -84,15 +89,14 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
         return new(lowest);
     }
 
-    /// <summary>Whether nobody else can have been elected at <paramref name="now"/>, a moment after the request for which this is
-    /// asked.</summary>
+    /// <summary>Whether the lease is valid at <paramref name="now"/>, which must be read after the client's request arrived.</summary>
     public bool HasLease(long now, long leaseTicks)
     {
-        // After the look at the sends: a hand-over is the end of the leadership before its frame leaves.
+        // Check for the step-down last: a leadership transfer ends the leadership before its message is sent.
         return LeaseEnd(leaseTicks) > now && !IsOver;
     }
 
-    /// <summary>Refuses proposals from now on, so that a follower can get level.</summary>
+    /// <summary>Refuses further proposals, so that the target of a leadership transfer can catch up.</summary>
     public void CloseProposals() => _proposalsClosed = true;
 
     public void ReopenProposals() => _proposalsClosed = false;
@@ -111,12 +115,12 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
         return send == 0 ? 0 : send + leaseTicks;
     }
 
-    // Besides the leader: 1 of 3 members, 2 of 5, 1 of 2.
+    // The followers that a majority needs besides the leader: 1 with two or three members, 2 with five.
     private static int NeededOf(Follower[] voters) => (voters.Length + 1) / 2;
 
     private Follower[] Voters => _voters ?? _followers;
 
-    /// <summary>The objects stay the same ones, so that nobody writes into an array that was left behind.</summary>
+    /// <summary>Grows the array. The existing objects are kept, so updates through the old array are not lost.</summary>
     private Follower Extend(int ordinal)
     {
         lock (_gate)

@@ -2,14 +2,14 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>The log of one replica: its entries on disk, up to which of them a majority has them, and who waits until an entry is
-/// applied.</summary>
-/// <remarks>The commit index is not on disk: after a restart it begins at what the state machine has recovered, and the leader tells the
-/// rest.
-/// <para>Invariant: applied &lt;= committed &lt;= durable &lt;= last. Threads: any.</para></remarks>
-/// <param name="stored">Entries, term, vote.</param>
-/// <param name="recovered">Index that the recovered state covers.</param>
-/// <param name="onCommitted">Called after each rise of <see cref="Committed"/>. May come under any lock: must be quick.</param>
+/// <summary>A replica's Raft log: its stored entries, its commit index, and the callers that wait for entries to be applied.</summary>
+/// <remarks>
+/// The commit index is not stored. After a restart it begins at the state machine's recovered index, and the leader supplies the rest.
+/// <para>Invariant: applied &lt;= committed &lt;= durable &lt;= last. The class is thread-safe.</para>
+/// </remarks>
+/// <param name="stored">The stored entries, term and vote.</param>
+/// <param name="recovered">The last index that the recovered state includes.</param>
+/// <param name="onCommitted">Called whenever <see cref="Committed"/> advances, possibly under a lock, so it must be quick.</param>
 internal sealed class RaftLog(IReplicaLog stored, LogIndex recovered, Action onCommitted)
 {
     private long _committed = recovered.Value;
@@ -20,7 +20,7 @@ internal sealed class RaftLog(IReplicaLog stored, LogIndex recovered, Action onC
 
     public LogIndex Committed => new(Volatile.Read(ref _committed));
 
-    /// <summary>A majority has everything up to an index, which is durable here. Without effect where that is known.</summary>
+    /// <summary>Advances the commit index to <paramref name="index"/>, which must be durable locally. A lower index is ignored.</summary>
     public void Commit(LogIndex index)
     {
         Invariant.Check(index <= Stored.DurableIndex);

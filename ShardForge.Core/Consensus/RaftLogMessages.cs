@@ -2,16 +2,16 @@ using Microsoft.Extensions.Logging;
 
 namespace ShardForge.Consensus;
 
-/// <summary>What the consensus logs: changes of state. Event ids 3000 to 3099.</summary>
+/// <summary>The consensus layer's log messages, with event ids 3000 to 3099.</summary>
 internal static partial class RaftLogMessages
 {
     [LoggerMessage(3000, LogLevel.Information, "Shard {Shard}, replica {Replica}: {Role} in term {Term}, leader {Leader}")]
     public static partial void StatusChanged(ILogger logger, ShardId shard, ReplicaId replica, RaftRole role, Term term, ReplicaId? leader);
 
-    [LoggerMessage(3001, LogLevel.Error, "Shard {Shard}, replica {Replica}: stopped; it answers nobody until it is opened again")]
+    [LoggerMessage(3001, LogLevel.Error, "Shard {Shard}, replica {Replica}: stopped by an error; it is unavailable until it is reopened")]
     public static partial void Stopped(ILogger logger, ShardId shard, ReplicaId replica, Exception error);
 
-    [LoggerMessage(3002, LogLevel.Warning, "Shard {Shard}, replica {Replica}: error while it closed")]
+    [LoggerMessage(3002, LogLevel.Warning, "Shard {Shard}, replica {Replica}: error while closing")]
     public static partial void StopFailed(ILogger logger, ShardId shard, ReplicaId replica, Exception error);
 
     [LoggerMessage(3003, LogLevel.Warning, "Shard {Shard}, replica {Replica}: a message of replica {Sender} was refused: {Reason}")]
@@ -31,13 +31,13 @@ internal static partial class RaftLogMessages
     public static partial void MembersChanged(
         ILogger logger, ShardId shard, ReplicaId replica, MemberChange change, ReplicaId member, string node, LogIndex index);
 
-    [LoggerMessage(3007, LogLevel.Warning, "A shipment of {Node} was not read to its end: {Reason}")]
+    [LoggerMessage(3007, LogLevel.Warning, "The rest of a batch of Raft messages from {Node} was dropped as invalid: {Reason}")]
     public static partial void ShipmentNotUnderstood(ILogger logger, string node, string reason);
 
     [LoggerMessage(
         3008, LogLevel.Warning,
-        "Shard {Shard}, replica {Replica}: the disk has no room for a snapshot of {Bytes} bytes; the replica stays behind until there is "
-        + "some")]
+        "Shard {Shard}, replica {Replica}: the disk has no room for a snapshot of {Bytes} bytes; the replica lags until disk space is "
+        + "freed")]
     public static partial void NoRoomForSnapshot(ILogger logger, ShardId shard, ReplicaId replica, long bytes);
 
     [LoggerMessage(
@@ -47,20 +47,20 @@ internal static partial class RaftLogMessages
 
     [LoggerMessage(
         3010, LogLevel.Warning,
-        "Shard {Shard}, replica {Replica}: {Change} replica {Member} on {Node} waits: of the members that there would be, no majority "
+        "Shard {Shard}, replica {Replica}: {Change} replica {Member} on {Node} is postponed: no majority of the new configuration "
         + "answers")]
     public static partial void MembersNotChanged(
         ILogger logger, ShardId shard, ReplicaId replica, MemberChange change, ReplicaId member, string node);
 
     [LoggerMessage(
         3020, LogLevel.Warning,
-        "Shard {Shard}, replica {Replica}: the snapshot of generation {Generation} was given up and could not be deleted; the next one "
-        + "does it, or the next open")]
+        "Shard {Shard}, replica {Replica}: the snapshot of generation {Generation} was abandoned and could not be deleted; the next "
+        + "snapshot or restart will delete it")]
     public static partial void SnapshotNotDiscarded(ILogger logger, ShardId shard, ReplicaId replica, long generation, Exception error);
 
-    [LoggerMessage(3021, LogLevel.Error, "A timer of the groups met an error; its next call goes on")]
+    [LoggerMessage(3021, LogLevel.Error, "A Raft timer failed; the work is retried at its next tick")]
     public static partial void TimerFailed(ILogger logger, Exception error);
 
-    [LoggerMessage(3022, LogLevel.Error, "Messages to other nodes were not sent; they are missed and asked for")]
+    [LoggerMessage(3022, LogLevel.Error, "Raft messages to other nodes could not be sent; replication will retry")]
     public static partial void ShippingFailed(ILogger logger, Exception error);
 }

@@ -1,12 +1,13 @@
 namespace ShardForge.Consensus;
 
-/// <summary>The members of a group by the configuration that counts now, as the local replica sees them. Immutable: another configuration
-/// is another object.</summary>
-/// <remarks>The local replica need not be one of them: it may not have been added yet (a learner), or be removed already. Then it follows,
-/// and never stands for election.</remarks>
+/// <summary>An immutable view of a group's current configuration, from the local replica's perspective.</summary>
+/// <remarks>
+/// The local replica need not be a member: it may be a learner, or already removed. It then follows the leader, but never starts an
+/// election.
+/// </remarks>
 internal sealed class RaftMembers
 {
-    private readonly RaftMember[] _members;     // looked through for each message
+    private readonly RaftMember[] _members;     // an array, because it is searched for every message
 
     public RaftMembers(ReadOnlyMemory<byte> configuration, IReadOnlyList<RaftMember> members, RaftPeer[] remote, bool hasLocal)
     {
@@ -28,8 +29,9 @@ internal sealed class RaftMembers
 
     public bool IsAlone => HasLocal && Remote.Length == 0;
 
-    /// <summary>Whether this is what a log names as its last configuration. By content: where a compaction swallows the entry, its index is
-    /// another one.</summary>
+    /// <summary>
+    /// Whether this view is of the given configuration. The comparison is by content, because compaction changes a configuration's index.
+    /// </summary>
     public bool Is(ReadOnlyMemory<byte> configuration) =>
         configuration.Equals(Configuration) || configuration.Span.SequenceEqual(Configuration.Span);
 
@@ -56,7 +58,7 @@ internal sealed class RaftMembers
     }
 }
 
-/// <summary>A change of a group's members: one server at a time (R39).</summary>
+/// <summary>A single-server membership change (R39).</summary>
 internal enum MemberChange
 {
     Add,

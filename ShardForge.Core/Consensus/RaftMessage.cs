@@ -7,38 +7,38 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>What replicas of a group say to each other.</summary>
+/// <summary>The wire format of Raft requests and responses.</summary>
 /// <remarks><code>
 /// message  | version 1 | kind 1 | zero 2 | shard 4 | sender replica 8 | target replica 8 | term 8 | body |        little-endian
 /// answer   | version 1 | kind 1 | code 1 | zero 1 | term 8 | body |
 ///
 /// vote, pre-vote   | last index 8 | last term 8 |                                  answer | granted 1 |
 /// append           | prev index 8 | prev term 8 | commit 8 | kept from 8 | count 4 | entry | entry | ...
-///                                                                                  answer | result 1 | last index 8 | no room 1 | run 8 | log end 8 |
+///                                                                 answer | result 1 | last index 8 | no room 1 | run 8 | log end 8 |
 ///   entry          | term 8 | kind 1 | length 4 | payload |
-///   kept from      nobody needs older entries: what is behind may be compacted by everyone
-///   no room        0, or 1: the follower's disk is full or nearly so (R34)
-///   run, log end   which run of its node it is, and how far that one's log is durable: with what is acknowledged in it (R38)
-/// hand-over        | next leader 8 |                                               answer | |
+///   kept from      all members have the entries up to this index, so every replica may compact them
+///   no room        1 if the follower's disk is full or nearly full (R34), otherwise 0
+///   run, log end   the run id of the follower's node and the durable end of its log, which covers what is acknowledged (R38)
+/// leader transfer  | next leader 8 |                                               answer | |
 /// snapshot begin   | transfer 8 | index 8 | index's term 8 | bytes 8 |             answer | result 1 |
 /// snapshot chunk   | transfer 8 | file offset 8 | crc 4 | last of file 1 | name length 2 | name (UTF-8, '/') | bytes |
 ///                                                                                  answer | result 1 |
 /// snapshot install | transfer 8 | index 8 | index's term 8 | bytes 8 | files 4 | crc 4 | configuration |   answer | result 1 |
-///   transfer       0 in a begin: only asks whether a snapshot would be taken; its bytes are those of an earlier one, or 0
-///   crc            CRC-32C of the bytes; in install, of all bytes in the order in which they were sent
+///   transfer       0 in a begin only asks whether a snapshot would be accepted; bytes is then the previous snapshot's size, or 0
+///   crc            CRC-32C of the chunk's bytes; in an install, of all bytes in the order in which they were sent
 /// </code>
-/// What nobody answers, entries of many groups at once, is a <see cref="RaftShipment"/>.
-/// The link's frame around a message carries the checksum. An unknown version or kind is refused (R42). Versions: 1 (without "no room"), 2
-/// (without shipments), 3 (without the end of the log), 4 (this one).</remarks>
+/// One-way messages that batch many groups use <see cref="RaftShipment"/>. The link's frame carries the checksum. An unknown version or
+/// kind is refused (R42). The current version is 4. Version 2 added "no room", 3 added shipments, and 4 added the log end.
+/// </remarks>
 internal static class RaftMessage
 {
     public const byte Version = 4;
     public const int HeaderBytes = 32, AnswerHeaderBytes = 12, AppendHeadBytes = 36, AppendAnswerBytes = 26, EntryHeadBytes = 13;
     private const int KindAt = 1, ShardAt = 4, SenderAt = 8, TargetAt = 16, TermAt = 24;
 
-    /// <summary>Starts a message.</summary>
-    /// <param name="bodyBytes">Length of the body, for the first buffer.</param>
-    /// <param name="header">What it starts with.</param>
+    /// <summary>Creates a message buffer and writes its header.</summary>
+    /// <param name="header">The message header.</param>
+    /// <param name="bodyBytes">The expected length of the body, used to size the buffer.</param>
     public static PeerBuffer Create(in RaftHeader header, int bodyBytes)
     {
         PeerBuffer buffer = new(HeaderBytes + bodyBytes);
@@ -54,7 +54,7 @@ internal static class RaftMessage
         return buffer;
     }
 
-    /// <summary>False: of another version, or of a kind that is not known, or too short to be a message.</summary>
+    /// <summary>Parses a message header. Returns false if the message is too short, or has an unknown version or kind.</summary>
     public static bool TryReadHeader(ReadOnlySpan<byte> message, out RaftHeader header)
     {
         header = default;
@@ -84,7 +84,7 @@ internal static class RaftMessage
         return buffer;
     }
 
-    /// <summary>An answer whose body is one byte.</summary>
+    /// <summary>Creates a response whose body is one byte.</summary>
     public static PeerBuffer Answer(RaftMessageKind kind, Term term, byte result)
     {
         PeerBuffer buffer = Answer(kind, RaftAnswerCode.Ok, term, 1);
@@ -105,12 +105,12 @@ internal static class RaftMessage
         return buffer;
     }
 
-    /// <summary>The head of an answer and its body.</summary>
-    /// <exception cref="InvalidDataException">It is none, or of another version.</exception>
+    /// <summary>Parses a response into its header and body.</summary>
+    /// <exception cref="InvalidDataException">The response is too short, or has another version or kind.</exception>
     public static RaftAnswer ReadAnswer(ReadOnlyMemory<byte> answer, RaftMessageKind kind) =>
         TryReadAnswer(answer, kind, out RaftAnswer read)
         ? read
-        : throw new InvalidDataException($"{answer.Length:N0} bytes are no answer of version {Version} to a message of kind {kind}.");
+        : throw new InvalidDataException($"{answer.Length:N0} bytes are not a valid version {Version} response to a {kind} request.");
 
     public static bool TryReadAnswer(ReadOnlyMemory<byte> answer, RaftMessageKind kind, out RaftAnswer read)
     {
@@ -134,7 +134,7 @@ internal static class RaftMessage
         buffer.Advance(4);
     }
 
-    /// <summary>An append with its entries.</summary>
+    /// <summary>Creates an AppendEntries request.</summary>
     public static PeerBuffer Append(in RaftHeader header, in RaftAppendHead head, ReadOnlySpan<ReplicaLogEntry> entries)
     {
         PeerBuffer buffer = Create(header, checked((int)AppendBytes(entries)));
@@ -142,7 +142,7 @@ internal static class RaftMessage
         return buffer;
     }
 
-    /// <summary>Length of an append's body.</summary>
+    /// <summary>The length of an append's body.</summary>
     public static long AppendBytes(ReadOnlySpan<ReplicaLogEntry> entries)
     {
         long bytes = AppendHeadBytes;
@@ -169,18 +169,17 @@ internal static class RaftMessage
         }
     }
 
-    /// <summary>The body of an append. The entries' payloads lie in <paramref name="body"/>; the array is the caller's to give back to the
-    /// pool.</summary>
-    /// <param name="body">Begins with it.</param>
-    /// <param name="entries">Of the pool, where there are any.</param>
-    /// <param name="count">How many there are.</param>
-    /// <param name="bodyBytes">Its length.</param>
-    /// <exception cref="InvalidDataException">It is none, or an entry is of a kind that this build does not know.</exception>
+    /// <summary>Parses the body of an append. The entries' payloads point into <paramref name="body"/>.</summary>
+    /// <param name="body">Bytes that start with the body.</param>
+    /// <param name="entries">An array that the caller must return to the shared pool, unless it is empty.</param>
+    /// <param name="count">The number of entries.</param>
+    /// <param name="bodyBytes">The length of the body.</param>
+    /// <exception cref="InvalidDataException">The body is malformed, or an entry has an unknown kind.</exception>
     public static RaftAppendHead ReadAppend(ReadOnlyMemory<byte> body, out ReplicaLogEntry[] entries, out int count, out int bodyBytes)
     {
         ReadOnlySpan<byte> bytes = body.Span;
         if (bytes.Length < AppendHeadBytes)
-            throw new InvalidDataException($"An append of {bytes.Length} bytes; the shortest has {AppendHeadBytes}.");
+            throw new InvalidDataException($"An append of {bytes.Length} bytes is too short; the minimum is {AppendHeadBytes}.");
         RaftAppendHead head = new()
         {
             Previous = new LogIndex(BinaryPrimitives.ReadInt64LittleEndian(bytes)),
@@ -224,7 +223,7 @@ internal static class RaftMessage
     }
 }
 
-/// <summary>On the wire: never give a number a second meaning.</summary>
+/// <summary>The kind of a Raft message. The values are sent on the wire and must never be reused.</summary>
 internal enum RaftMessageKind : byte
 {
     None = 0,
@@ -236,38 +235,37 @@ internal enum RaftMessageKind : byte
     SnapshotChunk = 6,
     SnapshotInstall = 7,
 
-    /// <summary>See <see cref="RaftShipment"/>.</summary>
+    /// <summary>A batch of one-way messages; see <see cref="RaftShipment"/>.</summary>
     Shipment = 8,
 }
 
-/// <summary>How a message was met. On the wire: never give a number a second meaning.</summary>
+/// <summary>The status of a response. The values are sent on the wire and must never be reused.</summary>
 internal enum RaftAnswerCode : byte
 {
-    /// <summary>Handled; the body is the answer.</summary>
+    /// <summary>The request was handled, and the body holds the result.</summary>
     Ok = 0,
 
-    /// <summary>No such replica here, or not one of that shard, or removed, or not yet open.</summary>
+    /// <summary>The target replica does not exist on this node, belongs to another shard, or is not open yet.</summary>
     UnknownReplica = 1,
 
-    /// <summary>A version or kind that this build does not know, or a body that is none (R42).</summary>
+    /// <summary>The request has an unknown version or kind, or a malformed body (R42).</summary>
     NotUnderstood = 2,
 
-    /// <summary>The replica stopped, or could not answer.</summary>
+    /// <summary>The replica has stopped or cannot answer now.</summary>
     Stopped = 3,
 }
 
-/// <summary>What a replica answers to a question for its vote, also in a round without consequences. On the wire: never give a number a
-/// second meaning.</summary>
+/// <summary>The response to a vote or pre-vote request. The values are sent on the wire and must never be reused.</summary>
 internal enum PreVoteAnswer : byte
 {
     Refused = 0,
     Granted = 1,
 
-    /// <summary>By one that leads.</summary>
+    /// <summary>The request was refused by the current leader.</summary>
     RefusedByLeader = 2,
 }
 
-/// <summary>On the wire: never give a number a second meaning.</summary>
+/// <summary>The result of an append. The values are sent on the wire and must never be reused.</summary>
 internal enum RaftAppendResult : byte
 {
     Rejected = 0,
@@ -276,20 +274,20 @@ internal enum RaftAppendResult : byte
     UnsupportedVersion = 3,
 }
 
-/// <summary>How far a snapshot came. On the wire: never give a number a second meaning.</summary>
+/// <summary>The response to a step of a snapshot transfer. The values are sent on the wire and must never be reused.</summary>
 internal enum SnapshotResult : byte
 {
-    /// <summary>Of an old term, or of a transfer that is not open, or too large for the disk; begin anew.</summary>
+    /// <summary>The term is stale, the transfer is unknown, or the snapshot does not fit on the disk. The leader must start over.</summary>
     Rejected = 0,
 
-    /// <summary>Go on; to an install: done.</summary>
+    /// <summary>The step succeeded. After an install, the transfer is complete.</summary>
     Accepted = 1,
 
-    /// <summary>The follower has all that the snapshot covers: nothing to send.</summary>
+    /// <summary>The follower already has everything that the snapshot covers.</summary>
     NotNeeded = 2,
 }
 
-/// <summary>What every message starts with.</summary>
+/// <summary>The header of every Raft message.</summary>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct RaftHeader
 {
@@ -304,7 +302,7 @@ internal readonly record struct RaftHeader
     public required Term Term { get; init; }
 }
 
-/// <summary>What stands before the entries of an append.</summary>
+/// <summary>The fields of an append that precede its entries.</summary>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct RaftAppendHead
 {
@@ -317,6 +315,6 @@ internal readonly record struct RaftAppendHead
     public LogIndex KeptFrom { get; init; }
 }
 
-/// <summary>An answer as it was read.</summary>
+/// <summary>A parsed response.</summary>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct RaftAnswer(RaftAnswerCode Code, Term Term, ReadOnlyMemory<byte> Body);

@@ -2,24 +2,28 @@ using System.Diagnostics;
 
 namespace ShardForge.Consensus;
 
-/// <content>What all groups do at one moment: heartbeats, and telling followers what is committed. One timer and one wake-up then do for
-/// all of them, and their messages to a peer share writes.</content>
+/// <summary>
+/// The timers that all groups share, for heartbeats and commit notifications. One wake-up serves every group, and their messages to a peer
+/// share writes.
+/// </summary>
 internal sealed partial class RaftNode
 {
     private static readonly TimeSpan s_noticeInterval = TimeSpan.FromMilliseconds(4);
 
     private readonly ITimer _beat, _notices;
     private readonly Lock _noticeGate = new();
-    private List<LeaderPulse> _owingNotice = [], _askedForNotice = [];     // the second is empty but for the length of a look
+    private List<LeaderPulse> _owingNotice = [], _askedForNotice = [];     // the second is empty except during a poll
     private bool _areNoticesDue;
     private long _logEndAtBeat;
 
     private long _beatAt;
 
-    // Not longer for what this node adds since it is busy: others are as patient as ever.
+    // The slack for a busy node is left out, because the other nodes' timeouts have not grown.
     private TimeSpan BeatInterval => (Options.ElectionTimeoutLower + LinkSlack) * Options.HeartbeatFraction;
 
-    /// <summary>A group has committed what its followers do not know yet: it is asked, soon and again, whether to tell them.</summary>
+    /// <summary>
+    /// Registers a group whose followers do not know its commit index yet. The group is polled until it has notified them.
+    /// </summary>
     internal void OweNotice(LeaderPulse group)
     {
         lock (_noticeGate)
@@ -43,7 +47,7 @@ internal sealed partial class RaftNode
             group.Pulse.Beat(isLogGrowing);
     }
 
-    // Where the pool is busy, several calls of the timer may come at once: one of them looks.
+    // A busy thread pool may run several timer callbacks at once. Only one of them measures.
     private void NoteLateness()
     {
         if (!Monitor.TryEnter(_busy))
@@ -64,7 +68,7 @@ internal sealed partial class RaftNode
         }
     }
 
-    // Not twice at once: the timer is set again at the end only.
+    // Calls never overlap, because the timer is rearmed only at the end.
     private void EndNotices()
     {
         lock (_noticeGate)

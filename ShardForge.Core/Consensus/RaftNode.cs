@@ -5,15 +5,15 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>All Raft groups of a node: opens them, and hands them what comes in over the link.</summary>
+/// <summary>
+/// Hosts all Raft groups of a node: opens them, and routes incoming messages to them. Start reading the consensus layer here.
+/// </summary>
 /// <remarks>
-/// Entry type of the folder. On the way of a message: <see cref="IRaftLink"/> (<see cref="PeerRaftLink"/>), <see cref="RaftMessage"/> or
-/// <see cref="RaftShipment"/>,
-/// <see cref="RaftGroup"/> and its parts, <see cref="RaftLog"/>; outgoing: <see cref="RaftPeer"/>, <see cref="RaftShipping"/>. Who leads is
-/// decided in <c>DotNext</c>.
-/// <para>A message for a replica that is not here (never was, removed, not open yet) is answered so; it never is an error of the
-/// link.</para>
-/// <para>Threads: safe for concurrent use. Disposing closes the groups that are still open.</para>
+/// An incoming message passes through <see cref="IRaftLink"/> (<see cref="PeerRaftLink"/>), <see cref="RaftMessage"/> or
+/// <see cref="RaftShipment"/>, and <see cref="RaftGroup"/> and its components, to <see cref="RaftLog"/>. Outgoing messages use
+/// <see cref="RaftPeer"/> or <see cref="RaftShipping"/>. Elections are in the <c>DotNext</c> folder.
+/// <para>A request for a replica that is unknown, removed or not open yet gets a response that says so. It is never a link error.</para>
+/// <para>The class is thread-safe. Disposing it closes the groups that are still open.</para>
 /// </remarks>
 internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
 {
@@ -52,9 +52,8 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     public IEnumerable<IRaftGroup> Groups => _groups.Values;
 
     /// <summary>
-    /// Added to how long replicas wait for a sign of their leader, a vote or an answer, while links are known to be slow, or this node is
-    /// late itself (<see cref="BusySlack"/>). Leases do not grow with it: a leader trusts nothing but the shortest timeout (R04), so it may
-    /// differ between nodes, come and go.
+    /// Time added to election and request timeouts while links are slow or this node is overloaded (<see cref="BusySlack"/>). Leases rely
+    /// only on the configured minimum timeout (R04), so the slack may vary over time and between nodes.
     /// </summary>
     public TimeSpan Slack
     {
@@ -69,30 +68,32 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
 
     private TimeSpan LinkSlack => new(Volatile.Read(ref _slackTicks));
 
-    /// <summary>Shortest time without a leader after which a replica stands for election, as links are now.</summary>
+    /// <summary>The current minimum election timeout, including the slack.</summary>
     internal TimeSpan Patience => Options.ElectionTimeoutLower + Slack;
 
-    /// <summary>Longest; twice the slack, so that replicas do not meet in elections.</summary>
+    /// <summary>
+    /// The current maximum election timeout. It includes twice the slack, so that the range stays wide enough to avoid split votes.
+    /// </summary>
     internal TimeSpan PatienceMax => Options.ElectionTimeoutUpper + (2 * Slack);
 
-    /// <summary>What the groups send without rounds.</summary>
+    /// <summary>Batches the one-way messages of all groups.</summary>
     internal RaftShipping Shipping { get; }
 
     internal SnapshotFiles SnapshotFiles => _snapshotFiles;
 
-    /// <summary>Copies of states that this node has for followers.</summary>
+    /// <summary>The outgoing snapshots that this node holds for followers.</summary>
     internal SnapshotCopies SnapshotCopies { get; }
 
-    /// <summary>How fast snapshots leave.</summary>
+    /// <summary>The rate limiter for outgoing snapshots.</summary>
     internal TransferPace Transfers { get; }
 
-    /// <summary>Opens a replica; from here on it takes part. Close it by disposing it, before its log and state machine.</summary>
-    /// <param name="shard">Its group.</param>
-    /// <param name="log">Its part of the node log; names the replica and its members. Stays the caller's.</param>
-    /// <param name="stateMachine">Gets the committed entries. Stays the caller's.</param>
-    /// <param name="options">What is special about it.</param>
-    /// <param name="cancellationToken">Stops the opening.</param>
-    /// <exception cref="CorruptionException">Log and state machine do not fit together.</exception>
+    /// <summary>Opens a replica, which then takes part in its group. Dispose it before its log and state machine.</summary>
+    /// <param name="shard">The shard that identifies the group.</param>
+    /// <param name="log">The replica's log, which names the replica and the members. The caller still owns it.</param>
+    /// <param name="stateMachine">Receives the committed entries. The caller still owns it.</param>
+    /// <param name="options">The settings of this replica.</param>
+    /// <param name="cancellationToken">Cancels the opening.</param>
+    /// <exception cref="CorruptionException">The state machine's recovered index is outside the log.</exception>
     public async ValueTask<IRaftGroup> OpenGroupAsync(
         ShardId shard, IReplicaLog log, IRaftStateMachine stateMachine, RaftGroupOptions options,
         CancellationToken cancellationToken = default)
@@ -153,7 +154,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         _snapshotFiles.Dispose();
     }
 
-    /// <summary>The node log failed: every replica on it stops and says why (R35).</summary>
+    /// <summary>Stops every replica after the node log has failed (R35).</summary>
     public void FailAll(Exception error)
     {
         foreach (RaftGroup group in _groups.Values)
@@ -168,7 +169,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
 
     internal void Remove(RaftGroup group) => _groups.TryRemove(new KeyValuePair<ReplicaId, RaftGroup>(group.LocalReplica, group));
 
-    /// <summary>An election timeout, by seed and replica; the library draws later ones itself.</summary>
+    /// <summary>Picks a random election timeout from the seed and the replica id. DotNext picks the later ones itself.</summary>
     internal int DrawElectionTimeout(ReplicaId replica)
     {
         Random random = new(unchecked((Options.Seed * 397) ^ (int)replica.Value));
@@ -214,8 +215,9 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         _ = SnapshotCopies.DeleteEndedAsync();      // never fails
     }
 
-    /// <summary>The top of the timers' work. What one call could not do, say for want of memory, the next one does; thrown from here, the
-    /// error would end the host's process.</summary>
+    /// <summary>
+    /// Runs a timer's work and logs any exception, which would otherwise end the host's process. The next tick retries the work.
+    /// </summary>
     private void RunTimer(Action<RaftNode> work)
     {
         try

@@ -4,110 +4,113 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Settings of all groups of a node. The election timeouts must be the same on all nodes: leases are judged by them
-/// (R04).</summary>
+/// <summary>
+/// The settings of all Raft groups of a node. The election timeouts must be equal on all nodes, because leases rely on them (R04).
+/// </summary>
 internal sealed record RaftNodeOptions
 {
-    /// <summary>Shortest time without a leader after which a replica stands for election.</summary>
+    /// <summary>The minimum time without contact with a leader before a replica starts an election.</summary>
     public TimeSpan ElectionTimeoutLower { get; init; } = TimeSpan.FromMilliseconds(300);
 
-    /// <summary>Longest; at least twice the lower one, or replicas meet in elections.</summary>
+    /// <summary>The maximum election timeout. It must be at least 1.5 times the minimum, to make split votes rare.</summary>
     public TimeSpan ElectionTimeoutUpper { get; init; } = TimeSpan.FromMilliseconds(600);
 
-    /// <summary>Time between two heartbeats, as a part of <see cref="ElectionTimeoutLower"/>.</summary>
+    /// <summary>The heartbeat interval, as a fraction of <see cref="ElectionTimeoutLower"/>.</summary>
     public double HeartbeatFraction { get; init; } = 0.3;
 
-    /// <summary>Payload of one append; an entry that is larger travels alone.</summary>
+    /// <summary>The payload limit of one append. A larger entry is sent by itself.</summary>
     public long AppendBytesMax { get; init; } = 1024 * 1024;
 
-    /// <summary>Payload of the entries that one <see cref="IRaftStateMachine.ApplyAsync"/> gets; an entry that is larger comes
-    /// alone.</summary>
+    /// <summary>The payload limit of one <see cref="IRaftStateMachine.ApplyAsync"/> call. A larger entry is applied by itself.</summary>
     public long ApplyBytesMax { get; init; } = 4 * 1024 * 1024;
 
-    /// <summary>How much a follower takes in that is committed and that its state machine has not applied yet; over it the leader waits, as
-    /// far as it needs this follower. See <see cref="ApplyBacklog"/>.</summary>
+    /// <summary>
+    /// The bytes of committed, unapplied entries above which a follower withholds acknowledgements. See <see cref="ApplyBacklog"/>.
+    /// </summary>
     public long UnappliedBytesMax { get; init; } = 64 * 1024 * 1024;
 
-    /// <summary>How much log is kept for followers that are behind, beyond what the state machine has made durable.</summary>
+    /// <summary>The bytes of applied entries that are retained for lagging followers.</summary>
     public long LogTailBytesMax { get; init; } = 16 * 1024 * 1024;
 
-    /// <summary>How long a replica's log may become while a snapshot is on its way; over it the log is cut, and the follower needs another
-    /// snapshot. Above what is written in the time of a transfer, mostly.</summary>
+    /// <summary>
+    /// How large a replica's log may grow during a snapshot transfer. Above this it is compacted, and the follower needs another snapshot,
+    /// so the limit should exceed what is written during a typical transfer.
+    /// </summary>
     public long PinnedLogBytesMax { get; init; } = 1024L * 1024 * 1024;
 
-    /// <summary>Bytes of one snapshot chunk; each waits for its answer.</summary>
+    /// <summary>The size of a snapshot chunk. Each chunk waits for its response.</summary>
     public int SnapshotChunkBytes { get; init; } = 256 * 1024;
 
-    /// <summary>What the node sends of snapshots, over all groups; null: as fast as it goes.</summary>
+    /// <summary>The rate limit for outgoing snapshots over all groups, or null for no limit.</summary>
     public long? SnapshotBytesPerSecond { get; init; }
 
-    /// <summary>Longest time for one chunk, or for flushing and installing a snapshot at the follower.</summary>
+    /// <summary>The timeout for one chunk, and for the follower's fsync and installation of a snapshot.</summary>
     public TimeSpan SnapshotProgressTimeout { get; init; } = TimeSpan.FromSeconds(20);
 
-    /// <summary>How often the node looks for replicas that stopped without saying so.</summary>
+    /// <summary>The interval of the periodic health check and maintenance of all replicas.</summary>
     public TimeSpan HealthInterval { get; init; } = TimeSpan.FromSeconds(1);
 
-    /// <summary>Seeds the election timeouts that are drawn here.</summary>
+    /// <summary>The seed of the random election timeouts.</summary>
     public int Seed { get; init; } = 1;
 
-    /// <summary>Where snapshots for followers are written before they travel; emptied by whoever opens the node.</summary>
+    /// <summary>The directory for outgoing snapshots. Whoever opens the node empties it.</summary>
     public required string TemporaryDirectory { get; init; }
 
     public required IFileSystem FileSystem { get; init; }
 
-    /// <summary>Whether this node's disk has room for what takes some (R34). Called often, from any thread.</summary>
+    /// <summary>Whether this node's disk admits writes that use more space (R34). Called often, from any thread.</summary>
     public Func<bool> HasRoom { get; init; } = static () => true;
 
-    /// <summary>Whether this node's disk can take in a snapshot of so many bytes and has room besides (R34); 0: of unknown length. Does
-    /// file work.</summary>
+    /// <summary>
+    /// Whether this node's disk has space for a snapshot of the given size (0 if unknown) and a margin (R34). May do blocking file I/O.
+    /// </summary>
     public Func<long, bool> HasRoomFor { get; init; } = static _ => true;
 
-    /// <summary>Random id of this run of the node (R38).</summary>
+    /// <summary>The random id of this run of the node (R38).</summary>
     public ulong Run { get; init; }
 
     /// <summary>
-    /// End of what is durable of the node's log, in bytes. Peers are told with each message, so that they notice a copy of this node's
-    /// directory that lacks some (R38). While it grows the disk is at work, however long a group's own entries wait for their turn. Called
-    /// often, from any thread.
+    /// Returns the durable end of the node log, in bytes. Peers get it with acknowledgements and shipments, so that they can detect a
+    /// rolled-back copy of this node's directory (R38). Its growth also shows that the disk is not hung. Called often, from any thread.
     /// </summary>
     public Func<long> LogEnd { get; init; } = static () => 0;
 
-    /// <summary>A run of another node says how far its log is durable. Called often, from any thread.</summary>
+    /// <summary>Receives the durable log end that a run of another node has reported. Called often, from any thread.</summary>
     public Action<LogReach> PeerLogReached { get; init; } = static _ => { };
 
     public ILogger Logger { get; init; } = NullLogger.Instance;
 
     internal LogReach Reach => new(Run, LogEnd());
 
-    /// <summary>How long a lease lasts from the moment the heartbeat left (R04).</summary>
+    /// <summary>The duration of a leader lease, counted from when the heartbeat was sent (R04).</summary>
     internal TimeSpan LeaseDuration => ElectionTimeoutLower / 1.25;
 
     internal void Validate()
     {
         if (ElectionTimeoutLower < TimeSpan.FromMilliseconds(10) || ElectionTimeoutUpper > TimeSpan.FromMinutes(10))
             throw new ConfigurationException("ElectionTimeout",
-                $"Election timeouts of {ElectionTimeoutLower} to {ElectionTimeoutUpper}; allowed are 10 ms to 10 minutes.");
+                $"Election timeouts of {ElectionTimeoutLower} to {ElectionTimeoutUpper}; they must be from 10 ms to 10 minutes.");
         if (ElectionTimeoutUpper < ElectionTimeoutLower * 1.5)
             throw new ConfigurationException("ElectionTimeout",
                 $"Election timeouts of {ElectionTimeoutLower} to {ElectionTimeoutUpper}: the upper must be at least 1.5 times the lower.");
         if (HeartbeatFraction is <= 0 or > 0.5)
             throw new ConfigurationException(
-                "HeartbeatFraction", $"A heartbeat fraction of {HeartbeatFraction}; allowed is above 0 up to 0.5.");
+                "HeartbeatFraction", $"A heartbeat fraction of {HeartbeatFraction}; it must be above 0 and at most 0.5.");
     }
 }
 
-/// <summary>Settings of one replica, given when it is opened.</summary>
+/// <summary>The settings with which one replica is opened.</summary>
 internal sealed record RaftGroupOptions
 {
     /// <summary>
-    /// This replica never ran before (formation, split child): it need not keep still for a lease (R05). The first time a replica of the
-    /// group is opened after it was created, and never again.
+    /// Whether the replica has never run before, as at cluster formation or after a split. It has then made no lease promises and may vote
+    /// at once (R05). Set this only for the first open after its creation.
     /// </summary>
     public bool IsNew { get; init; }
 
     /// <summary>
-    /// Together with <see cref="IsNew"/>: stand for election at once, so that leaders are spread over the nodes at formation. For one
-    /// replica of the group: the others, where new, wait two upper election timeouts longer than usual for it.
+    /// With <see cref="IsNew"/>, makes the replica start an election at once, which spreads leaders over the nodes at formation. Set it on
+    /// one replica of a group; the other new replicas wait two extra maximum election timeouts.
     /// </summary>
     public bool IsPreferredFirstLeader { get; init; }
 }

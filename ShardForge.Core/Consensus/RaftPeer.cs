@@ -2,19 +2,23 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>A member of a group, as its local replica addresses it. What is known of its log is a <see cref="Follower"/>, anew in each term
-/// that is led from here.</summary>
+/// <summary>
+/// A group member to which the local replica sends requests. Its replication progress is in a <see cref="Follower"/>, which is new for each
+/// leadership.
+/// </summary>
 /// <param name="group">The local replica.</param>
-/// <param name="member">Whom this is.</param>
-/// <param name="ordinal">Its place among the others in each <see cref="RaftLeadership"/>, or <see cref="LocalOrdinal"/> or
+/// <param name="member">The member's replica id and node.</param>
+/// <param name="ordinal">The member's index in each <see cref="RaftLeadership"/>, or <see cref="LocalOrdinal"/> or
 /// <see cref="GuestOrdinal"/>.</param>
 internal sealed class RaftPeer(RaftGroup group, RaftMember member, int ordinal)
 {
-    /// <summary>The local replica itself.</summary>
+    /// <summary>The ordinal of the local replica.</summary>
     public const int LocalOrdinal = -1;
 
-    /// <summary>Known to the election for the length of one question only, see <see cref="GroupMembers"/>: it is asked nothing, so it
-    /// counts against a majority and never for one.</summary>
+    /// <summary>
+    /// The ordinal of a non-member that is registered only while its vote request is handled (see <see cref="GroupMembers"/>). It is never
+    /// contacted, so it cannot contribute to a majority.
+    /// </summary>
     public const int GuestOrdinal = -2;
 
     public RaftMember Member { get; } = member;
@@ -25,7 +29,7 @@ internal sealed class RaftPeer(RaftGroup group, RaftMember member, int ordinal)
 
     public bool IsGuest => Ordinal == GuestOrdinal;
 
-    /// <summary>What a message to this member begins with.</summary>
+    /// <summary>Creates the header of a message to this member.</summary>
     public RaftHeader Header(RaftMessageKind kind, Term term) => new()
     {
         Kind = kind,
@@ -35,14 +39,14 @@ internal sealed class RaftPeer(RaftGroup group, RaftMember member, int ordinal)
         Term = term,
     };
 
-    /// <summary>Sends a message, which is taken over, and waits for the answer.</summary>
-    /// <exception cref="ReplicaUnavailableException">There is none.</exception>
+    /// <summary>Sends a request, taking ownership of its buffer, and waits for the response.</summary>
+    /// <exception cref="ReplicaUnavailableException">No response arrived.</exception>
     public async ValueTask<PeerBuffer> RequestAsync(PeerBuffer message, bool bulk, TimeSpan limit, CancellationToken cancellationToken)
     {
         if (IsGuest)
         {
             message.Dispose();
-            throw new ReplicaUnavailableException($"{this} is no member here.");
+            throw new ReplicaUnavailableException($"{this} is not a member of the group.");
         }
 
         try
@@ -59,8 +63,9 @@ internal sealed class RaftPeer(RaftGroup group, RaftMember member, int ordinal)
         }
     }
 
-    /// <summary>Reads an answer.</summary>
-    /// <exception cref="ReplicaUnavailableException">The message was not handled, or the answer's body is shorter than that.</exception>
+    /// <summary>Parses and validates a response.</summary>
+    /// <exception cref="ReplicaUnavailableException">The request was not handled, or the body is shorter than
+    /// <paramref name="bodyBytes"/>.</exception>
     public RaftAnswer Read(PeerBuffer reply, RaftMessageKind kind, int bodyBytes)
     {
         RaftAnswer answer;

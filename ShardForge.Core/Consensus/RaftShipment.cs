@@ -5,18 +5,22 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>What one node has for the groups of another, in one message that nobody answers: entries and heartbeats of those it leads, and
-/// what it took and heard of those it follows.</summary>
+/// <summary>
+/// The wire format of a <em>shipment</em>: a one-way message that batches the entries, heartbeats and acknowledgements of all groups from
+/// one node to another.
+/// </summary>
 /// <remarks><code>
 /// message | version 1 | kind 1 | zero 2 | run 8 | log end 8 | part | part | ...                                  little-endian
 /// part    | tag 1 | shard 4 | sender replica 8 | target replica 8 | term 8 | body |
-///   1 entries  an append's body, see <see cref="RaftMessage"/>
-///   2 taken    | last index 8 | no room 1 |       the sender has everything up to there, durably; 0: it refused
-///   3 beat     | sent at 8 | commit 8 |           the leader is there; a moment on its own clock; committed, of what the target is known to have
-///   4 heard    | sent at 8 | taken 8 |            that of the beat: for a time from then on the sender helps nobody else to be elected; what it took and has not answered yet, or 0
-///   run, log end   of the sending node, as in <see cref="RaftMessage"/>: what is taken or acknowledged in here is before that end
+///   1 entries        an append's body, see <see cref="RaftMessage"/>
+///   2 ack            | last index 8 | no room 1 |    the follower's durable match index, or 0 if it rejected the entries
+///   3 heartbeat      | sent at 8 | commit 8 |        the leader's clock, and its commit index capped at the follower's match index
+///   4 heartbeat ack  | sent at 8 | received 8 |      the heartbeat's time, from which the lease promise counts; and the last entry
+///                                                    that is received but not acknowledged, or 0
+///   run, log end     the sending node's, as in <see cref="RaftMessage"/>; the log end covers everything that the message acknowledges
 /// </code>
-/// The version is that of <see cref="RaftMessage"/>. An unknown tag ends the reading of a message (R42).</remarks>
+/// The version is that of <see cref="RaftMessage"/>. An unknown tag makes the receiver drop the rest of the message (R42).
+/// </remarks>
 internal static class RaftShipment
 {
     public const int HeaderBytes = 4 + LogReach.Bytes, PartHeaderBytes = 29, TakenBytes = 9, BeatBytes = 16;
@@ -25,9 +29,9 @@ internal static class RaftShipment
     public static bool Is(ReadOnlySpan<byte> message) =>
         message.Length >= HeaderBytes && message[0] == RaftMessage.Version && message[KindAt] == (byte)RaftMessageKind.Shipment;
 
-    /// <summary>Begins a message.</summary>
-    /// <param name="capacityBytes">Of its parts, for the first buffer.</param>
-    /// <param name="reach">How far this node's log is durable: read after what the parts say was durable.</param>
+    /// <summary>Creates a message buffer and writes its header.</summary>
+    /// <param name="capacityBytes">The expected size of the parts, used to size the buffer.</param>
+    /// <param name="reach">The durable end of this node's log, read after the acknowledged entries became durable.</param>
     public static PeerBuffer Create(int capacityBytes, LogReach reach)
     {
         PeerBuffer buffer = new(HeaderBytes + capacityBytes);
@@ -43,7 +47,7 @@ internal static class RaftShipment
 
     public static LogReach ReadReach(ReadOnlySpan<byte> message) => LogReach.Read(message[ReachAt..]);
 
-    /// <summary>Bytes of a part with entries.</summary>
+    /// <summary>The encoded size of a part with these entries.</summary>
     public static int BytesOf(ReadOnlySpan<ReplicaLogEntry> entries) => checked(PartHeaderBytes + (int)RaftMessage.AppendBytes(entries));
 
     public static void WriteEntries(PeerBuffer buffer, in RaftHeader header, in RaftAppendHead head, ReadOnlySpan<ReplicaLogEntry> entries)
@@ -62,7 +66,7 @@ internal static class RaftShipment
         buffer.Advance(TakenBytes);
     }
 
-    /// <summary>A beat, or that it was heard.</summary>
+    /// <summary>Writes a heartbeat or a heartbeat response.</summary>
     public static void WriteBeat(PeerBuffer buffer, in BeatNote note)
     {
         WriteHeader(buffer, note.Tag, note.Header);
@@ -73,12 +77,12 @@ internal static class RaftShipment
         buffer.Advance(BeatBytes);
     }
 
-    /// <summary>The head of the next part; its body follows.</summary>
-    /// <exception cref="InvalidDataException">There is none.</exception>
+    /// <summary>Parses the header of the next part.</summary>
+    /// <exception cref="InvalidDataException">The header is truncated.</exception>
     public static ShipmentTag ReadHeader(ReadOnlySpan<byte> part, out RaftHeader header)
     {
         if (part.Length < PartHeaderBytes)
-            throw new InvalidDataException($"A part of a shipment of {part.Length} bytes; the shortest has {PartHeaderBytes}.");
+            throw new InvalidDataException($"A shipment part of {part.Length} bytes is too short; the minimum is {PartHeaderBytes}.");
         header = new RaftHeader
         {
             Kind = RaftMessageKind.Shipment,
@@ -90,19 +94,19 @@ internal static class RaftShipment
         return (ShipmentTag)part[0];
     }
 
-    /// <exception cref="InvalidDataException">It is none.</exception>
+    /// <exception cref="InvalidDataException">The body is truncated.</exception>
     public static LogIndex ReadTaken(ReadOnlySpan<byte> body, out bool hasRoom)
     {
         if (body.Length < TakenBytes)
-            throw new InvalidDataException($"A shipment ends inside what was taken: {body.Length} of {TakenBytes} bytes.");
+            throw new InvalidDataException($"A shipment ends inside an acknowledgement: {body.Length} of {TakenBytes} bytes.");
         hasRoom = body[8] == 0;
         return new LogIndex(BinaryPrimitives.ReadInt64LittleEndian(body));
     }
 
-    /// <exception cref="InvalidDataException">It is none.</exception>
+    /// <exception cref="InvalidDataException">The body is truncated.</exception>
     public static (long SentAt, LogIndex Commit) ReadBeat(ReadOnlySpan<byte> body) => body.Length >= BeatBytes
         ? (BinaryPrimitives.ReadInt64LittleEndian(body), new LogIndex(BinaryPrimitives.ReadInt64LittleEndian(body[8..])))
-        : throw new InvalidDataException($"A shipment ends inside a beat: {body.Length} of {BeatBytes} bytes.");
+        : throw new InvalidDataException($"A shipment ends inside a heartbeat: {body.Length} of {BeatBytes} bytes.");
 
     private static void WriteHeader(PeerBuffer buffer, ShipmentTag tag, in RaftHeader header)
     {
@@ -118,7 +122,7 @@ internal static class RaftShipment
     }
 }
 
-/// <summary>On the wire: never give a number a second meaning.</summary>
+/// <summary>The kind of a shipment's part. The values are sent on the wire and must never be reused.</summary>
 internal enum ShipmentTag : byte
 {
     None = 0,
@@ -128,20 +132,20 @@ internal enum ShipmentTag : byte
     Heard = 4,
 }
 
-/// <summary>A heartbeat on its way, or the answer to one.</summary>
-/// <param name="NodeId">Whom it is for.</param>
-/// <param name="Tag">Which of the two.</param>
-/// <param name="Header">From one replica to the other.</param>
-/// <param name="SentAt">When the beat was sent, on its sender's stopwatch.</param>
-/// <param name="Commit">Of a beat: what is committed, of what the follower is known to have. Of an answer: what it has taken from that
-/// leader and not answered, since it is not durable; 0: nothing.</param>
+/// <summary>A queued heartbeat, or a queued response to one.</summary>
+/// <param name="NodeId">The target node.</param>
+/// <param name="Tag">Whether this is the heartbeat or the response.</param>
+/// <param name="Header">The sending and receiving replicas.</param>
+/// <param name="SentAt">When the heartbeat was sent, on the leader's stopwatch.</param>
+/// <param name="Commit">In a heartbeat, the commit index capped at the follower's match index. In a response, the last entry that the
+/// follower has received but not acknowledged, or 0.</param>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct BeatNote(string NodeId, ShipmentTag Tag, RaftHeader Header, long SentAt, LogIndex Commit = default);
 
-/// <summary>What a follower has to say to a leader.</summary>
+/// <summary>A follower's queued acknowledgement of pipelined entries.</summary>
 /// <param name="NodeId">The leader's node.</param>
-/// <param name="Header">From the follower to the leader.</param>
-/// <param name="Last">Up to where it has everything, durably; 0: it refused.</param>
-/// <param name="HasRoom">Whether its disk has room (R34).</param>
+/// <param name="Header">The sending and receiving replicas.</param>
+/// <param name="Last">The follower's durable match index, or 0 if it rejected the entries.</param>
+/// <param name="HasRoom">Whether the follower's disk has space (R34).</param>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct TakenNote(string NodeId, RaftHeader Header, LogIndex Last, bool HasRoom);

@@ -3,34 +3,34 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Gathers what the groups of a node have for other nodes, and sends it: one message a node and turn, whichever groups it is
-/// of.</summary>
+/// <summary>
+/// Batches the one-way messages of all groups of a node. Each <em>send pass</em> produces one message (shipment) for each target node.
+/// </summary>
 /// <remarks><code>
-/// proposals, commits ──► Add      ┐
-///                                 ├──► turn, in the pool ──► a message for each node ──► IRaftLink
-/// taken and durable ──► AddTaken  ┤
-/// heartbeats        ──► AddBeat   ┘
+/// proposals, commits ──┐
+/// acknowledgements   ──┼──► send pass, on the thread pool ──► one message for each node ──► IRaftLink
+/// heartbeats         ──┘
 /// </code>
-/// A turn waits in the pool's queue behind what is there already, so the busier the node is the more a message carries: a message costs as
-/// much as the work for many entries.
-/// <para>Threads: any adds; one turn at a time. Nothing is sent or read under the lock.</para>
+/// A pass waits at the back of the thread pool's queue, so batches grow with the load. This matters because one message costs as much CPU
+/// as many entries.
+/// <para>Any thread may add work, and one pass runs at a time. Nothing is sent or read from the log under the lock.</para>
 /// </remarks>
 internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IThreadPoolWorkItem
 {
-    /// <summary>A message that is longer is cut into frames, and gives way to small ones.</summary>
+    /// <summary>The size limit of a message. The link would split a longer one into frames, and let small messages overtake it.</summary>
     private const int MessageBytesMax = 60 * 1024;
 
-    /// <summary>A part that is longer travels in a message that is.</summary>
+    /// <summary>The largest part that fits into a message of the normal size limit.</summary>
     public const int PartBytesMax = MessageBytesMax - RaftShipment.HeaderBytes;
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<string, PeerBuffer> _open = new(StringComparer.Ordinal);       // by node, within a turn
+    private readonly Dictionary<string, PeerBuffer> _open = new(StringComparer.Ordinal);       // by node, during a pass
     private List<EntrySender> _senders = [], _sendersNow = [];
     private List<TakenNote> _taken = [], _takenNow = [];
     private List<BeatNote> _beats = [], _beatsNow = [];
     private bool _isQueued;
 
-    /// <summary>A group that leads may have something to send. It comes once in a turn, however often it is added.</summary>
+    /// <summary>Queues a leader that may have something to send. It is visited once in a pass, however often it is added.</summary>
     public void Add(EntrySender sender)
     {
         if (sender.TryBecomeDue())
@@ -56,8 +56,8 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
         }
         catch (Exception error)
         {
-            // No memory, most likely. What was not sent is missed by whoever it was for, as what a link loses is; thrown from here, the
-            // error would end the host's process.
+            // This is most likely a lack of memory. Treat the messages as lost on the link, because an exception here would end the host's
+            // process.
             RaftLogMessages.ShippingFailed(options.Logger, error);
             _open.Clear();
         }
@@ -77,7 +77,7 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
 
     private void SendAll()
     {
-        // Beats first, and in messages of their own: behind much else they would come too late, and leaders be given up for nothing.
+        // Send heartbeats first and in their own messages. Behind other traffic they could be late enough to cause needless elections.
         foreach (BeatNote note in _beatsNow)
             RaftShipment.WriteBeat(For(note.NodeId, RaftShipment.PartHeaderBytes + RaftShipment.BeatBytes, isUrgent: true), note);
         SendOpen(isUrgent: true);
@@ -89,7 +89,7 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
         SendOpen(isUrgent: false);
     }
 
-    // By reference, since a turn swaps the lists, under the lock.
+    // The list is passed by reference because a pass swaps the lists under the lock.
     private void AddTo<T>(ref List<T> list, T item)
     {
         lock (_gate)
@@ -103,11 +103,11 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
         ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
     }
 
-    /// <summary>Within a turn: entries for a follower.</summary>
+    /// <summary>Adds entries for a follower to the current pass.</summary>
     public void Write(string nodeId, in RaftHeader header, in RaftAppendHead head, ReadOnlySpan<ReplicaLogEntry> entries) =>
         RaftShipment.WriteEntries(For(nodeId, RaftShipment.BytesOf(entries)), header, head, entries);
 
-    // The message for a node, with room for a part of that length.
+    // Returns the open message for a node, after sending the previous one if the part would not fit.
     private PeerBuffer For(string nodeId, int partBytes, bool isUrgent = false)
     {
         if (_open.TryGetValue(nodeId, out PeerBuffer? message))
@@ -127,6 +127,6 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
         _open.Clear();
     }
 
-    // What could not be sent is missed by whoever it was for, and by its sender, which then asks.
+    // A dropped message is detected as a stall, after which the leader probes the follower.
     private void Send(string nodeId, PeerBuffer message, bool isUrgent) => link.TrySend(nodeId, message, isUrgent);
 }

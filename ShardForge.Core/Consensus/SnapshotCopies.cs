@@ -2,15 +2,18 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus;
 
-/// <summary>The copies of states in a node's temporary directory, on their way to followers. Each has one of a bounded number of places
-/// until it is really gone.</summary>
-/// <remarks>A copy that cannot be deleted keeps its place, and is tried again with the next one that ends and by the node's health timer.
-/// Threads: safe for concurrent use; the files are the snapshot thread's.</remarks>
+/// <summary>
+/// Tracks the outgoing snapshots in a node's temporary directory, and limits their number. A snapshot counts until its files are deleted.
+/// </summary>
+/// <remarks>
+/// A failed deletion is retried when the next snapshot ends, and by the node's health timer. The class is thread-safe, and its file I/O
+/// runs on the snapshot thread.
+/// </remarks>
 internal sealed class SnapshotCopies(SnapshotFiles files)
 {
     public const int CountMax = 64;
 
-    // by directory; true: it has ended, and is to be deleted
+    // The key is the snapshot's directory. The value is true once the snapshot is waiting to be deleted.
     private readonly Dictionary<string, bool> _copies = new(StringComparer.Ordinal);
 
     public int Count
@@ -22,23 +25,23 @@ internal sealed class SnapshotCopies(SnapshotFiles files)
         }
     }
 
-    /// <summary>Takes a place for a copy that is about to be written.</summary>
-    /// <exception cref="OverloadedException">There is none. Nothing was written.</exception>
+    /// <summary>Registers a snapshot that is about to be written.</summary>
+    /// <exception cref="OverloadedException">There are too many snapshots. Nothing was written.</exception>
     public void Begin(string directory)
     {
         lock (_copies)
         {
             if (_copies.Count >= CountMax)
             {
-                throw new OverloadedException($"{_copies.Count} copies of shards are on their way to followers, or could not be deleted; "
-                    + "another one is not written now.");
+                throw new OverloadedException($"{_copies.Count} snapshots are being sent to followers or could not be deleted; "
+                    + "no further snapshot is written for now.");
             }
 
             _copies.Add(directory, false);
         }
     }
 
-    /// <summary>Deletes a copy that nobody needs any more. Never fails; may be called twice.</summary>
+    /// <summary>Deletes a snapshot that is no longer needed. The call never fails, and may be repeated.</summary>
     public Task EndAsync(string directory)
     {
         lock (_copies)
@@ -50,7 +53,7 @@ internal sealed class SnapshotCopies(SnapshotFiles files)
         return DeleteEndedAsync();
     }
 
-    /// <summary>Tries again what could not be deleted. Never fails.</summary>
+    /// <summary>Retries pending deletions. The call never fails.</summary>
     public async Task DeleteEndedAsync()
     {
         lock (_copies)
@@ -65,7 +68,7 @@ internal sealed class SnapshotCopies(SnapshotFiles files)
         }
         catch (Exception error) when (error is ObjectDisposedException or OverloadedException)
         {
-            // The node closes: its next open empties the directory. Or the thread is busy: the next call comes soon.
+            // Either the node is closing, and its next open empties the directory, or the thread is busy, and the deletion is retried soon.
         }
     }
 
@@ -82,7 +85,7 @@ internal sealed class SnapshotCopies(SnapshotFiles files)
             }
             catch (Exception error) when (error is IOException or UnauthorizedAccessException)
             {
-                continue;       // it keeps its place
+                continue;       // still counts towards the limit
             }
 
             lock (_copies)

@@ -3,9 +3,8 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus;
 
-/// <summary>The thread that reads and writes snapshots' files: they block, so they are not the pool's. One for all groups of a
-/// node.</summary>
-/// <remarks>Work runs in the order of its calls, one at a time; so what only work touches needs no lock.</remarks>
+/// <summary>A dedicated thread for the blocking file I/O of snapshots, shared by all groups of a node.</summary>
+/// <remarks>Work items run one at a time in the order of the calls, so state that only they use needs no lock.</remarks>
 internal sealed class SnapshotFiles(IFileSystem files) : IDisposable
 {
     private readonly BlockingCollection<Action> _work = new(boundedCapacity: 1024);
@@ -40,7 +39,7 @@ internal sealed class SnapshotFiles(IFileSystem files) : IDisposable
 
         return isQueued
             ? done.Task
-            : throw new OverloadedException($"{_work.Count} pieces of snapshots wait for the disk; more are not taken.");
+            : throw new OverloadedException($"{_work.Count} snapshot operations are waiting for the disk; the queue is full.");
     }
 
     public Task RunAsync(Action<IFileSystem> work) => RunAsync(files =>
@@ -49,7 +48,7 @@ internal sealed class SnapshotFiles(IFileSystem files) : IDisposable
         return 0;
     });
 
-    /// <summary>Ends the thread after the work that is queued.</summary>
+    /// <summary>Stops the thread after the queued work is done.</summary>
     public void Dispose()
     {
         lock (_gate)
@@ -65,7 +64,7 @@ internal sealed class SnapshotFiles(IFileSystem files) : IDisposable
         _work.Dispose();
     }
 
-    /// <summary>All files under a directory by their path from it, with '/', in order; and their lengths.</summary>
+    /// <summary>Lists the files below a directory with their lengths, sorted by relative path with '/' as the separator.</summary>
     public static IReadOnlyList<(string Name, long Bytes)> List(IFileSystem files, string directory)
     {
         List<(string, long)> found = [];
@@ -94,7 +93,7 @@ internal sealed class SnapshotFiles(IFileSystem files) : IDisposable
         {
             if (_thread is not null)
                 return;
-            // A system that gives no thread refuses this call alone.
+            // If the thread cannot be started, only this call fails, and the next one tries again.
             Thread thread = new(Run) { IsBackground = true, Name = "shardforge-snapshot" };
             thread.UnsafeStart();
             _thread = thread;

@@ -7,15 +7,18 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>A follower's side of a snapshot: begun, filled chunk by chunk, installed. The leader's side and the whole picture:
-/// <see cref="SnapshotSender"/>.</summary>
-/// <remarks>Everything large happens before the library's lock is taken. The files are worked on by the node's snapshot thread, which also
-/// guards the fields here.</remarks>
+/// <summary>
+/// The follower's side of a snapshot transfer: begin, receive chunks, install. <see cref="SnapshotSender"/> describes the whole protocol.
+/// </summary>
+/// <remarks>
+/// All heavy work is done before DotNext's lock is taken. File I/O runs on the node's snapshot thread, which also owns the transfer's
+/// state.
+/// </remarks>
 internal sealed class SnapshotReceiver(RaftGroup group)
 {
     private readonly IReplicaLog _log = group.Log.Stored;
-    private IncomingSnapshot? _incoming;            // the snapshot thread's
-    private long _lastGeneration;                   // highest that was begun here: the snapshot thread's
+    private IncomingSnapshot? _incoming;            // owned by the snapshot thread
+    private long _lastGeneration;                   // the highest generation begun; owned by the snapshot thread
     private long _incomingHeardAt;
 
     public async ValueTask<PeerBuffer> OnBeginAsync(RaftHeader header, ReadOnlyMemory<byte> body, CancellationToken cancellationToken)
@@ -26,7 +29,8 @@ internal sealed class SnapshotReceiver(RaftGroup group)
             return refusal;
         bool isAccepted = await group.Node.SnapshotFiles.RunAsync(disk =>
         {
-            // Whoever asks sends none at the moment: what is here of an earlier one makes room.
+            // Discard a partial snapshot when a new transfer begins, or when an inquiry finds too little space. An inquiring leader has no
+            // transfer in progress.
             if (transfer != SnapshotSender.WouldTakeOne || !group.Options.HasRoomFor(bytes))
                 DiscardIncoming(disk);
             if (!group.Options.HasRoomFor(bytes))
@@ -77,7 +81,7 @@ internal sealed class SnapshotReceiver(RaftGroup group)
         const int FixedBytes = 40;
         (long transfer, LogIndex index, Term term) = ReadSnapshotHead(body);
         if (body.Length < FixedBytes)
-            throw new InvalidDataException($"A snapshot's end of {body.Length} bytes is too short.");
+            throw new InvalidDataException($"A snapshot install message of {body.Length} bytes is too short.");
         long stated = BinaryPrimitives.ReadInt64LittleEndian(body.Span[24..]);
         int fileCount = BinaryPrimitives.ReadInt32LittleEndian(body.Span[32..]);
         uint crc = BinaryPrimitives.ReadUInt32LittleEndian(body.Span[36..]);
@@ -93,8 +97,8 @@ internal sealed class SnapshotReceiver(RaftGroup group)
                 return null;
             if (incoming.Bytes != stated || incoming.FileCount != fileCount || incoming.Crc != crc)
             {
-                throw new InvalidDataException($"A snapshot of {stated:N0} bytes in {fileCount} files with CRC-32C {crc:x8}; " +
-                    $"{incoming.Bytes:N0} bytes in {incoming.FileCount} files with {incoming.Crc:x8} came.");
+                throw new InvalidDataException($"Expected a snapshot of {stated:N0} bytes in {fileCount} files with CRC-32C {crc:x8}; " +
+                    $"received {incoming.Bytes:N0} bytes in {incoming.FileCount} files with {incoming.Crc:x8}.");
             }
 
             if (!TryFill(disk, filled => filled.Complete(disk)))
@@ -116,12 +120,12 @@ internal sealed class SnapshotReceiver(RaftGroup group)
         (Term Term, bool IsInstalled) result;
         try
         {
-            // Not stopped with the link, as an append is not: the members that come with it count once the log has them.
+            // As with an append, a broken link must not cancel this: the snapshot's configuration takes effect once the log has it.
             result = await group.Election.OnSnapshotAsync(header.Sender, header.Term, snapshot, group.Stopping).ConfigureAwait(false);
         }
         catch (Exception error) when (error is OperationCanceledException or OverloadedException)
         {
-            // Nothing was recorded: closing, no room for the record, or entries up to there were committed meanwhile.
+            // Nothing was recorded: the replica is closing, the disk is full, or the covered entries were committed meanwhile.
             await group.Node.SnapshotFiles.RunAsync(disk => Discard(disk, staged)).ConfigureAwait(false);
             if (index <= group.Log.Committed)
                 return RaftMessage.Answer(header.Kind, header.Term, (byte)SnapshotResult.NotNeeded);
@@ -141,8 +145,8 @@ internal sealed class SnapshotReceiver(RaftGroup group)
     }
 
     /// <summary>
-    /// Works on the snapshot that comes in. A disk that is full, or that failed, ends it, and has its room back at once: a flush that
-    /// failed must not be tried again (R35), and what others have to write would wait for the rest of a copy that can never be whole.
+    /// Runs a step of the incoming snapshot, and discards the snapshot if the disk is full or fails. A failed fsync must not be retried
+    /// (R35), and a snapshot that cannot complete should not hold space that other writers need.
     /// </summary>
     private bool TryFill(IFileSystem disk, Action<IncomingSnapshot> work)
     {
@@ -175,13 +179,12 @@ internal sealed class SnapshotReceiver(RaftGroup group)
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // No record names it: the next snapshot that is installed removes it, or the next open of the replica (R33).
+            // No log record names the directory, so the next installed snapshot or the replica's next open removes it (R33).
             RaftLogMessages.SnapshotNotDiscarded(group.Options.Logger, group.Shard, group.LocalReplica, incoming.Generation, error);
         }
     }
 
-    /// <summary>A snapshot of which nothing has come for long was given up by its sender, who does not say so: its room is given
-    /// back.</summary>
+    /// <summary>Discards a partial snapshot that has received nothing for a long time. A sender that gives up does not say so.</summary>
     public async Task DiscardSilentAsync()
     {
         if (Volatile.Read(ref _incoming) is null || !IsSilent())
@@ -196,14 +199,16 @@ internal sealed class SnapshotReceiver(RaftGroup group)
         }
         catch (Exception error) when (error is ObjectDisposedException or OverloadedException)
         {
-            // Closing; or the thread is busy, and the next look comes soon.
+            // The node is closing, or the thread is busy and the next health check retries.
         }
 
         bool IsSilent() => Stopwatch.GetElapsedTime(Volatile.Read(ref _incomingHeardAt)) > 2 * group.Options.SnapshotProgressTimeout;
     }
 
-    /// <summary>Takes the sender for the leader of its term, as an append would. What is answered if it is not, or if it need not
-    /// send.</summary>
+    /// <summary>
+    /// Treats the message as a heartbeat of its sender. Returns a response if the sender's term is stale or the snapshot is not needed, or
+    /// null to continue.
+    /// </summary>
     private async ValueTask<PeerBuffer?> FollowAsync(RaftHeader header, LogIndex index, CancellationToken cancellationToken)
     {
         group.Candidacy.EndCampaign();
@@ -218,7 +223,7 @@ internal sealed class SnapshotReceiver(RaftGroup group)
     {
         ReadOnlySpan<byte> bytes = body.Span;
         if (bytes.Length < 32)
-            throw new InvalidDataException($"A snapshot's head of {bytes.Length} bytes; it has 32.");
+            throw new InvalidDataException($"A snapshot header of {bytes.Length} bytes is too short; it needs 32.");
         return (
             BinaryPrimitives.ReadInt64LittleEndian(bytes),
             new LogIndex(BinaryPrimitives.ReadInt64LittleEndian(bytes[8..])),

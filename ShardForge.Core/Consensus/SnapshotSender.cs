@@ -6,33 +6,32 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Carries a copy of the state to a follower that is behind the log, chunk by chunk.</summary>
+/// <summary>Sends a snapshot in chunks to a follower whose missing entries were compacted (Raft's InstallSnapshot).</summary>
 /// <remarks><code>
-/// leader    a round finds the entries gone ──► StateCopier: the apply loop has a copy written, the log behind it stays
-///           SendAsync: begin, chunks (each answered), install ──► the copy is removed
-/// follower  begin: a new generation's directory; chunks: files, flushed at their end; install: directory flushed, then under the library's lock
-///           the log's record that names the generation (the moment it counts, R33), then the state machine opens it, by the apply loop
+/// leader    a round finds the entries compacted ──► StateCopier: the apply loop writes a snapshot, and the log after it is pinned
+///           SendAsync: begin, chunks (each answered), install ──► the snapshot is deleted
+/// follower  begin: create a new generation's directory; chunks: write the files, and fsync each at its end
+///           install: fsync the directory; under DotNext's lock, log the generation (the commit point, R33); the apply loop opens it
 /// </code>
-/// The leader holds one chunk in memory, and sends the next when the follower has written it: the slower of the two disks sets the pace, or
-/// <see cref="TransferPace"/>. A link that breaks costs the chunk that was on its way: it is sent again, and the transfer goes on behind it
-/// (an install whose answer was lost is asked again, and found to be done); a follower that was opened again has to begin anew. Each chunk
-/// is a sign of life of the leader, so that the follower, which gets no appends meanwhile, keeps still. A follower that already has what a
-/// snapshot covers says so, or the library would send it for ever.</remarks>
+/// The leader holds one chunk in memory and sends the next when the follower has written it, so the slower disk or
+/// <see cref="TransferPace"/> sets the speed. After a broken link, the last chunk or install is resent and the transfer resumes; a follower
+/// that restarted needs a new transfer. Each chunk also acts as a heartbeat, since the follower gets no appends meanwhile. A follower that
+/// already has the covered entries says so, or DotNext would resend the snapshot forever.
+/// </remarks>
 internal sealed class SnapshotSender(RaftGroup group)
 {
-    /// <summary>In place of the number of a transfer: only a question, before the copy is written.</summary>
+    /// <summary>The transfer number of an inquiry, which asks whether a snapshot would be accepted before one is written.</summary>
     public const long WouldTakeOne = 0;
 
-    /// <summary>How long a chunk, or the install, is tried to be sent again over a link that broke; then the transfer is given
-    /// up.</summary>
+    /// <summary>How long a chunk or the install is retried over a broken link before the transfer is abandoned.</summary>
     private static readonly TimeSpan s_resumeLimit = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan s_resumePause = TimeSpan.FromMilliseconds(20);
 
-    private long _lastTransfer = Stopwatch.GetTimestamp();         // their numbers differ between runs too
-    private long _copyBytes;                // of the last copy that was sent from here: about what the next one has
+    private long _lastTransfer = Stopwatch.GetTimestamp();         // so that transfer numbers differ between runs
+    private long _copyBytes;                // the last snapshot's size, as an estimate of the next
 
-    /// <summary>Carries a snapshot to a follower. The time limit is on each step, not on the whole.</summary>
-    /// <exception cref="ReplicaUnavailableException">The follower does not answer any more.</exception>
+    /// <summary>Sends a snapshot to a follower. The timeout applies to each step, not to the whole transfer.</summary>
+    /// <exception cref="ReplicaUnavailableException">The follower stopped responding.</exception>
     public async ValueTask<(Term Term, SnapshotResult Result)> SendAsync(
         RaftPeer peer, Term term, RaftSnapshot snapshot, CancellationToken cancellationToken)
     {
@@ -49,8 +48,8 @@ internal sealed class SnapshotSender(RaftGroup group)
     }
 
     /// <summary>
-    /// Whether a member that is behind the log answers, and has room for a copy. Asked before one is written, since the library asks for
-    /// one in every round also for a member that is down, and does not say for whom.
+    /// Whether any member that needs a snapshot responds and has space for it. This is checked before one is written, because DotNext
+    /// requests a snapshot in every round, even for a member that is down, and does not say for whom.
     /// </summary>
     public async ValueTask<bool> IsAnyoneToTakeOneAsync(CancellationToken cancellationToken)
     {
@@ -68,7 +67,7 @@ internal sealed class SnapshotSender(RaftGroup group)
         return false;
     }
 
-    /// <summary>Whether a replica answers, and has room for a copy.</summary>
+    /// <summary>Whether a replica responds and has space for a snapshot.</summary>
     public async ValueTask<bool> WouldTakeOneAsync(RaftPeer peer, Term term, CancellationToken cancellationToken)
     {
         PeerBuffer message = RaftMessage.Create(peer.Header(RaftMessageKind.SnapshotBegin, term), 32);
@@ -157,7 +156,7 @@ internal sealed class SnapshotSender(RaftGroup group)
         ValueTask<(Term, SnapshotResult)> SendChunkAsync(string name, long at, int count, bool isLast) => AskAsync(
             RaftMessageKind.SnapshotChunk, message => WriteChunk(message, transfer, name, at, chunk.AsSpan(0, count), isLast), count + 64);
 
-        // While it waits for its share, chunks of nothing tell the follower that its leader is there.
+        // While waiting for the rate limiter, send empty chunks as heartbeats.
         async ValueTask<(Term, SnapshotResult)> WaitForPaceAsync(string name, long at, int count)
         {
             TimeSpan step = group.Node.Patience / 4, left = group.Node.Transfers.Take(count, Stopwatch.GetTimestamp());
@@ -217,6 +216,6 @@ internal sealed class SnapshotSender(RaftGroup group)
         using IFile file = disk.Open(path, FileOpenMode.Read);
         int read = file.Read(target, offset);
         if (read != target.Length)
-            throw new IOException($"{path} ends at {offset + read:N0}; a snapshot does not change while it is sent.");
+            throw new IOException($"{path} ends at {offset + read:N0}: the snapshot file was truncated while it was being sent.");
     }
 }

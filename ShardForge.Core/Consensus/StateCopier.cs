@@ -4,29 +4,31 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Has the state machine write copies of its state, for followers whose entries are gone from the log.</summary>
-/// <remarks>Whoever wants one leaves a wish; <see cref="ApplyLoop"/> serves it between two batches, so a copy has the effect of whole
-/// entries. While the copy exists, the log behind it stays.</remarks>
+/// <summary>Has the state machine write snapshots, for followers whose missing entries were compacted.</summary>
+/// <remarks>
+/// Requests are queued, and <see cref="ApplyLoop"/> serves them between two batches, so a snapshot never includes a partly applied entry.
+/// The log after a snapshot is pinned while the snapshot exists.
+/// </remarks>
 internal sealed class StateCopier(RaftGroup group)
 {
     private readonly IReplicaLog _log = group.Log.Stored;
     private readonly ConcurrentQueue<Wish> _wishes = new();
-    private long _lastCopy = Stopwatch.GetTimestamp();         // their numbers differ between runs too
+    private long _lastCopy = Stopwatch.GetTimestamp();         // so that directory names differ between runs
 
-    /// <summary>Waits for a copy of the state. It is the caller's to remove.</summary>
+    /// <summary>Requests a snapshot and waits for it. The caller must remove it afterwards.</summary>
     public async ValueTask<RaftSnapshot> CopyAsync(CancellationToken cancellationToken)
     {
         string directory = Path.Combine(
             group.Options.TemporaryDirectory, $"snapshot-{group.LocalReplica.Value}-{Interlocked.Increment(ref _lastCopy)}");
         Wish wish = new(directory, cancellationToken);
         group.Node.SnapshotCopies.Begin(directory);
-        group.Retention.SetPin(directory, _log.CompactedIndex);        // nothing goes until the copy's index is known
+        group.Retention.SetPin(directory, _log.CompactedIndex);        // compact nothing until the snapshot's index is known
         try
         {
             _wishes.Enqueue(wish);
             group.Applying.Wake();
             if (group.IsStopped)
-                await RefuseAllAsync().ConfigureAwait(false);        // the loop that serves them may have ended before it was there
+                await RefuseAllAsync().ConfigureAwait(false);        // the apply loop may have ended before the request was queued
             LogIndex index = await wish.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
             Invariant.Require(index >= _log.CompactedIndex && index <= group.Applying.Applied);
             group.Retention.SetPin(directory, index, yields: true);
@@ -41,22 +43,22 @@ internal sealed class StateCopier(RaftGroup group)
         }
         catch
         {
-            // Given up before the copy is there: it is removed by the apply loop, which may be writing it.
+            // If the request can still be cancelled, the apply loop removes the directory, because it may be writing to it.
             if (!wish.TrySetCanceled(CancellationToken.None))
                 await RemoveAsync(directory).ConfigureAwait(false);
             throw;
         }
     }
 
-    /// <summary>Nobody needs the copy any more. Never fails.</summary>
+    /// <summary>Deletes a snapshot and ends its pin. The call never fails.</summary>
     public Task RemoveAsync(string directory)
     {
         group.Retention.EndPin(directory);
         return group.Node.SnapshotCopies.EndAsync(directory);
     }
 
-    /// <summary>Serves one wish. From the apply loop only.</summary>
-    /// <returns>False: there is none.</returns>
+    /// <summary>Serves one queued request. Only the apply loop calls this.</summary>
+    /// <returns>False if no request was queued.</returns>
     public async ValueTask<bool> TryWriteNextAsync(CancellationToken cancellationToken)
     {
         if (!_wishes.TryDequeue(out Wish? wish))
@@ -72,7 +74,7 @@ internal sealed class StateCopier(RaftGroup group)
             }
             catch (Exception error)
             {
-                // The follower goes without for now and asks again; a full disk here must not stop the replica.
+                // A full disk here must not stop the replica. The snapshot is requested again later.
                 isTaken = wish.TrySetException(error);
             }
         }
@@ -82,7 +84,7 @@ internal sealed class StateCopier(RaftGroup group)
         return true;
     }
 
-    /// <summary>The apply loop has ended: nobody gets a copy any more.</summary>
+    /// <summary>Cancels all queued requests, after the apply loop has ended.</summary>
     public async ValueTask RefuseAllAsync()
     {
         while (_wishes.TryDequeue(out Wish? wish))
@@ -92,8 +94,9 @@ internal sealed class StateCopier(RaftGroup group)
         }
     }
 
-    /// <summary>Somebody waits for a copy of the state in a directory. Whoever completes it first leaves the directory to the other side,
-    /// to be removed once it is not needed.</summary>
+    /// <summary>
+    /// A request for a snapshot. Requester and apply loop race to complete it, and the loser is responsible for removing the directory.
+    /// </summary>
     private sealed class Wish(string directory, CancellationToken givenUp)
         : TaskCompletionSource<LogIndex>(TaskCreationOptions.RunContinuationsAsynchronously)
     {

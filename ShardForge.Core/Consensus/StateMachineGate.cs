@@ -1,9 +1,13 @@
 namespace ShardForge.Consensus;
 
-/// <summary>Holds back what a group feeds until its state machine knows the group: a group feeds from the moment it is opened, before
-/// whoever opened it has it in hand.</summary>
-/// <remarks>Threads: as of <see cref="IRaftStateMachine"/>. Status changes are passed on under the lock, so that a held one never comes
-/// after a newer one.</remarks>
+/// <summary>
+/// Delays a group's calls to its state machine until <c>Open</c>. A group starts calling while it is being opened, before the state machine
+/// has a reference to it.
+/// </summary>
+/// <remarks>
+/// The threading rules are those of <see cref="IRaftStateMachine"/>. Status changes are forwarded under the lock, so that a delayed one
+/// never follows a newer one.
+/// </remarks>
 internal sealed class StateMachineGate(IRaftStateMachine inner) : IRaftStateMachine
 {
     private readonly Lock _gate = new();
@@ -13,7 +17,7 @@ internal sealed class StateMachineGate(IRaftStateMachine inner) : IRaftStateMach
 
     public LogIndex RecoveredIndex => inner.RecoveredIndex;
 
-    /// <summary>The state machine knows its group from now on.</summary>
+    /// <summary>Releases the delayed calls, once the state machine has its reference to the group.</summary>
     public void Open()
     {
         lock (_gate)

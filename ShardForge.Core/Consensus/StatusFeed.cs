@@ -3,19 +3,21 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus;
 
-/// <summary>What the replica tells of its group (role, term, leader, members), in the order in which it happened.</summary>
-/// <remarks>Whoever changes something that shows calls <see cref="Publish"/>, under any lock but this one's. The state machine hears of
-/// each status once, one at a time.</remarks>
+/// <summary>Publishes changes of a replica's status (role, term, leader, members) to its state machine, in order.</summary>
+/// <remarks>
+/// Code that changes any of these calls <see cref="Publish"/>, under any lock except this class's own. The state machine gets each status
+/// once, and one at a time.
+/// </remarks>
 internal sealed class StatusFeed
 {
     private readonly RaftGroup _group;
     private readonly IReplicaLog _log;
     private readonly Lock _gate = new();
-    private readonly Queue<RaftStatus> _queue = new();      // not told yet; this and what follows: under the lock
+    private readonly Queue<RaftStatus> _queue = new();      // undelivered; the lock guards this and the following fields
     private RaftStatus _status;
     private bool _isPublishing;
     private TaskCompletionSource _changed = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private ReplicaId _leader;          // whose message was accepted last, and in which term
+    private ReplicaId _leader;          // the sender of the last accepted message; its term follows
     private Term _leaderTerm;
     private Term _candidateTerm;
 
@@ -28,15 +30,17 @@ internal sealed class StatusFeed
 
     public RaftStatus Status => Volatile.Read(ref _status);
 
-    /// <summary>Whether a replica leads in a term, by what this one has heard; never this one itself.</summary>
+    /// <summary>Whether <paramref name="replica"/> is the remote leader that this replica follows in <paramref name="term"/>.</summary>
     public bool IsLeader(ReplicaId replica, Term term)
     {
         lock (_gate)
             return _leader == replica && _leaderTerm == term;
     }
 
-    /// <summary>Works the status out anew; tells the state machine if it is another. One call at a time, in order, by whoever finds nobody
-    /// at it.</summary>
+    /// <summary>
+    /// Recomputes the status, and notifies the state machine if it changed. If another thread is already delivering notifications, that
+    /// thread delivers this one too.
+    /// </summary>
     public void Publish()
     {
         TaskCompletionSource changed;
@@ -72,7 +76,7 @@ internal sealed class StatusFeed
         }
     }
 
-    /// <summary>A message of the leader of a term was accepted.</summary>
+    /// <summary>Records the leader from which a message was accepted.</summary>
     public void OnLeaderHeard(ReplicaId leader, Term term)
     {
         lock (_gate)
@@ -86,7 +90,7 @@ internal sealed class StatusFeed
         Publish();
     }
 
-    /// <summary>Nobody is followed any more.</summary>
+    /// <summary>Records that no leader is known.</summary>
     public void OnLeaderLost()
     {
         lock (_gate)
@@ -94,19 +98,21 @@ internal sealed class StatusFeed
         Publish();
     }
 
-    /// <summary>This replica is about to stand for election in a term; told once the log has that term.</summary>
+    /// <summary>
+    /// Records that this replica is about to be a candidate in <paramref name="term"/>. The status shows it once the log has that term.
+    /// </summary>
     public void OnStands(Term term)
     {
         lock (_gate)
             _candidateTerm = term;
     }
 
-    /// <summary>Waits until a replica leads, by what this one knows.</summary>
+    /// <summary>Waits until this replica knows <paramref name="leader"/> as the leader.</summary>
     public async Task<bool> WaitForLeaderAsync(ReplicaId leader, CancellationToken cancellationToken)
     {
         while (true)
         {
-            // Taken before the look at the status, so that no change is missed.
+            // Read the task before the status, so that no change is missed.
             Task changed = Volatile.Read(ref _changed).Task;
             if (Status.Leader == leader)
                 return true;

@@ -2,7 +2,7 @@ using System.Diagnostics;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Lengths of time as <see cref="Stopwatch"/> counts.</summary>
+/// <summary>Converts durations to <see cref="Stopwatch"/> ticks.</summary>
 internal static class Ticks
 {
     public static long Of(TimeSpan time) => (long)(time.TotalSeconds * Stopwatch.Frequency);

@@ -2,11 +2,15 @@ using System.Diagnostics;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Holds what a node sends of whole replicas to so many bytes a second, over all its groups: moves must not take disk and links
-/// from those who work.</summary>
-/// <remarks>Decides only: who takes bytes waits by itself. After a lull a tenth of a second's worth goes at once. Real time: a disk does
-/// not follow a test's clock. Threads: any.</remarks>
-/// <param name="bytesPerSecond">Null: no limit.</param>
+/// <summary>
+/// Limits the rate at which a node sends snapshots, over all its groups, so that moving replicas does not starve clients of disk and
+/// network.
+/// </summary>
+/// <remarks>
+/// The class only computes delays, and callers do the waiting. After an idle period it allows a burst of a tenth of a second. It uses real
+/// time, because disks do not follow a test's clock. The class is thread-safe.
+/// </remarks>
+/// <param name="bytesPerSecond">The limit, or null for none.</param>
 internal sealed class TransferPace(long? bytesPerSecond)
 {
     private const long Unlimited = 0;
@@ -14,13 +18,13 @@ internal sealed class TransferPace(long? bytesPerSecond)
     private readonly Lock _gate = new();
     private long _freeAt, _rate = bytesPerSecond ?? Unlimited;
 
-    /// <summary>Changes the limit for what is sent from now on; null: none.</summary>
+    /// <summary>Changes the limit for future chunks. Null removes it.</summary>
     public void SetRate(long? bytesPerSecond) => Volatile.Write(ref _rate, bytesPerSecond ?? Unlimited);
 
-    /// <summary>Takes bytes that are about to be sent.</summary>
-    /// <param name="bytes">Of one chunk.</param>
-    /// <param name="now">As <see cref="Stopwatch"/> counts.</param>
-    /// <returns>How long to wait before they go; zero: not at all.</returns>
+    /// <summary>Accounts for a chunk that is about to be sent.</summary>
+    /// <param name="bytes">The chunk's size.</param>
+    /// <param name="now">The current <see cref="Stopwatch"/> timestamp.</param>
+    /// <returns>How long to wait before sending it, which may be zero.</returns>
     public TimeSpan Take(int bytes, long now)
     {
         long rate = Volatile.Read(ref _rate);

@@ -4,36 +4,38 @@ using ShardForge.Network;
 
 namespace ShardForge.Consensus;
 
-/// <summary>Questions for votes, both ways: a candidate asks each member, and a member answers by term, log and promise.</summary>
-/// <remarks>Before an election comes a round of the same questions without consequences (pre-votes): who would lose raises no term. Who
-/// wins, the library decides.</remarks>
+/// <summary>Sends and answers vote requests. A vote depends on the terms, the logs, and the voter's lease promise.</summary>
+/// <remarks>
+/// Each election starts with a pre-vote round, which changes no state, so a replica that would lose does not raise its term. DotNext
+/// decides who wins.
+/// </remarks>
 internal sealed class Votes(RaftGroup group)
 {
     private readonly Lock _gate = new();
-    private ElectionRound? _round;          // the latest that this replica asks in; under the lock
+    private ElectionRound? _round;          // this replica's latest round; guarded by the lock
 
-    /// <summary>Asks a member, or this replica itself. No answer is a no.</summary>
-    /// <remarks>That is told without an exception: where many groups have no leader, their elections would cost more than all
-    /// else.</remarks>
-    /// <param name="peer">Whom.</param>
-    /// <param name="kind">A vote or a pre-vote.</param>
-    /// <param name="term">In which.</param>
-    /// <param name="lastIndex">End of this replica's log.</param>
-    /// <param name="lastTerm">Term of that entry.</param>
-    /// <param name="cancellationToken">Ends with the election.</param>
+    /// <summary>Requests the vote of a member, which may be this replica. A missing response counts as a refusal.</summary>
+    /// <remarks>A missing response throws nothing, because exceptions would dominate the CPU when many groups have no leader.</remarks>
+    /// <param name="peer">The member to ask.</param>
+    /// <param name="kind">Whether this is a vote or a pre-vote.</param>
+    /// <param name="term">The term to send.</param>
+    /// <param name="lastIndex">The index of this replica's last entry.</param>
+    /// <param name="lastTerm">The term of that entry.</param>
+    /// <param name="cancellationToken">Cancelled when the election ends.</param>
     public async ValueTask<(Term Term, PreVoteAnswer Answer)> AskAsync(
         RaftPeer peer, RaftMessageKind kind, Term term, long lastIndex, long lastTerm, CancellationToken cancellationToken)
     {
         ElectionRound round = JoinRound(kind, term, peer);
         if (!peer.IsRemote)
         {
-            // The term is raised by now: an append that is accepted later is of a newer leader still, or is refused.
+            // The term is already raised, so any append that is accepted later comes from an even newer leader.
             bool mayStand = !group.Candidacy.HasPromised(Stopwatch.GetTimestamp());
             round.Report(mayStand);
             return (term, mayStand ? PreVoteAnswer.Granted : PreVoteAnswer.Refused);
         }
 
-        // No member, or it does not know yet who else is one, or its disk is full: it asks for no votes. A guest is asked nothing.
+        // Send nothing if this replica is not a member, has not switched to its latest configuration, or has a full disk. Guests are never
+        // asked.
         if (!group.Members.MayCampaign || peer.IsGuest || (kind == RaftMessageKind.PreVote && !group.Log.Stored.HasRoomForElections))
         {
             round.Report(isGranted: false);
@@ -47,7 +49,7 @@ internal sealed class Votes(RaftGroup group)
             PeerBuffer message = RaftMessage.Create(peer.Header(kind, term), 16);
             RaftMessage.Write(message, lastIndex);
             RaftMessage.Write(message, lastTerm);
-            // A vote that is not there after this is none; the round goes on without it.
+            // A vote that does not arrive within the minimum election timeout counts as refused.
             Task<PeerBuffer> asking = group.Link.RequestAsync(
                 peer.Member.NodeId, message, bulk: false, group.Node.Patience, limit.Token).AsTask();
             await ((Task)asking).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -72,7 +74,7 @@ internal sealed class Votes(RaftGroup group)
         }
     }
 
-    /// <summary>A candidate asks for this replica's vote.</summary>
+    /// <summary>Handles a candidate's vote request.</summary>
     public async ValueTask<PeerBuffer> OnVoteAsync(RaftHeader header, ReadOnlyMemory<byte> body, CancellationToken cancellationToken)
     {
         (LogIndex lastIndex, Term lastTerm) = ReadLast(body);
@@ -85,7 +87,7 @@ internal sealed class Votes(RaftGroup group)
         return RaftMessage.Answer(RaftMessageKind.Vote, term, isGranted && !group.Candidacy.HasPromised(askedAt) ? (byte)1 : (byte)0);
     }
 
-    /// <summary>A replica asks whether it would get this one's vote.</summary>
+    /// <summary>Handles a pre-vote request.</summary>
     public async ValueTask<PeerBuffer> OnPreVoteAsync(RaftHeader header, ReadOnlyMemory<byte> body, CancellationToken cancellationToken)
     {
         (LogIndex lastIndex, Term lastTerm) = ReadLast(body);
@@ -94,7 +96,7 @@ internal sealed class Votes(RaftGroup group)
         (Term term, PreVoteAnswer answer) = await group.Members.AskAsMemberAsync(
             header.Sender, () => group.Election.OnPreVoteAsync(header.Sender, header.Term, lastIndex, lastTerm, cancellationToken),
             cancellationToken).ConfigureAwait(false);
-        // A leader without a lease keeps nobody from taking over: no majority hears it, or its disk hangs and it has fallen silent.
+        // A leader without a lease must not veto an election: either no majority hears it, or its disk hangs.
         bool isVain = answer == PreVoteAnswer.RefusedByLeader && !group.Leader.HasLease(term);
         return RaftMessage.Answer(RaftMessageKind.PreVote, term, (byte)(isVain ? PreVoteAnswer.Refused : answer));
     }
@@ -118,7 +120,7 @@ internal sealed class Votes(RaftGroup group)
     private static (LogIndex Index, Term Term) ReadLast(ReadOnlyMemory<byte> body)
     {
         if (body.Length < 16)
-            throw new InvalidDataException($"A vote's body of {body.Length} bytes; it has 16.");
+            throw new InvalidDataException($"A vote request of {body.Length} bytes is too short; it needs 16.");
         long index = BinaryPrimitives.ReadInt64LittleEndian(body.Span), term = BinaryPrimitives.ReadInt64LittleEndian(body.Span[8..]);
         return (new LogIndex(index), new Term(term));
     }

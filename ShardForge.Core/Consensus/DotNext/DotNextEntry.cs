@@ -6,8 +6,9 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus.OnDotNext;
 
-/// <summary>An entry of our log as the library wants to see it. All interface members are implemented: a default one would box the
-/// struct.</summary>
+/// <summary>
+/// Presents a log entry to DotNext. Every interface member is implemented, because a default implementation would box the struct.
+/// </summary>
 internal readonly struct DotNextEntry(ReplicaLogEntry entry) : IRaftLogEntry
 {
     public ReplicaLogEntry Entry { get; } = entry;
@@ -33,7 +34,7 @@ internal readonly struct DotNextEntry(ReplicaLogEntry entry) : IRaftLogEntry
     ValueTask IDataTransferObject.WriteToAsync<TWriter>(TWriter writer, CancellationToken token) => writer.Invoke(Entry.Payload, token);
 }
 
-/// <summary>Entries for a follower: only where they are. The replica reads them when it sends them.</summary>
+/// <summary>The entries of a replication round, as an index range only. The replica reads them from the log when it sends them.</summary>
 internal sealed class DotNextEntryList(EntryRange range) : IReadOnlyList<DotNextEntry>
 {
     public static DotNextEntryList Empty { get; } = new(EntryRange.Empty);
@@ -48,10 +49,10 @@ internal sealed class DotNextEntryList(EntryRange range) : IReadOnlyList<DotNext
 
     IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
 
-    private static NotSupportedException NotThisWay() => new("Entries for a follower are read all together.");
+    private static NotSupportedException NotThisWay() => new("The entries must be read through Range.");
 }
 
-/// <summary>The answer to a look-up of a term: one entry without content.</summary>
+/// <summary>The result of a term lookup: a single entry without a payload.</summary>
 internal readonly struct DotNextTermOnly(Term term) : IReadOnlyList<DotNextEntry>
 {
     public int Count => 1;
@@ -66,7 +67,7 @@ internal readonly struct DotNextTermOnly(Term term) : IReadOnlyList<DotNextEntry
     IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
 }
 
-/// <summary>Entries of an append that came in, one after the other.</summary>
+/// <summary>Enumerates the entries of a received append for DotNext.</summary>
 internal sealed class DotNextEntryFeed(ReadOnlyMemory<ReplicaLogEntry> entries) : ILogEntryProducer<DotNextEntry>
 {
     private int _at = -1;
@@ -86,7 +87,7 @@ internal sealed class DotNextEntryFeed(ReadOnlyMemory<ReplicaLogEntry> entries) 
     public ValueTask DisposeAsync() => default;
 }
 
-/// <summary>A snapshot as an entry: the library asks for nothing of it but its term.</summary>
+/// <summary>Presents a snapshot to DotNext as a log entry. DotNext reads only its term.</summary>
 internal sealed class DotNextSnapshot(RaftSnapshot snapshot) : IRaftLogEntry
 {
     public RaftSnapshot Snapshot { get; } = snapshot;

@@ -9,27 +9,27 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus.OnDotNext;
 
-/// <summary>A replica's part of the node log as the consensus library wants to see it.</summary>
+/// <summary>Presents a replica's part of the node log to DotNext as its persistent state.</summary>
 /// <remarks>
-/// The library offers no way to bring a log of one's own but to derive from its file-based one: the setter of one property of
-/// <see cref="IPersistentState"/> is internal. So this derives from it, is created without running any constructor (the base would make
-/// folders, threads and tasks per group), and implements every interface member anew. Never touch a member of the base: all its fields
-/// are null. A test walks the interface map and fails if one is reachable.
-/// <para>What it keeps that the log does not: the commit index (not on disk: the applied index covers it) and who waits for an
-/// index.</para>
-/// <para>A full disk (R34) refuses what an election writes, and that passes; but the library takes an error for the end of the replica, or
-/// leaves a candidate without its first entry for ever. So where nobody else could try again, this waits until there is room.</para>
-/// <para>Rules: an own entry is refused under the log's lock unless its term is the current one; the follower's append truncates only at a
-/// conflict of terms (both by <see cref="IReplicaLog"/>); hard state is durable before any answer.</para>
-/// <para>Threads: properties from any; changes come under the library's transition lock or from its one replication loop.</para>
+/// A custom log must derive from DotNext's file-based log, because one property setter of <see cref="IPersistentState"/> is internal. The
+/// base constructor would create folders, threads and tasks for each group, so instances are created without running a constructor, and
+/// every interface member is implemented again. Never use a member of the base class: all its fields are null. A test walks the interface
+/// map and fails if one is reachable.
+/// <para>The commit index and the waiters come from <c>RaftLog</c>. The commit index is not stored, because the applied index covers
+/// it.</para>
+/// <para>A full disk (R34) temporarily refuses the writes of an election. DotNext would treat that error as fatal, or leave a new leader
+/// without its first entry forever, so writes that nobody else would retry wait here until there is space.</para>
+/// <para><see cref="IReplicaLog"/> enforces two rules: a leader's entry is refused unless its term is current, and a follower truncates
+/// only where terms conflict. The hard state (term and vote) is durable before any response.</para>
+/// <para>Properties may be read on any thread. Changes come under DotNext's transition lock or from its single replication loop.</para>
 /// </remarks>
 internal sealed class DotNextLog : WriteAheadLog, IPersistentState
 {
     private static readonly TimeSpan s_fullDiskRetryDelay = TimeSpan.FromMilliseconds(100);
 
-    // No initialisers: no constructor runs.
+    // These fields have no initializers, because no constructor runs.
     private RaftLog _raft;
-    private IReplicaLog _log;           // what it is stored in
+    private IReplicaLog _log;           // the underlying storage
     private IDotNextLogOwner _owner;
     private long _readBytesMax;
 
@@ -86,7 +86,7 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
 
     async ValueTask<long> IAuditTrail<IRaftLogEntry>.AppendAsync<TEntry>(TEntry entry, CancellationToken token)
     {
-        // Only no-ops of new leaders come this way; commands are appended by the group itself, configurations are not the library's.
+        // Only a new leader's no-op entry arrives here. The group appends commands and configurations itself.
         Term term = new(entry.Term);
         while (true)
         {
@@ -101,7 +101,7 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
             }
             catch (OverloadedException)
             {
-                // Elected, and nobody else is in this term. Should another one be, that ends the wait.
+                // The disk is full. This replica won the term, so keep trying; a newer term ends the wait.
                 await Task.Delay(s_fullDiskRetryDelay, token).ConfigureAwait(false);
             }
             catch (Exception error) when (IsFatal(error))
@@ -122,12 +122,12 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
         ReplicaLogEntry[] batch = ArrayPool<ReplicaLogEntry>.Shared.Rent(count);
         try
         {
-            // Each is looked at, also one that the log will skip: the library tells by the terms it sees pass whether the answer counts.
+            // Enumerate every entry, even those that the log will skip: DotNext uses their terms to decide whether the response counts.
             int at = 0;
             while (await entries.MoveNextAsync().ConfigureAwait(false))
                 batch[at++] = entries.Current is DotNextEntry own
                     ? own.Entry
-                    : throw new NotSupportedException($"An entry of {typeof(TEntry)} is not ours.");
+                    : throw new NotSupportedException($"Unexpected log entry type {typeof(TEntry)}.");
             Invariant.Require(at == count);
             await _log.AppendAsync(
                 new LogIndex(startIndex), batch.AsMemory(0, count), skipCommitted ? _raft.Committed : default, token).ConfigureAwait(false);
@@ -146,11 +146,11 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
     async ValueTask IAuditTrail<IRaftLogEntry>.AppendAsync<TEntry>(TEntry entry, long startIndex, CancellationToken token)
     {
         if (entry is not DotNextSnapshot { Snapshot: { } snapshot })
-            throw new NotSupportedException($"Only a snapshot is appended at a place; this is {typeof(TEntry)}.");
+            throw new NotSupportedException($"Only a snapshot can be appended at a given index, not {typeof(TEntry)}.");
         try
         {
-            // Not cancelled from outside: once begun, memory and disk must agree on which generation counts. But the library looked what is
-            // committed before it came here, and shipments go on beside it.
+            // This cannot be cancelled: once it has begun, memory and disk must agree on the current generation. The commit index is passed
+            // as a callback because pipelined appends may have advanced it since DotNext checked it.
             await _log.ResetToSnapshotAsync(snapshot.Index, snapshot.Term, snapshot.Configuration, snapshot.Generation,
                 () => _raft.Committed, CancellationToken.None).ConfigureAwait(false);
         }
@@ -182,9 +182,9 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
         ((IAuditTrail<IRaftLogEntry>)this).ReadAsync<TResult>(reader, startIndex, endIndex, token);
 
     /// <summary>
-    /// A round has ended. It commits nothing: what a majority has is counted by <see cref="RaftLeadership"/> alone. The library takes the
-    /// median of the first answers for it, which is true only if each of them covers the whole round; else two of five replicas would be
-    /// enough. But the next round waits for the own disk: a leader whose disk hangs must not look alive.
+    /// Called at the end of a replication round. This commits nothing, because only <see cref="RaftLeadership"/> advances the commit index.
+    /// DotNext takes the median of the first responses, which is correct only if each covers the whole round; otherwise two of five
+    /// replicas could commit an entry. The call does wait for the local fsync, so that a leader whose disk hangs does not look alive.
     /// </summary>
     async ValueTask<long> IAuditTrail.CommitAsync(long endIndex, CancellationToken token)
     {
@@ -218,8 +218,8 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
     private async ValueTask<TResult> ReadSnapshotAsync<TResult>(
         ILogEntryConsumer<IRaftLogEntry, TResult> reader, LogIndex start, LogIndex end, CancellationToken token)
     {
-        // The library does not say for whom it reads, and it may think of a follower that is level as one that is not: most entries reach
-        // those otherwise.
+        // DotNext does not say for which follower it reads. It may also take an up-to-date follower for a lagging one, because it does not
+        // see pipelined entries.
         if (await _owner.PinSnapshotAsync(token).ConfigureAwait(false) is not { } snapshot)
             return await reader.ReadAsync<DotNextEntry, DotNextEntryList>(
                 new DotNextEntryList(EntryRange.Gone(start, end)), null, token).ConfigureAwait(false);
@@ -234,8 +234,10 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
         }
     }
 
-    /// <summary>Under the library's lock; who asks for something that begins with another term is refused before it (see
-    /// <see cref="IReplicaLog.HasRoomForElections"/>), so few wait behind this.</summary>
+    /// <summary>
+    /// Saves term and vote, waiting while the disk is full. This runs under DotNext's lock, but few callers queue for it: requests with a
+    /// new term are refused earlier (see <see cref="IReplicaLog.HasRoomForElections"/>).
+    /// </summary>
     private async ValueTask SaveTermAsync(Term term, ReplicaId votedFor, CancellationToken token)
     {
         while (true)
@@ -256,7 +258,7 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
     {
         try
         {
-            // Not cancelled: what the caller does next depends on what is on disk, and the wait is one flush long.
+            // This cannot be cancelled: the caller's next step depends on what is on disk, and the wait is only one fsync.
             await _log.SetHardStateAsync(term, votedFor, CancellationToken.None).ConfigureAwait(false);
         }
         catch (Exception error) when (IsFatal(error))
@@ -266,11 +268,13 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
         }
     }
 
-    /// <summary>A full disk is not: it is refused, nothing was written, and it passes (R34).</summary>
+    /// <summary>
+    /// Whether an error stops the replica. A full disk does not: nothing was written, and the condition is transient (R34).
+    /// </summary>
     private static bool IsFatal(Exception error) => error is not (OperationCanceledException or OverloadedException);
 }
 
-/// <summary>What the log adapter tells the group it belongs to. Nothing here may block: it comes under the library's locks.</summary>
+/// <summary>Callbacks from the log adapter to its group. They run under DotNext's locks and must not block.</summary>
 internal interface IDotNextLogOwner
 {
     /// <summary>The replica is about to raise its term and vote for itself.</summary>
@@ -284,8 +288,10 @@ internal interface IDotNextLogOwner
 
     void OnLogFailed(Exception error);
 
-    /// <summary>Writes a snapshot for a follower whose entries are gone; the log behind its index stays until it is unpinned. Null: there
-    /// is none, or none that answers.</summary>
+    /// <summary>
+    /// Writes a snapshot for a follower whose entries were compacted, and retains the log after its index until it is unpinned. Returns
+    /// null if no reachable follower needs one.
+    /// </summary>
     ValueTask<RaftSnapshot?> PinSnapshotAsync(CancellationToken cancellationToken);
 
     ValueTask UnpinSnapshotAsync(RaftSnapshot snapshot);

@@ -6,11 +6,11 @@ using DotNext.Net.Cluster.Consensus.Raft;
 
 namespace ShardForge.Consensus.OnDotNext;
 
-/// <summary>A member of a group as the library knows it: what the library asks of the member goes to the parts of the replica that talk to
-/// it.</summary>
-/// <remarks>The library stands only <see cref="MemberUnavailableException"/> and, for its own token,
-/// <see cref="OperationCanceledException"/>: any other error in a vote stops the whole group for good. The member of the local node is
-/// asked for votes too.</remarks>
+/// <summary>Presents a group member to DotNext, and forwards DotNext's requests to the components that talk to that member.</summary>
+/// <remarks>
+/// DotNext tolerates only <see cref="MemberUnavailableException"/> and, for its own token, <see cref="OperationCanceledException"/>. Any
+/// other exception during a vote stops the group permanently. DotNext asks the local member for its vote too.
+/// </remarks>
 internal sealed class DotNextMember(RaftGroup group, RaftPeer peer) : IRaftClusterMember, IDisposable
 {
     private readonly RaftGroup _group = group;
@@ -52,19 +52,19 @@ internal sealed class DotNextMember(RaftGroup group, RaftPeer peer) : IRaftClust
         return new Result<PreVoteResult> { Term = answered.Value, Value = (PreVoteResult)answer };
     }
 
-    /// <summary>This member's part of a round.</summary>
+    /// <summary>Sends this member its append of a replication round.</summary>
     public Task<Result<ReplicationStatus>> AppendEntriesAsync<TEntry, TList>(
         long term, TList entries, long prevLogIndex, long prevLogTerm, long commitIndex, CancellationToken token)
         where TEntry : IRaftLogEntry
         where TList : IReadOnlyList<TEntry>
     {
-        // Asked each round while the node is down: nothing is read or written for it, and the error is thrown once.
+        // DotNext calls this in every round while the node is down, so fail cheaply: no log read, no message, and only one throw.
         if (_group.Link.IsDown(Peer.Member.NodeId))
             return Task.FromException<Result<ReplicationStatus>>(new MemberUnavailableException(this, "There is no link to its node."));
         return entries is DotNextEntryList list
             ? AppendAsync(new Term(term), list.Range, new LogIndex(prevLogIndex), new Term(prevLogTerm), token)
             : Task.FromException<Result<ReplicationStatus>>(
-                new MemberUnavailableException(this, $"Entries of {typeof(TList)} are not ours."));
+                new MemberUnavailableException(this, $"Unexpected entry list type {typeof(TList)}."));
     }
 
     public async Task<Result<HeartbeatResult>> InstallSnapshotAsync(
@@ -80,20 +80,20 @@ internal sealed class DotNextMember(RaftGroup group, RaftPeer peer) : IRaftClust
         catch (Exception error) when (error is not OperationCanceledException || !token.IsCancellationRequested)
         {
             throw new MemberUnavailableException(
-                this, $"{Peer} did not take the snapshot of index {snapshotIndex}: {error.Message}", error);
+                this, $"{Peer} did not accept the snapshot at index {snapshotIndex}: {error.Message}", error);
         }
     }
 
-    /// <summary>Not used: a follower that reads asks the leader's replica, above the consensus, which checks its lease (R08).</summary>
+    /// <summary>Unused: follower reads ask the leader's replica above the consensus layer, which checks its lease (R08).</summary>
     public Task<long?> SynchronizeAsync(long commitIndex, CancellationToken token) => Task.FromResult<long?>(null);
 
-    /// <summary>Not used: hand-over has a message of its own.</summary>
+    /// <summary>Unused: leadership transfer has its own message.</summary>
     public Task<bool> ResignAsync(CancellationToken token) => Task.FromResult(false);
 
     public ValueTask<IReadOnlyDictionary<string, string>> GetMetadataAsync(bool refresh = false, CancellationToken token = default) =>
         new(new Dictionary<string, string>());
 
-    /// <summary>Nothing to do: every request carries a token of the state that made it.</summary>
+    /// <summary>Does nothing, because every request carries the token of the Raft role that sent it.</summary>
     public ValueTask CancelPendingRequestsAsync() => ValueTask.CompletedTask;
 
     public void Dispose() { }

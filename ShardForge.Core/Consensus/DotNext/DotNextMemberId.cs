@@ -3,7 +3,7 @@ using DotNext.Net.Cluster;
 
 namespace ShardForge.Consensus.OnDotNext;
 
-/// <summary>A replica id as the library's id of a member: the number in the first 8 bytes, zeros behind.</summary>
+/// <summary>Converts between replica ids and DotNext member ids, which hold the number in their first 8 bytes, followed by zeros.</summary>
 internal static class DotNextMemberId
 {
     public static ClusterMemberId FromReplica(ReplicaId replica)

@@ -10,33 +10,32 @@ using LibraryTimestamp = DotNext.Diagnostics.Timestamp;
 
 namespace ShardForge.Consensus.OnDotNext;
 
-/// <summary>Who leads a group, and in which term: the elections of DotNext.Net.Cluster, for one replica. Nothing else of the library is
-/// used.</summary>
+/// <summary>Runs Raft leader election for one replica, using DotNext.Net.Cluster.</summary>
 /// <remarks><code>
-/// LeaderElection     what the replica calls, in types of our own
-///   DotNextMember    the library asks for votes, and for a round to each follower: passed on to the replica's parts
-///   DotNextLog       the library reads and writes term, vote and a new leader's first entry: passed on to the replica's log
+/// LeaderElection     the interface for the replica, in ShardForge's types
+///   DotNextMember    forwards DotNext's vote requests and replication rounds to the replica's components
+///   DotNextLog       forwards DotNext's access to term, vote and a new leader's first entry to the replica's log
 /// </code>
-/// <para>A round is one append to every follower. The library begins one where it is kicked, to learn whether a majority still follows; a
-/// follower that is behind gets its entries by it. What is committed is not the library's business: <see cref="RaftLeadership"/> counts
-/// that.</para>
-/// <para>Lock: the library's transition lock. Everything that may change who leads takes it, and holds it while our log appends and
-/// flushes; the library also calls members and log under it. So nothing in here may be called from inside a log method, and no callback may
-/// wait.</para>
-/// <para>Three fields of the library are set from here: <c>electionTimeout</c> (also the time that a candidate gives a vote, and how long a
-/// leader that was heard is protected), <c>electionTimeoutProvider</c> (what later timeouts are drawn from) and <c>lastUpdated</c> (when a
-/// leader was heard). With them a chosen replica stands for election at once, and all are more patient while links are slow. Safety does
-/// not depend on them: terms, votes and logs decide. Where a later version has no such fields, <see cref="CanSteer"/> is false and the
-/// replica does without.</para>
+/// <para>A <em>replication round</em> is one AppendEntries request to every follower. DotNext starts a round on request, to confirm that a
+/// majority still follows and to send entries to followers that lag. <see cref="RaftLeadership"/>, not DotNext, decides what is
+/// committed.</para>
+/// <para>Everything that can change the leader takes DotNext's transition lock, and holds it while the log appends and fsyncs. DotNext also
+/// calls the members and the log under that lock. So log methods must not call this class, and callbacks must not wait.</para>
+/// <para>This class sets three private fields of DotNext: <c>electionTimeout</c> (also the time limit of a vote, and how long votes are
+/// refused after a leader was heard), <c>electionTimeoutProvider</c> (the range of later timeouts) and <c>lastUpdated</c> (when a leader
+/// was last heard). They let a chosen replica start an election at once, and lengthen timeouts while links are slow. Safety depends only on
+/// terms, votes and logs. If a later DotNext lacks the fields, <see cref="CanSteer"/> is false and they are not used.</para>
 /// </remarks>
 internal sealed class LeaderElection : RaftCluster<DotNextMember>
 {
-    /// <summary>A year before the machine started. The library's empty timestamp is the start of the machine: for one election timeout
-    /// after that, a leader would seem to have been heard just now.</summary>
+    /// <summary>
+    /// A year before the machine booted. DotNext's default timestamp is the boot time, so during the first election timeout after boot a
+    /// leader would seem to have been heard recently.
+    /// </summary>
     private static readonly LibraryTimestamp s_longAgo = Unsafe.BitCast<long, LibraryTimestamp>(-365L * 24 * 60 * 60 * Stopwatch.Frequency);
 
     private readonly RaftGroup _group;
-    private readonly List<DotNextMember> _members = [];         // those that the library knows; under its lock
+    private readonly List<DotNextMember> _members = [];         // the members known to DotNext; guarded by its lock
 
     [SetsRequiredMembers]
     public LeaderElection(RaftGroup group) : base(new Configuration(group.Options))
@@ -48,34 +47,39 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
             ForgetLeaderContact();
     }
 
-    /// <summary>Whether the library's fields are where this build expects them.</summary>
+    /// <summary>Whether DotNext has the private fields that this class sets.</summary>
     public static bool CanSteer { get; } = HasField("electionTimeout", typeof(int))
         && HasField("electionTimeoutProvider", typeof(ElectionTimeout)) && HasField("lastUpdated", typeof(LibraryTimestamp));
 
-    /// <summary>Milliseconds until this replica stands for election; see the class.</summary>
+    /// <summary>The election timeout in milliseconds. The remarks of the class list its other effects.</summary>
     public int ElectionTimeoutMilliseconds
     {
         get => Volatile.Read(ref Fields.ElectionTimeout(this));
         set => Volatile.Write(ref Fields.ElectionTimeout(this), value);
     }
 
-    /// <summary>Cancelled when this replica takes another role; where it leads: synchronously, before anything of another leader is
-    /// appended.</summary>
-    /// <exception cref="UnreachableException">The library gave up, for good: it has no event for that.</exception>
-    /// <exception cref="ObjectDisposedException">It is closed.</exception>
+    /// <summary>
+    /// A token that is cancelled when this replica changes its role. On a leader this happens synchronously, before any entry of another
+    /// leader is appended.
+    /// </summary>
+    /// <exception cref="UnreachableException">DotNext has stopped permanently. It raises no event for that.</exception>
+    /// <exception cref="ObjectDisposedException">The replica is closed.</exception>
     public CancellationToken RoleToken => ConsensusToken;
 
-    /// <summary>Whether a leader on another node is followed.</summary>
+    /// <summary>Whether this replica follows a leader on another node.</summary>
     public bool IsFollowing => Leader is { IsRemote: true };
 
-    /// <summary>What the library draws the next election timeouts from; an election that is under way keeps its own.</summary>
+    /// <summary>Sets the range of future election timeouts. An election in progress keeps its timeout.</summary>
     public void SetElectionTimeouts(TimeSpan lower, TimeSpan upper) => Fields.ElectionTimeoutProvider(this) =
         new ElectionTimeout { LowerValue = (int)lower.TotalMilliseconds, UpperValue = (int)upper.TotalMilliseconds };
 
-    /// <summary>As if no leader had been heard for long: this replica may vote at once.</summary>
+    /// <summary>Makes DotNext forget that it heard a leader, so that this replica may vote at once.</summary>
     public void ForgetLeaderContact() => LibraryTimestamp.VolatileWrite(ref Fields.LastUpdated(this), s_longAgo);
 
-    /// <summary>Names the members and takes part, without an election timer yet. A group of one leads when the task ends.</summary>
+    /// <summary>
+    /// Registers the members and starts DotNext, but not yet the election timer. A single-member group has its leader when the task
+    /// completes.
+    /// </summary>
     public async Task OpenAsync(RaftPeer local, IReadOnlyList<RaftPeer> remote, CancellationToken cancellationToken)
     {
         await SwitchMembersAsync(() => ([local, .. remote], []), cancellationToken).ConfigureAwait(false);
@@ -85,22 +89,23 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
     /// <summary>Starts the election timer.</summary>
     public void Follow() => StartFollowing();
 
-    /// <summary>Takes no part any more.</summary>
-    /// <remarks>And is not disposed: stopped, it takes in nothing more and holds nothing but memory, and the library takes a stack trace
-    /// for each lock and event that it disposes. With hundreds of groups that was three quarters of what closing a node takes.</remarks>
+    /// <summary>Stops taking part in elections.</summary>
+    /// <remarks>
+    /// The instance is deliberately not disposed. Once stopped it holds only memory, and DotNext captures a stack trace for each lock and
+    /// event that it disposes, which would dominate the shutdown of a node with hundreds of groups.
+    /// </remarks>
     public async Task CloseAsync()
     {
         await StopAsync(CancellationToken.None).ConfigureAwait(false);
 
-        // The library tells who waits for a leader that none will come, by errors that it keeps. Nobody waits here, and an error that
-        // nobody looked at is reported to the host (TaskScheduler.UnobservedTaskException). A token that is cancelled: look, and do not
-        // wait.
+        // DotNext faults its wait-for-leader tasks when it stops. Observe them, or the host gets TaskScheduler.UnobservedTaskException. The
+        // cancelled token makes these calls return without waiting.
         CancellationToken now = new(canceled: true);
         _ = WaitForLeaderAsync(Timeout.InfiniteTimeSpan, now).Exception;
         _ = WaitForLeadershipAsync(now).Exception;
     }
 
-    /// <summary>Changes the members, by what is worked out under the library's lock.</summary>
+    /// <summary>Adds and removes members. The callback computes the difference under DotNext's lock.</summary>
     public async Task SwitchMembersAsync(
         Func<(IReadOnlyList<RaftPeer> Added, IReadOnlyList<RaftPeer> Removed)> workOut, CancellationToken cancellationToken)
     {
@@ -124,11 +129,11 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
         }
         finally
         {
-            await scope.DisposeAsync().ConfigureAwait(false);       // gives the lock back
+            await scope.DisposeAsync().ConfigureAwait(false);       // releases the lock
         }
     }
 
-    /// <summary>A candidate asks for this replica's vote.</summary>
+    /// <summary>Handles a RequestVote from a candidate.</summary>
     public async ValueTask<(Term Term, bool IsGranted)> OnVoteAsync(
         ReplicaId sender, Term term, LogIndex lastIndex, Term lastTerm, CancellationToken cancellationToken)
     {
@@ -138,23 +143,23 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
         return (new Term(result.Term), result.Value);
     }
 
-    /// <summary>A replica asks whether it would get this one's vote in the next term.</summary>
+    /// <summary>Handles a pre-vote: a replica asks whether it would get this replica's vote in the next term.</summary>
     public async ValueTask<(Term Term, PreVoteAnswer Answer)> OnPreVoteAsync(
         ReplicaId sender, Term term, LogIndex lastIndex, Term lastTerm, CancellationToken cancellationToken)
     {
-        // The library's callee wants the term after the sender's.
+        // DotNext expects the sender's next term here.
         Result<PreVoteResult> result = await PreVoteAsync(
             DotNextMemberId.FromReplica(sender), term.Value + 1, lastIndex.Value, lastTerm.Value, stateVersion: 0,
             cancellationToken).ConfigureAwait(false);
         return (new Term(result.Term), (PreVoteAnswer)result.Value);
     }
 
-    /// <summary>A leader sends entries by a round. They are in the log, durably, when the task ends.</summary>
+    /// <summary>Handles the AppendEntries of a replication round. Accepted entries are durable when the task completes.</summary>
     /// <param name="sender">The leader.</param>
-    /// <param name="term">Its term.</param>
-    /// <param name="entries">What it sends.</param>
-    /// <param name="previous">The entry before them.</param>
-    /// <param name="previousTerm">Term of that one.</param>
+    /// <param name="term">The leader's term.</param>
+    /// <param name="entries">The entries to append.</param>
+    /// <param name="previous">The index of the entry before them.</param>
+    /// <param name="previousTerm">The term of that entry.</param>
     /// <param name="cancellationToken">Stops the wait.</param>
     public async ValueTask<AppendOutcome> OnAppendAsync(
         ReplicaId sender, Term term, ReadOnlyMemory<ReplicaLogEntry> entries, LogIndex previous, Term previousTerm,
@@ -165,9 +170,8 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
         return new(new Term(result.Term), (RaftAppendResult)result.Value.Result, new LogIndex(result.Value.LastIndex));
     }
 
-    /// <summary>The leader of a term is there; nothing is said about its log. For an election timeout from then on the library helps nobody
-    /// else to be elected.</summary>
-    /// <returns>The present term: a later one than the sender's where that is over.</returns>
+    /// <summary>Handles a heartbeat, without a log consistency check. DotNext then refuses votes for one election timeout.</summary>
+    /// <returns>This replica's term, which is higher than the sender's if the sender is a stale leader.</returns>
     public async ValueTask<Term> OnHeartbeatAsync(ReplicaId sender, Term term, CancellationToken cancellationToken)
     {
         Result<ReplicationStatus> result = await TakeAsync(
@@ -175,7 +179,7 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
         return new Term(result.Term);
     }
 
-    /// <summary>A leader's snapshot is here, complete and flushed: the log begins behind it when the task ends.</summary>
+    /// <summary>Installs a fully received, durable snapshot. The log starts after the snapshot's index when the task completes.</summary>
     public async ValueTask<(Term Term, bool IsInstalled)> OnSnapshotAsync(
         ReplicaId sender, Term term, RaftSnapshot snapshot, CancellationToken cancellationToken)
     {
@@ -185,11 +189,13 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
         return (new Term(result.Term), result.Value is HeartbeatResult.Replicated or HeartbeatResult.ReplicatedWithLeaderTerm);
     }
 
-    /// <summary>Gives up leadership. False: there was none.</summary>
+    /// <summary>Steps down as leader. Returns false if this replica was not the leader.</summary>
     public ValueTask<bool> GiveUpAsync(CancellationToken cancellationToken) => ResignAsync(cancellationToken);
 
-    /// <summary>Waits for a round that begins after the call and that a majority answers; all that wait share one.</summary>
-    /// <returns>False: this replica does not lead any more.</returns>
+    /// <summary>
+    /// Waits until a majority has answered a replication round that starts after this call. Concurrent callers share a round.
+    /// </summary>
+    /// <returns>False if this replica is no longer the leader.</returns>
     public async ValueTask<bool> RunRoundAsync(CancellationToken cancellationToken)
     {
         try
@@ -207,25 +213,27 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
         }
     }
 
-    /// <summary>Starts the next round at once, if this replica leads; calls coalesce.</summary>
-    /// <remarks>What the library calls synchronise sets the same event as its ForceReplicationAsync, without a waiter per call.</remarks>
+    /// <summary>Starts a replication round at once if this replica is the leader. Concurrent calls coalesce.</summary>
+    /// <remarks>
+    /// DotNext's SynchronizeAsync sets the same event as its ForceReplicationAsync, without allocating a waiter for each call.
+    /// </remarks>
     public void Kick()
     {
         ValueTask<long?> kicked = SynchronizeAsync(-1, CancellationToken.None);
         Invariant.Check(kicked.IsCompleted);
         if (!kicked.IsCompletedSuccessfully)
-            _ = kicked.AsTask().Exception;      // disposed under our feet: nobody leads here any more
+            _ = kicked.AsTask().Exception;      // disposed concurrently, so no longer the leader
     }
 
-    /// <summary>Starts the election timer anew, with the present election timeout; only for a replica that follows.</summary>
-    /// <remarks>The library does so when a replica comes back from stand-by.</remarks>
+    /// <summary>Restarts a follower's election timer with the current timeout.</summary>
+    /// <remarks>DotNext restarts the timer when a replica leaves standby mode.</remarks>
     public async Task RestartTimerAsync(CancellationToken cancellationToken)
     {
         if (await EnableStandbyModeAsync(cancellationToken).ConfigureAwait(false))
             await RevertToNormalModeAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    // What is committed is not the library's business, so it is told of no commit.
+    // DotNext does not manage the commit index, so it is always given 0.
     private ValueTask<Result<ReplicationStatus>> TakeAsync(
         ReplicaId sender, Term term, ILogEntryProducer<DotNextEntry> entries, LogIndex previous, Term previousTerm,
         CancellationToken cancellationToken) =>
@@ -258,9 +266,8 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
 
     private sealed class Configuration(RaftNodeOptions options) : IClusterMemberConfiguration
     {
-        // Heartbeats come from the node, for all groups together, and it begins a round wherever one is needed (see LeaderPulse). The
-        // library's own timers, one a group, would each wake a thread: with hundreds of groups that is half of what a node at rest costs.
-        // So they are the last resort.
+        // The node sends heartbeats for all groups together, and starts rounds where needed (see LeaderPulse). DotNext's per-group timers
+        // would each wake a thread, which is half the cost of an idle node with hundreds of groups, so they are only a slow fallback.
         public double HeartbeatThreshold => 100;
 
         public ElectionTimeout ElectionTimeout { get; } = new()

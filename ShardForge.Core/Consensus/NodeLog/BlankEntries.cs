@@ -1,11 +1,13 @@
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Makes the entries of a replica's log some at a time, so that they lie side by side in memory.</summary>
-/// <remarks>An entry is all of a write that outlives it. Strewn among what is dead, each would cost a young collection several misses of
-/// the processor's cache, while all callers stand still. Guarded by the replica's lock.</remarks>
+/// <summary>Allocates the entry objects of a replica's log in batches, so that they are adjacent in memory.</summary>
+/// <remarks>
+/// The entry is the only object of a write that outlives the write. Scattered among garbage, each one would cost a generation 0 collection
+/// several CPU cache misses while all threads are paused. The replica's lock guards this struct.
+/// </remarks>
 internal struct BlankEntries
 {
-    // A replica that is seldom written keeps few.
+    // Batches start small, so that a rarely written replica holds few unused objects.
     private const int CountMin = 4, CountMax = 128;
 
     private LogEntry?[]? _blanks;

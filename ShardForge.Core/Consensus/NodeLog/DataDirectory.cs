@@ -2,18 +2,19 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>The data directory of a node, opened: locked, known to be its own, with its log.</summary>
+/// <summary>A node's open data directory: holds its lock, has verified its identity, and owns its log.</summary>
 /// <remarks><code>
-/// LOCK      held while open; a second opener is refused
+/// LOCK      held while the directory is open; a second opener is refused
 /// node      <see cref="NodeIdentity"/>
 /// log/      <see cref="NodeLog"/>
 /// shards/   <see cref="ShardsDirectory"/>: one directory per replica and generation, owned by the layer above
-/// reserve   room for a full disk: <see cref="DiskReserve"/>
+/// reserve   space set aside for a full disk: <see cref="DiskReserve"/>
 /// tmp/      emptied at open
 /// </code>
-/// Order at open: lock, identity checked, log recovered, log repaired, open count raised. All that can refuse comes before the first
-/// change, but for the lock file and the directory itself. The log is there before the identity is, so an identity without a log has lost
-/// it.</remarks>
+/// Opening takes the lock, checks the identity, recovers the log, repairs it, and increments the open count. Every check that can refuse
+/// the open comes before the first change, other than creating the directory and its lock file. The log is created before the identity
+/// file, so an identity without a log means that the log was lost.
+/// </remarks>
 internal sealed class DataDirectory : IAsyncDisposable
 {
     private readonly IDisposable _lock;
@@ -40,22 +41,21 @@ internal sealed class DataDirectory : IAsyncDisposable
 
     public NodeIdentity Identity { get; private set; }
 
-    /// <summary>Another one after <see cref="ReopenLogAsync"/>.</summary>
+    /// <summary>The node log. <see cref="ReopenLogAsync"/> replaces the instance.</summary>
     public NodeLog Log => Volatile.Read(ref _log);
 
-    /// <summary>Random, of this opening; on no disk, so that no copy has it (R38).</summary>
+    /// <summary>A random id of this run of the node. It is never stored, so a copy of the directory cannot have it (R38).</summary>
     public ulong Run { get; }
 
-    /// <summary>Null: there is none, as for files in memory.</summary>
+    /// <summary>The disk reserve, or null if there is none, as with an in-memory file system.</summary>
     public DiskReserve? Reserve { get; }
 
-    /// <summary>Whether what takes room is admitted (R34).</summary>
+    /// <summary>Whether writes that use more disk space are admitted (R34).</summary>
     public bool HasRoom => Log.HasRoom && Reserve is null or { HasRoom: true };
 
     /// <summary>
-    /// Whether a copy of that length can come here without what takes room being refused for it. Where that is refused already, a small one
-    /// may still come: what the reserve let go is for deletes and the log, and a replica that is behind for want of a few bytes helps
-    /// neither. Does file work.
+    /// Whether a snapshot of this size fits without causing writes to be refused. If they are refused already, a snapshot of up to an
+    /// eighth of the free space is still accepted, so that a replica does not stay behind for lack of a few bytes. Does blocking file I/O.
     /// </summary>
     public bool HasRoomFor(long bytes)
     {
@@ -67,15 +67,16 @@ internal sealed class DataDirectory : IAsyncDisposable
 
     public string TemporaryDirectory => System.IO.Path.Combine(Path, "tmp");
 
-    /// <summary>Opens a directory, creating it where missing. Its file work is the caller's.</summary>
-    /// <param name="files">Where it lies; one in memory for a node without a data directory.</param>
+    /// <summary>Opens a data directory, and creates it if necessary. The file I/O runs on the calling thread.</summary>
+    /// <param name="files">The file system, which is in memory for a node without a data directory.</param>
     /// <param name="path">The directory.</param>
-    /// <param name="nodeId">Whose it must be.</param>
-    /// <param name="clusterName">Which cluster's it must be.</param>
-    /// <param name="engine">Name of the storage engine it must be of.</param>
-    /// <param name="options">Of the log; whether it must exist is decided here.</param>
-    /// <exception cref="ConfigurationException">In use, somebody else's, of another engine, or of a newer format.</exception>
-    /// <exception cref="CorruptionException">Damaged. Nothing was changed.</exception>
+    /// <param name="nodeId">The node to which the directory must belong.</param>
+    /// <param name="clusterName">The cluster to which the directory must belong.</param>
+    /// <param name="engine">The name of the storage engine that the directory must use.</param>
+    /// <param name="options">The log's options. This method decides whether the log must exist.</param>
+    /// <exception cref="ConfigurationException">The directory is in use, belongs to another node, cluster or engine, or has a newer
+    /// format.</exception>
+    /// <exception cref="CorruptionException">The directory is corrupt. Nothing was changed.</exception>
     public static async Task<DataDirectory> OpenAsync(
         IFileSystem files, string path, string nodeId, string clusterName, string engine, NodeLogOptions? options = null)
     {
@@ -102,7 +103,7 @@ internal sealed class DataDirectory : IAsyncDisposable
         }
     }
 
-    /// <summary>The node is a member of a formed cluster from now on (R37); durable when it returns. Blocks.</summary>
+    /// <summary>Records that the node is a member of a formed cluster (R37). Blocks until that is durable.</summary>
     public void SetClusterId(Guid clusterId)
     {
         NodeIdentity identity = Identity with { ClusterId = clusterId };
@@ -111,9 +112,9 @@ internal sealed class DataDirectory : IAsyncDisposable
     }
 
     /// <summary>
-    /// Reads the log again from its files, after it has stopped for an error that can pass: what the end of the process and a start would
-    /// do. Whoever uses the log is closed before, and opened from the new one. What was not durable is there or not; its waiters were told
-    /// that it is unknown. Does file work.
+    /// Recovers the log from its files, as a restart would, after a transient error stopped it. The log's users must be closed first and
+    /// reopened afterwards. Records that were not durable may or may not survive; their waiters were told that the outcome is unknown. Does
+    /// blocking file I/O.
     /// </summary>
     public async Task ReopenLogAsync()
     {
@@ -121,7 +122,7 @@ internal sealed class DataDirectory : IAsyncDisposable
         Volatile.Write(ref _log, NodeLog.Open(Files, System.IO.Path.Combine(Path, "log"), _logOptions));
     }
 
-    /// <summary>Ends as a killed process would.</summary>
+    /// <summary>Closes the directory without a clean shutdown, as if the process were killed.</summary>
     public async ValueTask KillAsync()
     {
         if (Reserve is not null)
@@ -144,7 +145,7 @@ internal sealed class DataDirectory : IAsyncDisposable
         {
             DurableDirectory.Create(files, path);
 
-            // An empty directory that was made for the node is a new one too. One that holds other things is not the node's to close.
+            // Set permissions on an empty directory even if the operator created it. A directory that holds other files is left as it is.
             if (files is PhysicalFileSystem physical && files.ListFiles(path).Count + files.ListDirectories(path).Count == 0)
                 physical.Permissions.Apply(path);
             return files.TryLock(System.IO.Path.Combine(path, "LOCK"))
@@ -157,7 +158,7 @@ internal sealed class DataDirectory : IAsyncDisposable
         }
     }
 
-    // If this fails, the log is stopped as by a crash: its end file is still there, and nothing was appended.
+    // If this fails, the log is stopped as in a crash: its end file is still there, and nothing was appended.
     private async ValueTask BeginAsync()
     {
         try

@@ -4,22 +4,24 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Room on the disk that a node keeps for the time when there is none (R34), and the decision whether what takes room is
-/// admitted.</summary>
+/// <summary>
+/// Keeps a reserve file (ballast) that is deleted when the disk fills up, and decides whether writes that use more space are admitted
+/// (R34).
+/// </summary>
 /// <remarks><code>
-/// roomy    the reserve is complete (or on its way), there is a margin besides: everything is admitted
-///            │ a write met a full disk                  │ free below the margin
+/// normal   the reserve is complete or growing, and the margin is free: all writes are admitted
+///            │ a write found the disk full              │ free space fell below the margin
 ///            ▼                                          ▼
 /// full     the reserve is deleted                     low   the reserve is kept
-///            deletes, the log, flushes and compactions use that room; puts are refused
-///            │ there is room for the reserve and twice the margin, and the reserve is back
+///            deletes, the log, flushes and compactions use the remaining space; puts are refused
+///            │ the reserve and twice the margin fit, and the reserve is rebuilt
 ///            ▼
-/// roomy
+/// normal
 /// </code>
-/// The reserve is written, not only named, so nobody else can have taken its blocks; in small steps some time after the open, so that a
-/// start does not wait for it. Whoever fills the disk from outside can take the room that was let go, too: then deletes are refused as
-/// well, and the log's own reserve is left for votes.
-/// <para>Threads: one of its own (it does slow file work); <see cref="HasRoom"/> and <see cref="ReportFull"/> from any.</para>
+/// The file's blocks are really allocated, so that nobody else can use them. That happens in small steps after the open, so startup does
+/// not wait for it. Another program can also consume the released space; then deletes are refused too, and only the log's own reserve
+/// remains, for votes.
+/// <para>A dedicated thread does the slow file I/O. Any thread may use <see cref="HasRoom"/> and <see cref="ReportFull"/>.</para>
 /// </remarks>
 internal sealed class DiskReserve : IAsyncDisposable
 {
@@ -35,15 +37,15 @@ internal sealed class DiskReserve : IAsyncDisposable
     private readonly ILogger _logger;
     private readonly Thread _thread;
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private long _heldBytes;                                                // its thread only
+    private long _heldBytes;                                                // used by the reserve's thread only
     private bool _isReported, _isStopped;
     private volatile bool _hasRoom = true;
 
-    /// <param name="files">Where the node's data is.</param>
-    /// <param name="directory">The node's data directory; it exists.</param>
-    /// <param name="bytes">Size of the reserve; the margin is half of it.</param>
-    /// <param name="nodeName">For the thread's name.</param>
-    /// <param name="logger">For the changes of state.</param>
+    /// <param name="files">The node's file system.</param>
+    /// <param name="directory">The node's data directory, which must exist.</param>
+    /// <param name="bytes">The size of the reserve. The margin is half of it.</param>
+    /// <param name="nodeName">Part of the thread's name.</param>
+    /// <param name="logger">Receives the changes of state.</param>
     public DiskReserve(IFileSystem files, string directory, long bytes, string nodeName, ILogger logger)
     {
         _files = files;
@@ -55,16 +57,16 @@ internal sealed class DiskReserve : IAsyncDisposable
         _thread = new Thread(Run) { Name = $"shardforge-reserve {nodeName}", IsBackground = true };
     }
 
-    /// <summary>The disk became full: whoever can free something should. On the reserve's thread.</summary>
+    /// <summary>Raised on the reserve's thread when the disk becomes full, so that other components can free space.</summary>
     public event Action? BecameFull;
 
-    /// <summary>Whether what takes room is admitted.</summary>
+    /// <summary>Whether writes that use more disk space are admitted.</summary>
     public bool HasRoom => _hasRoom;
 
-    /// <summary>What is to stay free besides the reserve.</summary>
+    /// <summary>The space that must stay free in addition to the reserve.</summary>
     public long MarginBytes => _marginBytes;
 
-    /// <summary>Before the start: lets go of what an earlier run kept, since the disk is full. False: there was nothing.</summary>
+    /// <summary>Deletes the reserve of an earlier run when the disk is full during startup. Returns false if there was none.</summary>
     public bool TryRelease()
     {
         _hasRoom = false;
@@ -72,10 +74,10 @@ internal sealed class DiskReserve : IAsyncDisposable
         return Release();
     }
 
-    /// <summary>Once, before it is disposed.</summary>
+    /// <summary>Starts the thread. Call this exactly once before disposing.</summary>
     public void Start() => _thread.UnsafeStart();
 
-    /// <summary>A write met a full disk. Returns at once.</summary>
+    /// <summary>Reports that a write found the disk full. Does not block.</summary>
     public void ReportFull()
     {
         _hasRoom = false;
@@ -86,7 +88,7 @@ internal sealed class DiskReserve : IAsyncDisposable
         }
     }
 
-    /// <summary>Ends the thread; the file stays. May be called twice.</summary>
+    /// <summary>Stops the thread and leaves the file in place. May be called more than once.</summary>
     public async ValueTask DisposeAsync()
     {
         lock (_gate)
@@ -113,7 +115,7 @@ internal sealed class DiskReserve : IAsyncDisposable
             }
             catch (Exception error)
             {
-                // A disk that fails is the log's and the engines' matter; without a reserve, deletes are refused as puts are.
+                // The log and the engines handle a failing disk. Without a reserve, a full disk refuses deletes as well as puts.
                 NodeLogMessages.NoReserve(_logger, _directory, error);
                 delay = s_lookDelay * 10;
             }
@@ -134,7 +136,7 @@ internal sealed class DiskReserve : IAsyncDisposable
         }
     }
 
-    /// <returns>When to look again.</returns>
+    /// <returns>The delay until the next check.</returns>
     private TimeSpan Step(bool isReported, ref bool isRoomy)
     {
         if (isReported)
@@ -188,7 +190,7 @@ internal sealed class DiskReserve : IAsyncDisposable
         }
     }
 
-    // A copy-on-write volume may compress, and zeros would take nothing.
+    // A copy-on-write volume may compress, so it gets random bytes: zeros would take no space.
     private void Fill(IFile file, long bytes)
     {
         if (_files.TraitsOf(_directory).KeepsRoom)

@@ -3,10 +3,13 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Where records of all replicas wait for the log thread, which takes all that is there for one write and one flush.</summary>
-/// <remarks>Threads: any adds, always under its replica's lock, so the order of one replica is kept; the log thread takes. The lock here is
-/// the last in the order, guards memory only, and no waiter is completed under it. Bounded by what the layer above admits (proposals in
-/// bytes).</remarks>
+/// <summary>
+/// The group commit queue: records of all replicas wait here until the log thread takes them for one write and one fsync.
+/// </summary>
+/// <remarks>
+/// Any thread may add records, always under its replica's lock, which preserves each replica's order. The queue's lock is last in the lock
+/// order and guards only memory; no waiter is completed under it. The layer above bounds the queue by limiting the bytes of proposals.
+/// </remarks>
 internal sealed class GroupCommit : DeferredWakes.IWakeable
 {
     private static readonly TimeSpan s_awakeMax = TimeSpan.FromMicroseconds(200), s_nap = TimeSpan.FromMicroseconds(10);
@@ -20,14 +23,16 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
     private GroupCommitState _state;
     private Exception? _failure;
 
-    /// <summary>Bytes of bodies that wait here or are with the log thread and not yet durable.</summary>
+    /// <summary>The bytes of record bodies that are queued or being written, and not yet durable.</summary>
     public long WaitingBytes => Interlocked.Read(ref _waitingBytes);
 
-    /// <summary>Of the log thread: how many of the records that it has taken came behind another one of the same writer. It counts them
-    /// off.</summary>
+    /// <summary>
+    /// How many of the taken records followed another record of the same writer, and so do not count as writers. Only the log thread uses
+    /// and decrements this.
+    /// </summary>
     public int TakenCompanionCount { get; set; }
 
-    /// <summary>Whose records wait here.</summary>
+    /// <summary>The number of writers whose records are queued.</summary>
     public int WriterCount => _writerCount;
 
     public Exception? Failure => Volatile.Read(ref _failure);
@@ -41,9 +46,9 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
         }
     }
 
-    /// <summary>Adds records of one replica, all or none.</summary>
-    /// <param name="records">Written in the order of these calls.</param>
-    /// <param name="isOwn">From the log thread, which goes on while the log is closing.</param>
+    /// <summary>Atomically queues records.</summary>
+    /// <param name="records">The records, which are written in the order of the calls.</param>
+    /// <param name="isOwn">Whether the caller is the log thread, which may add records while the log is closing.</param>
     public void Add(ReadOnlySpan<PendingRecord> records, bool isOwn = false)
     {
         lock (_gate)
@@ -51,7 +56,7 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
             if (_failure is not null)
                 Throw(_failure);
             ObjectDisposedException.ThrowIf(_state != GroupCommitState.Open && !isOwn, typeof(NodeLog));
-            _waiting.EnsureCapacity(_waiting.Count + records.Length);       // all or none, also without memory
+            _waiting.EnsureCapacity(_waiting.Count + records.Length);       // so that running out of memory adds nothing
             foreach (ref readonly PendingRecord record in records)
             {
                 _waiting.Add(record);
@@ -80,9 +85,11 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
         Monitor.Pulse(_gate);
     }
 
-    /// <summary>For the log thread: appends all that waits to <paramref name="records"/>; waits up to <paramref name="patience"/> where
-    /// that is nothing.</summary>
-    /// <returns>False: nothing came.</returns>
+    /// <summary>
+    /// Moves all queued records to <paramref name="records"/>, waiting up to <paramref name="patience"/> if there are none. Only the log
+    /// thread calls this.
+    /// </summary>
+    /// <returns>False if there were no records.</returns>
     public bool Take(List<PendingRecord> records, TimeSpan patience)
     {
         lock (_gate)
@@ -102,7 +109,7 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
         }
     }
 
-    /// <summary>For the log thread: waits for a record without going to sleep, so that nobody has to wake it.</summary>
+    /// <summary>Spins on the log thread until a record arrives, which saves its writer a wake-up.</summary>
     public void StayAwake(TimeSpan longest)
     {
         long begun = Stopwatch.GetTimestamp();
@@ -110,8 +117,10 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
             Thread.Yield();
     }
 
-    /// <summary>For the log thread: waits until so many writers are here. It sleeps only where it has the time to oversleep.</summary>
-    /// <returns>False: they were not here in time.</returns>
+    /// <summary>
+    /// Blocks the log thread until <paramref name="count"/> writers have queued records. Short waits spin, because a sleep may overshoot.
+    /// </summary>
+    /// <returns>False on timeout.</returns>
     public bool WaitForWriters(int count, TimeSpan patience)
     {
         for (long begun = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(begun) < patience;)
@@ -127,7 +136,7 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
         return false;
     }
 
-    /// <summary>For the log thread, when it can write nothing: waits for <see cref="Wake"/>, a kill, or so long.</summary>
+    /// <summary>Blocks the log thread, while it cannot write, until <see cref="Wake"/>, a kill, or the timeout.</summary>
     public void WaitForWake(TimeSpan patience)
     {
         lock (_gate)
@@ -138,10 +147,10 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
         }
     }
 
-    /// <summary>For the log thread: so many bytes are durable.</summary>
+    /// <summary>Called by the log thread when <paramref name="bytes"/> of queued records have become durable.</summary>
     public void Done(long bytes) => Interlocked.Add(ref _waitingBytes, -bytes);
 
-    /// <summary>Something but a record needs the log thread.</summary>
+    /// <summary>Wakes the log thread for work other than a record.</summary>
     public void Wake()
     {
         lock (_gate)
@@ -151,7 +160,7 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
         }
     }
 
-    /// <summary>No record is taken in any more. Closing: what waits is still written; killed: it is not.</summary>
+    /// <summary>Stops accepting records. Queued records are still written when closing, but not after a kill.</summary>
     public void End(GroupCommitState state)
     {
         lock (_gate)
@@ -161,7 +170,7 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
         }
     }
 
-    /// <summary>The log stopped: nothing is taken in any more, and every later <see cref="Add"/> throws this.</summary>
+    /// <summary>Marks the log as failed and drops the queue. Every later <see cref="Add"/> throws the failure.</summary>
     public void Fail(Exception failure)
     {
         lock (_gate)
@@ -171,7 +180,7 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
         }
     }
 
-    /// <summary>Throws what stopped the log, as a new error, so that the first one's stack stays as it is.</summary>
+    /// <summary>Throws the log's failure wrapped in a new exception, which preserves the original stack trace.</summary>
     public static void Throw(Exception failure) => throw new IOException(failure.Message, failure);
 }
 

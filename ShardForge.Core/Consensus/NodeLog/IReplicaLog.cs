@@ -1,13 +1,13 @@
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>One replica's part of the node log: its entries, hard state, compaction mark and generation.</summary>
+/// <summary>One replica's part of the node log: its entries, hard state (term and vote), compaction mark and generation.</summary>
 /// <remarks>
-/// <para>Properties are volatile reads from any thread. Changing calls of one replica are serialised by the log (they take its lock for
-/// memory work only); what must be durable is awaited by the returned task, which group commit completes off the lock.</para>
-/// <para>After a failed flush (R35) every waiter fails with <see cref="IOException"/>, <see cref="Failure"/> is set, and every later
-/// changing call throws it.</para>
-/// <para>Invariants: compacted &lt;= durable &lt;= last; terms never fall with the index; the hard state is never lower than the last
-/// entry's term.</para>
+/// <para>Any thread may read the properties. Changes to one replica are serialized by its lock, which is held only for work in memory. The
+/// returned task waits for durability, and group commit completes it outside the lock.</para>
+/// <para>After a failed fsync (R35), every waiter fails with <see cref="IOException"/>, <see cref="Failure"/> is set, and every later
+/// change throws.</para>
+/// <para>Invariants: compacted &lt;= durable &lt;= last; terms never decrease along the log; the current term is at least the last entry's
+/// term.</para>
 /// </remarks>
 internal interface IReplicaLog
 {
@@ -15,139 +15,149 @@ internal interface IReplicaLog
 
     Term Term { get; }
 
-    /// <summary>Whom this replica voted for in <see cref="Term"/>; none where it did not.</summary>
+    /// <summary>The replica that this one voted for in <see cref="Term"/>, or the default id if it has not voted.</summary>
     ReplicaId VotedFor { get; }
 
-    /// <summary>0 where the log is empty; right after a snapshot or compaction of everything: the compacted index.</summary>
+    /// <summary>The index of the last entry. If there are no entries, this is the compacted index, which is 0 in a new log.</summary>
     LogIndex LastIndex { get; }
 
     Term LastTerm { get; }
 
-    /// <summary>Everything up to here is on disk.</summary>
+    /// <summary>The index up to which entries are fsynced.</summary>
     LogIndex DurableIndex { get; }
 
-    /// <summary>Entries up to here are gone, represented by the state machine's durable state or snapshot.</summary>
+    /// <summary>The last compacted entry. The state machine's durable state covers everything up to it.</summary>
     LogIndex CompactedIndex { get; }
 
     Term CompactedTerm { get; }
 
     /// <summary>
-    /// The node's log is over its budget, and more of it is needed than can be written again further on (R30): entries up to here are not
-    /// to be kept for members that are behind.
+    /// Entries up to this index must not be retained for lagging members, because the node log is over its budget and holds too much live
+    /// data to rewrite (R30).
     /// </summary>
     LogIndex GivenUpIndex { get; }
 
-    /// <summary>Payload of all entries that are not compacted.</summary>
+    /// <summary>The total payload size of the entries that are not compacted.</summary>
     long EntryBytes { get; }
 
-    /// <summary>The group's configuration as of <see cref="CompactedIndex"/> (encoded).</summary>
+    /// <summary>The encoded configuration of the group at <see cref="CompactedIndex"/>.</summary>
     ReadOnlyMemory<byte> CompactedConfiguration { get; }
 
-    /// <summary>The last configuration in the log, committed or not, else the compacted one (encoded), with its index.</summary>
+    /// <summary>
+    /// The last configuration entry, committed or not, with its index. If there is none, this is the compacted configuration.
+    /// </summary>
     (LogIndex Index, ReadOnlyMemory<byte> Configuration) LastConfiguration { get; }
 
-    /// <summary>The configuration (encoded) that counted at an index, which is not below <see cref="CompactedIndex"/>.</summary>
+    /// <summary>The encoded configuration in effect at an index, which must be at least <see cref="CompactedIndex"/>.</summary>
     ReadOnlyMemory<byte> ConfigurationAt(LogIndex index);
 
-    /// <summary>Which generation of the replica's engine directory counts (R33).</summary>
+    /// <summary>The current generation of the replica's storage engine directory (R33).</summary>
     long Generation { get; }
 
-    /// <summary>Why the log stopped; null while it is well.</summary>
+    /// <summary>The error that stopped the log, or null while it is healthy.</summary>
     Exception? Failure { get; }
 
     /// <summary>
-    /// Whether the log has room for what an election writes (R34). False: the disk is full and half of the reserve is used; no replica
-    /// should stand for election, vote or go on to another term, for the rest is for those that are in the middle of that, and for the
+    /// Whether the log has space for the writes of an election (R34). This is false once the disk is full and half of the log's reserve is
+    /// used. No replica should then campaign, vote or change its term, because the rest is for elections in progress and for the compaction
     /// marks that free segments.
     /// </summary>
     bool HasRoomForElections { get; }
 
-    /// <summary>The entry's term, also for the compacted index itself; null below it and beyond the last.</summary>
+    /// <summary>
+    /// The term of the entry at <paramref name="index"/>, which may be the compacted index. Returns null before that index and after the
+    /// last entry.
+    /// </summary>
     Term? TermAt(LogIndex index);
 
-    /// <summary>Term and vote in one record, durable when the task ends. The term never falls; within a term a vote never
-    /// changes.</summary>
+    /// <summary>
+    /// Writes term and vote as one record, which is durable when the task completes. The term never decreases, and a vote never changes
+    /// within a term.
+    /// </summary>
     ValueTask SetHardStateAsync(Term term, ReplicaId votedFor, CancellationToken cancellationToken = default);
 
-    /// <summary>The leader's append: gives the entry its index and starts its way to the disk. The bytes are kept: leave them unchanged for
-    /// ever. Refused (false) unless <paramref name="term"/> is the log's current term.</summary>
+    /// <summary>
+    /// Appends an entry on the leader and queues it for writing. Returns false unless <paramref name="term"/> is the current term. The log
+    /// keeps a reference to the payload, so never change it afterwards.
+    /// </summary>
     bool TryAppend(Term term, RaftEntryKind kind, ReadOnlyMemory<byte> payload, out LogIndex index);
 
     /// <summary>
-    /// The follower's append: skips what is at or below <paramref name="committed"/> or already there with the same term, truncates at the
-    /// first real conflict of terms only, appends the rest (payloads are copied). Durable when the task ends; completes at once where
-    /// nothing was new and all of it is durable.
+    /// Appends entries on a follower, copying their payloads. Entries at or below <paramref name="committed"/>, or already present with the
+    /// same term, are skipped. The log is truncated only at the first conflict of terms. The task completes when the entries are durable.
     /// </summary>
     ValueTask AppendAsync(
         LogIndex first, ReadOnlyMemory<ReplicaLogEntry> entries, LogIndex committed, CancellationToken cancellationToken = default);
 
     /// <summary>
-    /// The follower's append while all goes well: takes entries that continue the log or are there already, in one step with the look at
-    /// term and place. Truncates nothing and waits for nothing; <see cref="DurableRose"/> tells when they are durable. Payloads are copied.
+    /// The follower's fast path for pipelined entries: atomically checks term and position, and appends copies of the entries that are new.
+    /// It never truncates or waits; <see cref="DurableRose"/> reports durability.
     /// </summary>
-    /// <param name="term">Of the leader that sent them.</param>
-    /// <param name="previous">What they follow.</param>
-    /// <param name="previousTerm">Its term.</param>
-    /// <param name="entries">May be none: then it is only looked whether the log agrees.</param>
-    /// <returns>False: the log's term is another one, or they do not fit; nothing was changed.</returns>
+    /// <param name="term">The sending leader's term.</param>
+    /// <param name="previous">The index of the entry before the new ones.</param>
+    /// <param name="previousTerm">The term of that entry.</param>
+    /// <param name="entries">The entries. If there are none, only the consistency check is done.</param>
+    /// <returns>False, with nothing changed, if the log is in another term or does not match.</returns>
     bool TryAppendNext(Term term, LogIndex previous, Term previousTerm, ReadOnlySpan<ReplicaLogEntry> entries);
 
-    /// <summary>Called after each flush that made records of this replica durable, on the log's own thread: must be quick. Set once, before
-    /// the first append.</summary>
+    /// <summary>
+    /// Called on the log thread after each fsync that made records of this replica durable, and must return quickly. Set it once, before
+    /// the first append.
+    /// </summary>
     Action? DurableRose { get; set; }
 
-    /// <summary>The configuration that counts, where this replica is the only member in it; null: there are others. Told by the
-    /// group.</summary>
+    /// <summary>The current configuration if this replica is its only member, or null otherwise. The group keeps it up to date.</summary>
     byte[]? LoneConfiguration { get; set; }
 
     /// <summary>Completes when everything up to <paramref name="index"/> is durable.</summary>
     ValueTask WaitDurableAsync(LogIndex index, CancellationToken cancellationToken = default);
 
     /// <summary>
-    /// Entries from <paramref name="first"/> to at most <paramref name="last"/>, ended early at <paramref name="bytesMax"/> of payload (at
-    /// least one entry). Recent ones come from memory, others from segments. <see cref="ArgumentOutOfRangeException"/> at or below the
-    /// compacted index or beyond the last.
+    /// Reads entries from <paramref name="first"/> up to <paramref name="last"/> or <paramref name="bytesMax"/> of payload, but at least
+    /// one. Recent entries come from the cache, and others from segments. Throws <see cref="ArgumentOutOfRangeException"/> for a compacted
+    /// index or one after the last entry.
     /// </summary>
     ReplicaLogLease Read(LogIndex first, LogIndex last, long bytesMax);
 
     /// <summary>
-    /// Nobody is expected to read the entries up to <paramref name="index"/> again: those that are durable give up their memory now, not
-    /// when newer ones need it. They are still there, on disk.
+    /// Evicts the cached payloads of durable entries up to <paramref name="index"/>, which are unlikely to be read again. They remain
+    /// readable from disk.
     /// </summary>
     void LetGoOfBytes(LogIndex index);
 
-    /// <summary>How many entries from <paramref name="first"/> on, to at most <paramref name="last"/>, are within both limits (at least
-    /// one). Errors as of <see cref="Read"/>.</summary>
+    /// <summary>
+    /// Counts the entries from <paramref name="first"/> up to <paramref name="last"/> that fit both limits, but at least one. Throws like
+    /// <see cref="Read"/>.
+    /// </summary>
     int CountWithin(LogIndex first, LogIndex last, long bytesMax, int countMax);
 
     /// <summary>
-    /// Everything up to <paramref name="index"/> (at most the durable index) may go; the mark carries term and configuration. Not awaited:
-    /// it becomes durable with a later flush, and no segment goes before.
+    /// Discards the entries up to <paramref name="index"/>, which must be durable, by queuing a compaction mark with term and
+    /// configuration. The call does not wait; no segment is freed before the mark is durable.
     /// </summary>
     void Compact(LogIndex index);
 
     /// <summary>
-    /// Installs a snapshot: the log now starts behind <paramref name="index"/>, the tail is kept only if the entry at
-    /// <paramref name="index"/> has <paramref name="term"/>;
-    /// <paramref name="generation"/> counts from the record's durability on, i.e. when the task ends.
+    /// Resets the log to start after a snapshot. Later entries are kept only if the entry at <paramref name="index"/> has
+    /// <paramref name="term"/>. The new <paramref name="generation"/> is current once the record is durable, when the task completes.
     /// </summary>
-    /// <param name="index">What the snapshot covers.</param>
-    /// <param name="term">Of that entry.</param>
-    /// <param name="configuration">Members as of it, encoded.</param>
-    /// <param name="generation">Above all that were recorded here.</param>
-    /// <param name="committed">Up to where entries of this log may have been applied; asked in one step with the change. Where that is
-    /// <paramref name="index"/> or beyond, the task is cancelled and nothing is changed: the state would go back. Null: none can have
-    /// been.</param>
+    /// <param name="index">The last index that the snapshot includes.</param>
+    /// <param name="term">The term of that entry.</param>
+    /// <param name="configuration">The encoded configuration at that index.</param>
+    /// <param name="generation">A number above all generations recorded so far.</param>
+    /// <param name="committed">Returns the index up to which entries may have been applied, and is called atomically with the reset. If
+    /// that is at least <paramref name="index"/>, the state would move backwards, so the task is cancelled and nothing changes. Pass null
+    /// if nothing can have been applied.</param>
     /// <param name="cancellationToken">Stops the wait.</param>
     ValueTask ResetToSnapshotAsync(
         LogIndex index, Term term, ReadOnlyMemory<byte> configuration, long generation, Func<LogIndex>? committed = null,
             CancellationToken cancellationToken = default);
 }
 
-/// <summary>An entry on its way into or out of a log.</summary>
+/// <summary>A log entry as it is passed to and from a replica's log.</summary>
 internal readonly record struct ReplicaLogEntry(Term Term, RaftEntryKind Kind, ReadOnlyMemory<byte> Payload);
 
-/// <summary>Entries read from a log; their bytes live until it is disposed.</summary>
+/// <summary>Entries read from a log. Their payloads are valid until the lease is disposed.</summary>
 internal abstract class ReplicaLogLease : IDisposable
 {
     public abstract LogIndex First { get; }
@@ -157,61 +167,63 @@ internal abstract class ReplicaLogLease : IDisposable
     public abstract void Dispose();
 }
 
-/// <summary>The durable log of all groups of a node.</summary>
+/// <summary>The write-ahead log that all Raft groups of a node share.</summary>
 internal interface INodeLog : IAsyncDisposable
 {
-    /// <summary>Replicas that were created and not removed.</summary>
+    /// <summary>The logs of the replicas that were created and not removed.</summary>
     IReadOnlyCollection<IReplicaLog> Replicas { get; }
 
-    /// <summary>Whether a replica of that id was ever created here, also if it was removed since (R40).</summary>
+    /// <summary>Whether a replica with this id was ever created here, even if it was removed later (R40).</summary>
     bool WasCreated(ReplicaId replica);
 
     /// <summary>
-    /// Creates a replica's log: term 1, no vote, the given configuration as of index 0, generation 1. Durable when the task ends. Creating
-    /// an id again, also one that was removed: <see cref="InvalidOperationException"/>.
+    /// Creates a replica's log with term 1, no vote, generation 1, and the given configuration at index 0. The log is durable when the task
+    /// completes. Reusing an id, even a removed one, throws <see cref="InvalidOperationException"/>.
     /// </summary>
-    /// <param name="replica">Never used before.</param>
-    /// <param name="descriptor">What the layer above wants to find at the next open (shard id and more), at most 64 KiB.</param>
-    /// <param name="configuration">Encoded members.</param>
+    /// <param name="replica">An id that was never used.</param>
+    /// <param name="descriptor">Up to 64 KiB that the layer above reads back at the next open, such as the shard id.</param>
+    /// <param name="configuration">The encoded members.</param>
     /// <param name="cancellationToken">Stops the wait.</param>
     ValueTask<IReplicaLog> CreateReplicaAsync(
         ReplicaId replica, ReadOnlyMemory<byte> descriptor, ReadOnlyMemory<byte> configuration,
         CancellationToken cancellationToken = default);
 
     /// <summary>
-    /// Creates the log of a replica that begins with a state (R40): everything up to <paramref name="index"/> is in the state machine's
-    /// durable state, in generation 1, and the hard state has <paramref name="term"/> without a vote. One record tells all of it, so there
-    /// is never one without the other. Else as the other one.
+    /// Like the other overload, but for a replica that starts with data (R40): generation 1 durably holds everything up to
+    /// <paramref name="index"/>, and the term is <paramref name="term"/>, without a vote. All of this is one record, so a crash cannot
+    /// leave a part of it.
     /// </summary>
     ValueTask<IReplicaLog> CreateReplicaAsync(
         ReplicaId replica, ReadOnlyMemory<byte> descriptor, ReadOnlyMemory<byte> configuration, LogIndex index, Term term,
             CancellationToken cancellationToken = default);
 
-    /// <summary>What the replica was created with.</summary>
+    /// <summary>Returns the descriptor with which the replica was created.</summary>
     ReadOnlyMemory<byte> GetDescriptor(ReplicaId replica);
 
-    /// <summary>Removes a replica's log; its id stays known. Durable when the task ends.</summary>
+    /// <summary>Removes a replica's log, but remembers its id. The removal is durable when the task completes.</summary>
     ValueTask RemoveReplicaAsync(ReplicaId replica, CancellationToken cancellationToken = default);
 
-    /// <summary>Position behind the last durable byte over the log's whole life; rises only (R38).</summary>
+    /// <summary>The byte position after the last durable batch, counted over the log's whole life. It never decreases (R38).</summary>
     long DurablePosition { get; }
 
     /// <summary>
-    /// Whether commands are admitted (R34). False: the disk is full and only the reserve is left, for votes, configurations and what frees
-    /// segments; appending a command throws <see cref="OverloadedException"/>, reads and compaction go on.
+    /// Whether commands are admitted (R34). When the disk is full, the log's reserve is kept for votes, configurations and records that
+    /// free segments. Appending a command then throws <see cref="OverloadedException"/>, while reads and compaction continue.
     /// </summary>
     bool HasRoom { get; }
 
-    /// <summary>Bytes kept on disk for the replicas.</summary>
+    /// <summary>The disk space that the log's segments use, in bytes.</summary>
     long RetainedBytes { get; }
 
-    /// <summary>A replica holds back more log than the budget allows: its owner should make its state durable and call
-    /// <see cref="IReplicaLog.Compact"/>. Comes on the log's own thread: hand it on.</summary>
+    /// <summary>
+    /// Raised when a replica's old entries keep the log over its budget. The replica should flush its state and call
+    /// <see cref="IReplicaLog.Compact"/>. Handlers run on the log thread and must not block.
+    /// </summary>
     event Action<WantedCompaction>? CompactionWanted;
 
-    /// <summary>The log stopped for good (R35); comes once.</summary>
+    /// <summary>Raised once, when an error stops the log (R35).</summary>
     event Action<Exception>? Failed;
 }
 
-/// <summary>Which entries of a replica are in the way of the log's budget.</summary>
+/// <summary>A request that a replica compact its log up to an index, to bring the node log within its budget.</summary>
 internal readonly record struct WantedCompaction(ReplicaId Replica, LogIndex UpTo);

@@ -2,19 +2,22 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Appends one entry each to the logs of several replicas, so that all of them are found after any crash, or none (R57).</summary>
-/// <remarks>Their records are queued together and written in one batch, which counts whole or not at all (R29). On the disk they are
-/// entries like any other. That decides their fate only where no other node can get one of them and be elected: each replica is the only
-/// member of its group.
-/// <para>Threads: any. The replicas' locks are taken in the order of the entries, so all callers have to keep one order.</para></remarks>
+/// <summary>Appends one entry to each of several replicas' logs, so that a crash leaves all of them or none (R57).</summary>
+/// <remarks>
+/// The records are queued together and written in one batch, which is atomic (R29). On disk they are ordinary entries. Local atomicity
+/// decides their outcome only if no other node can receive one of them and be elected, so each replica must be the only member of its
+/// group.
+/// <para>The method is thread-safe. It takes the replicas' locks in the order of the entries, so all callers must use the same
+/// order.</para>
+/// </remarks>
 internal static class JointAppend
 {
-    /// <summary>What an entry takes in a batch beside its payload.</summary>
+    /// <summary>The bytes that an entry needs in a batch in addition to its payload.</summary>
     public const int OverheadBytes = LogFormat.RecordHeaderBytes + LogFormat.EntryHeadBytes;
 
-    /// <param name="logs">Of one node, each once.</param>
-    /// <param name="entries">One for each log. They get their indexes.</param>
-    /// <returns>False: none was appended.</returns>
+    /// <param name="logs">Distinct replica logs of one node.</param>
+    /// <param name="entries">One entry for each log. Their indexes are set on success.</param>
+    /// <returns>False if nothing was appended.</returns>
     public static bool TryAppend(ReadOnlySpan<ReplicaLog> logs, Span<JointEntry> entries)
     {
         InlineArray4<PendingRecord> few = default;
@@ -63,7 +66,7 @@ internal static class JointAppend
         }
         catch (Exception error) when (error is IOException or OverloadedException or ObjectDisposedException or OutOfMemoryException)
         {
-            // The queue takes all or none. An append of one entry meets the same, and tells.
+            // Nothing was queued. An ordinary append will hit the same error and report it.
             return false;
         }
     }

@@ -1,10 +1,12 @@
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Lays out one batch: the records that go to the disk with one write and one flush. Format: <see cref="LogFormat"/>.</summary>
-/// <remarks>The buffer is kept from batch to batch. Used by the log thread only.</remarks>
+/// <summary>
+/// Builds one batch: the records that reach the disk with one write and one fsync. <see cref="LogFormat"/> describes the format.
+/// </summary>
+/// <remarks>The buffer is reused for every batch. Only the log thread uses this class.</remarks>
 internal sealed class LogBatch
 {
-    /// <summary>With less room than this, no part of a long record is placed.</summary>
+    /// <summary>The least free space in which a fragment of a long record is placed.</summary>
     public const int PartRoomBytes = PartBytesMin + LogFormat.RecordHeaderBytes + LogFormat.FragmentHeadBytes;
 
     private const int PartBytesMin = 512;
@@ -14,22 +16,22 @@ internal sealed class LogBatch
     private LogPoint _durable;
     private int _bytes, _bytesMax;
 
-    /// <summary>Records, or parts of one that was cut, in the order of the disk.</summary>
+    /// <summary>The records that this batch completes, in disk order. A fragmented record is listed with its last fragment.</summary>
     public List<PendingRecord> Placed { get; } = [];
 
     public bool IsEmpty => _bytes == LogFormat.PromiseBytes;
 
-    /// <summary>Bytes that still fit.</summary>
+    /// <summary>The free bytes in the batch.</summary>
     public int RoomBytes => (int)Math.Min(_bytesMax, _segment!.Bytes - _offset) - _bytes;
 
-    /// <summary>Bytes that still fit into the segment.</summary>
+    /// <summary>The free bytes in the segment after the batch so far.</summary>
     public long SegmentRoomBytes => _segment!.Bytes - _offset - _bytes;
 
-    /// <summary>Starts a batch at a boundary with room for at least one block.</summary>
+    /// <summary>Starts a batch at a block boundary that has room for at least one block.</summary>
     public void Begin(LogSegment segment, long offset, LogPoint durable, int bytesMax)
     {
         Invariant.Require(offset % LogFormat.BlockBytes == 0 && offset + LogFormat.BlockBytes <= segment.Bytes);
-        // Recovery zeroes no further than this behind a torn batch's start.
+        // Recovery zeroes only this many bytes after the start of a torn batch.
         Invariant.Require(bytesMax <= segment.BatchBytesMax);
         Placed.Clear();
         _bytesMax = bytesMax;
@@ -39,7 +41,7 @@ internal sealed class LogBatch
         _bytes = LogFormat.PromiseBytes;
     }
 
-    /// <summary>Adds a whole record. False: it does not fit.</summary>
+    /// <summary>Adds a whole record, or returns false if it does not fit.</summary>
     public bool TryPlace(PendingRecord record)
     {
         int recordBytes = LogFormat.RecordHeaderBytes + record.BodyBytes;
@@ -52,7 +54,7 @@ internal sealed class LogBatch
         return true;
     }
 
-    /// <summary>Adds the next part of a long record. 0: not even a small part fits.</summary>
+    /// <summary>Adds the next fragment of a long record. Returns its size, or 0 if not even a small fragment fits.</summary>
     public int PlacePart(ref PendingRecord record, int partBytesMax)
     {
         int left = record.BodyBytes - record.FragmentedBytes;
@@ -75,7 +77,7 @@ internal sealed class LogBatch
         return part;
     }
 
-    /// <summary>The batch with its promise, filled up with zeros to a multiple of a block.</summary>
+    /// <summary>Writes the batch's promise record, and returns the batch padded with zeros to whole blocks.</summary>
     public ReadOnlySpan<byte> Finish()
     {
         LogFormat.WritePromise(_buffer, _segment!.Seed, _offset, new LogPromise(_durable, _bytes));

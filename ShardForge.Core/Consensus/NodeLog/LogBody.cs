@@ -2,7 +2,9 @@ using System.Buffers.Binary;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>What the records of each kind hold, behind the record header that <see cref="LogFormat"/> describes.</summary>
+/// <summary>
+/// Encodes and decodes the body of each kind of log record, which follows the record header that <see cref="LogFormat"/> describes.
+/// </summary>
 /// <remarks><code>
 /// Promise         | durable segment 8 | durable offset 8 | batch bytes 4 |
 /// Entry           | index 8 | term 8 | entry kind 1 | payload |                 RewrittenEntry: the same
@@ -194,6 +196,6 @@ internal static class LogBody
         new(BinaryPrimitives.ReadUInt64LittleEndian(body[(8 * position)..]));
 }
 
-/// <summary>All that a replica is but its entries.</summary>
+/// <summary>A replica's complete log state apart from its entries, which is rewritten so that an old segment can be freed.</summary>
 internal readonly record struct LogCarriedState(Term Term, ReplicaId VotedFor, LogIndex LastIndex, LogIndex CompactedIndex, Term CompactedTerm, long Generation,
     ReadOnlyMemory<byte> Descriptor, ReadOnlyMemory<byte> Configuration);

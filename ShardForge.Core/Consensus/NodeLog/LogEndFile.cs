@@ -3,12 +3,15 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Where the log ended when it was closed cleanly (R31): with it, even a missing last batch is noticed.</summary>
+/// <summary>
+/// The clean-shutdown marker: a file that records where the log ended, so that even the loss of the last batch is detected (R31).
+/// </summary>
 /// <remarks><code>
-/// end | magic 8 | version 4 | crc 4 | log id 16 | segment 8 | offset 8 |           little-endian; crc: CRC-32C of all but itself
+/// end | magic 8 | version 4 | crc 4 | log id 16 | segment 8 | offset 8 |           little-endian; crc: CRC-32C of all other fields
 /// </code>
-/// Written beside and renamed, so it is there whole or not at all. The next open removes it before its first append.
-/// Versions of the format: 1 (this one).</remarks>
+/// The file is written under a temporary name and renamed, so it appears atomically. The next open removes it before the first append. The
+/// only format version is 1.
+/// </remarks>
 internal static class LogEndFile
 {
     private const string Name = "end", NewName = "end.new";
@@ -35,7 +38,7 @@ internal static class LogEndFile
         files.FlushDirectory(directory);
     }
 
-    /// <summary>Null: the log was not closed cleanly.</summary>
+    /// <summary>Returns the recorded end of the log, or null if the log was not closed cleanly.</summary>
     public static LogPoint? Read(IFileSystem files, string directory, Guid logId)
     {
         string path = Path.Combine(directory, Name);
@@ -45,7 +48,7 @@ internal static class LogEndFile
         using (IFile file = files.Open(path, FileOpenMode.Read))
         {
             if (file.Read(bytes, 0) < FileBytes || BinaryPrimitives.ReadUInt64LittleEndian(bytes) != Magic)
-                throw new CorruptionException(path, 0, "this does not tell the end of a node log.");
+                throw new CorruptionException(path, 0, "this is not a valid end file of a node log.");
         }
 
         uint stored = BinaryPrimitives.ReadUInt32LittleEndian(bytes[CrcAt..]), computed = Crc(bytes);
@@ -57,7 +60,7 @@ internal static class LogEndFile
                 + "Nothing was changed.");
         Guid id = new(bytes.Slice(16, 16), bigEndian: true);
         if (id != logId)
-            throw new CorruptionException(path, 16, $"it is of log {id}; the segments are of {logId}.");
+            throw new CorruptionException(path, 16, $"it belongs to log {id}, but the segments belong to log {logId}.");
         return new LogPoint(BinaryPrimitives.ReadInt64LittleEndian(bytes[32..]), BinaryPrimitives.ReadInt64LittleEndian(bytes[40..]));
     }
 

@@ -1,8 +1,10 @@
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>An entry as its replica's log knows it: always its place in the group's log, its bytes as long as they are cached.</summary>
-/// <remarks>Guarded by its replica's lock; the places are written by the log thread before the entry is durable, and read only
-/// after.</remarks>
+/// <summary>The in-memory record of a log entry: its index, term and position on disk, and its payload while that is cached.</summary>
+/// <remarks>
+/// The replica's lock guards the entry. The log thread sets the disk positions before the entry is durable, and others read them only
+/// afterwards.
+/// </remarks>
 internal sealed class LogEntry(ReplicaLog owner)
 {
     public ReplicaLog Owner { get; } = owner;
@@ -15,28 +17,28 @@ internal sealed class LogEntry(ReplicaLog owner)
 
     public int PayloadBytes { get; private set; }
 
-    /// <summary>The payload while <see cref="IsCached"/>.</summary>
+    /// <summary>The payload, which is valid only while <see cref="IsCached"/> is true.</summary>
     public ReadOnlyMemory<byte> Payload { get; private set; }
 
     public bool IsCached { get; private set; }
 
-    /// <summary>Compacted or truncated: the replica's log does not have it any more.</summary>
+    /// <summary>Whether the entry was compacted or truncated from the replica's log.</summary>
     public bool IsDropped { get; private set; }
 
     public bool IsDurable { get; set; }
 
-    /// <summary>Number of the replica's record that carries it; waiting for that number is waiting for the entry.</summary>
+    /// <summary>The sequence number of the replica's record that carries the entry. The entry is durable when that record is.</summary>
     public long Ticket { get; private set; }
 
-    /// <summary>Where its record lies; the first part of one that was cut.</summary>
+    /// <summary>The disk position of the entry's record, or of its first fragment.</summary>
     public LogPlace Place { get; private set; }
 
-    /// <summary>All parts of one that was cut (R36); null: it is in one piece.</summary>
+    /// <summary>The positions of all fragments (R36), or null if the entry is a single record.</summary>
     public LogPlace[]? Parts { get; private set; }
 
     public int BodyBytes => LogFormat.EntryHeadBytes + PayloadBytes;
 
-    /// <summary>Says which entry a blank one is. Once, before anybody else has it.</summary>
+    /// <summary>Initializes a preallocated entry. Call this once, before the entry is shared.</summary>
     public LogEntry Become(LogIndex index, Term term, RaftEntryKind kind, int payloadBytes, long ticket)
     {
         (Index, Term, Kind, PayloadBytes, Ticket) = (index, term, kind, payloadBytes, ticket);
@@ -55,8 +57,8 @@ internal sealed class LogEntry(ReplicaLog owner)
         IsCached = true;
     }
 
-    /// <summary>Gives the bytes up.</summary>
-    /// <returns>How many.</returns>
+    /// <summary>Drops the cached payload.</summary>
+    /// <returns>The number of bytes released.</returns>
     public int Evict()
     {
         int bytes = IsCached ? PayloadBytes : 0;
@@ -82,7 +84,7 @@ internal sealed class LogEntry(ReplicaLog owner)
         return false;
     }
 
-    // Counts of the segments it lies in. On the log thread only.
+    // Hold and Release maintain the live counts of the entry's segments. Only the log thread calls them.
     public void Hold()
     {
         foreach (LogPlace part in Parts ?? [Place])
@@ -103,40 +105,40 @@ internal sealed class LogEntry(ReplicaLog owner)
     }
 }
 
-/// <summary>A record on its way to the disk.</summary>
+/// <summary>A log record that is queued or being written.</summary>
 internal struct PendingRecord
 {
     public required ReplicaLog Owner { get; init; }
 
     public required LogRecordKind Kind { get; init; }
 
-    /// <summary>Counts the records of one replica; they are written, and become durable, in this order.</summary>
+    /// <summary>The record's sequence number within its replica. Records are written, and become durable, in this order.</summary>
     public required long Ticket { get; init; }
 
-    /// <summary>The entry it carries; its body is encoded from it unless it is rewritten.</summary>
+    /// <summary>The entry that the record carries. The body is encoded from it, unless the entry is being rewritten.</summary>
     public LogEntry? Entry { get; init; }
 
-    /// <summary>The encoded body of every other kind.</summary>
+    /// <summary>The encoded body, for all records other than new entries.</summary>
     public byte[]? Body { get; init; }
 
-    /// <summary>Entries that nobody needs once this record is durable.</summary>
+    /// <summary>The entries whose disk space can be released once this record is durable.</summary>
     public IReadOnlyList<LogEntry>? Released { get; init; }
 
-    /// <summary>So many records from this one on go into one batch (R57); 0: it is not the first of such.</summary>
+    /// <summary>On the first record of an atomic group, the number of records that must share one batch (R57). Otherwise 0.</summary>
     public int JointCount { get; set; }
 
-    /// <summary>How much of the body has gone out in fragments.</summary>
+    /// <summary>The bytes of the body that were already placed as fragments.</summary>
     public int FragmentedBytes { get; set; }
 
-    /// <summary>Where they lie.</summary>
+    /// <summary>The disk positions of the fragments placed so far.</summary>
     public List<LogPlace>? Parts { get; set; }
 
-    /// <summary>Where the record lies once it was placed.</summary>
+    /// <summary>The record's disk position, once it is placed in a batch.</summary>
     public LogPlace Place { get; set; }
 
     public readonly int BodyBytes => Body?.Length ?? Entry!.BodyBytes;
 
-    /// <summary>Copies a part of the body.</summary>
+    /// <summary>Copies the bytes of the body from offset <paramref name="at"/> until the target is full.</summary>
     public readonly void CopyBody(int at, Span<byte> target)
     {
         if (Body is not null)

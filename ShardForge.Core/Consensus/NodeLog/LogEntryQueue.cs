@@ -1,6 +1,6 @@
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>A ring of entries: grows at the end, shrinks at both.</summary>
+/// <summary>A ring buffer of log entries. Entries are added at the end, and removed at either end.</summary>
 internal sealed class LogEntryQueue
 {
     private LogEntry[] _ring = new LogEntry[16];                            // its length is a power of two
@@ -17,7 +17,7 @@ internal sealed class LogEntryQueue
         }
     }
 
-    /// <summary>Makes room, so that so many calls of <see cref="Add"/> need no memory.</summary>
+    /// <summary>Grows the buffer so that the next <paramref name="more"/> calls of <see cref="Add"/> do not allocate.</summary>
     public void Reserve(int more)
     {
         int length = _ring.Length;
@@ -63,7 +63,7 @@ internal sealed class LogEntryQueue
         }
         catch (OutOfMemoryException)
         {
-            // It stays as long as it is: what is removed is on its way to the disk already, so this must not fail.
+            // Keep the larger buffer. The removal's record is already queued for the disk, so the removal must not fail.
         }
     }
 

@@ -3,19 +3,21 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>The bytes of the node log: segments, batches, records. What a record's body holds is in <see cref="LogBody"/>.</summary>
+/// <summary>The on-disk format of the node log: segments, batches and records. <see cref="LogBody"/> describes the record bodies.</summary>
 /// <remarks><code>
-/// segment | header 4,096 | batch | batch | ... | zeros, or bytes of the file's former life |       fixed size, never grown
+/// segment | header 4,096 | batch | batch | ... | zeros, or stale bytes of a recycled file |        fixed size, never grown
 /// header  | magic 8 | version 4 | crc 4 | log id 16 | number 8 | bytes 8 | start position 8 | batch bytes max 4 | zeros
-///   crc      CRC-32C of the header's used bytes but itself. Magic, version and crc stay where they are in every version
-///   position bytes of all earlier segments: start position + offset is a place in the log's whole life, and only rises
-/// batch   | promise | record | record | ... | zeros to the next multiple of 4,096 |     one write and one flush; all of it counts or none
+///   crc      CRC-32C of the other header fields. Magic, version and crc have the same offsets in every version
+///   position the size of all earlier segments, so start position + offset only increases over the log's life
+/// batch   | promise | record | record | ... | zeros to the next multiple of 4,096 |     one write and one fsync; atomic
 /// record  | length 4 | crc 4 | replica id 8 | kind 1 | body |                                       little-endian
-///   length   bytes behind the crc, so never under 9
-///   crc      CRC-32C of log id, segment number, offset in the segment, length, and all behind the crc. So neither a record of the
-///            file's former life, nor bytes of a log file inside somebody's value, are ever taken for a record (R29)
+///   length   the bytes after the crc, so at least 9
+///   crc      CRC-32C of log id, segment number, offset in the segment, length, and everything after the crc. So neither a stale
+///            record in a recycled file, nor a copy of a log file inside a user's value, is mistaken for a record (R29)
 /// </code>
-/// Versions of the format: 1 (this one).</remarks>
+/// The <em>promise</em> record is the batch header: it holds the batch's length and the log's durable end when the batch was started. The
+/// only format version is 1.
+/// </remarks>
 internal static class LogFormat
 {
     public const int BlockBytes = 4096, HeaderBytes = BlockBytes, Version = 1;
@@ -27,7 +29,7 @@ internal static class LogFormat
 
     public static long AlignUp(long bytes) => (bytes + BlockBytes - 1) & ~(BlockBytes - 1L);
 
-    /// <summary>What every checksum of a segment starts from.</summary>
+    /// <summary>The initial value of every record checksum in a segment.</summary>
     public static uint Seed(Guid logId, long number)
     {
         Span<byte> id = stackalloc byte[16];
@@ -48,7 +50,10 @@ internal static class LogFormat
         BinaryPrimitives.WriteUInt32LittleEndian(block[HeaderCrcAt..], HeaderCrc(block));
     }
 
-    /// <summary><see cref="CorruptionException"/> for damage, <see cref="ConfigurationException"/> for a newer version.</summary>
+    /// <summary>
+    /// Parses a segment header. Throws <see cref="CorruptionException"/> if it is corrupt, and <see cref="ConfigurationException"/> for an
+    /// unknown version.
+    /// </summary>
     public static LogSegmentHeader ReadHeader(ReadOnlySpan<byte> block, string path)
     {
         if (block.Length < HeaderUsedBytes || BinaryPrimitives.ReadUInt64LittleEndian(block) != Magic)
@@ -65,22 +70,22 @@ internal static class LogFormat
                 BinaryPrimitives.ReadInt32LittleEndian(block[56..]));
         if (header.Bytes < 2 * BlockBytes || header.Bytes % BlockBytes != 0 || header.Number < 1 || header.StartPosition < 0
             || header.BatchBytesMax < BlockBytes)
-            throw new CorruptionException(path, 0, $"segment header: {header} cannot be.");
+            throw new CorruptionException(path, 0, $"the segment header has invalid values: {header}.");
         return header;
     }
 
-    /// <summary>Writes a record's header around the body that is already in place.</summary>
+    /// <summary>Writes a record's header, with its checksum, in front of a body that is already in place.</summary>
     public static void SealRecord(Span<byte> record, uint seed, long offset, ReplicaId replica, LogRecordKind kind)
     {
         BinaryPrimitives.WriteInt32LittleEndian(record, record.Length - ReplicaAt);
         BinaryPrimitives.WriteUInt64LittleEndian(record[ReplicaAt..], replica.Value);
         record[KindAt] = (byte)kind;
         BinaryPrimitives.WriteUInt32LittleEndian(record[CrcAt..], RecordCrc(record, seed, offset));
-        Invariant.Check(TryReadRecord(record, seed, offset, out _, out _));     // its pair is in LogRecovery and LogSegmentReader
+        Invariant.Check(TryReadRecord(record, seed, offset, out _, out _));     // paired with LogRecovery and LogSegmentReader
     }
 
-    /// <summary>Reads the record that starts <paramref name="bytes"/>; they may go on behind it.</summary>
-    /// <returns>False: there is none, and <paramref name="reason"/> says why.</returns>
+    /// <summary>Reads the record at the start of <paramref name="bytes"/>, which may extend past it.</summary>
+    /// <returns>False if there is no valid record, in which case <paramref name="reason"/> says why.</returns>
     public static bool TryReadRecord(ReadOnlySpan<byte> bytes, uint seed, long offset, out LogRecordView record, out LogRecordFault reason)
     {
         record = default;
@@ -101,11 +106,11 @@ internal static class LogFormat
         return true;
     }
 
-    /// <summary>Reads the promise that starts a batch.</summary>
+    /// <summary>Reads the promise record (the batch header) at the start of a batch.</summary>
     public static bool TryReadPromise(ReadOnlySpan<byte> bytes, uint seed, long offset, out LogPromise promise)
     {
         promise = default;
-        // The length is looked at first, so that a search over many blocks computes a checksum only where a promise may be.
+        // Check length and kind first, so that a search over many blocks rarely computes a checksum.
         if (bytes.Length < PromiseBytes || BinaryPrimitives.ReadInt32LittleEndian(bytes) != PromiseBytes - ReplicaAt
             || bytes[KindAt] != (byte)LogRecordKind.Promise)
             return false;
@@ -133,42 +138,47 @@ internal static class LogFormat
         Crc32C.Append(Crc32C.Compute(block[..HeaderCrcAt]), block[16..HeaderUsedBytes]);
 }
 
-/// <summary>What a record is. Stored: a number keeps its meaning for ever, and an unknown one is refused (R42).</summary>
+/// <summary>The kind of a log record. The values are stored, so they never change, and an unknown value is refused (R42).</summary>
 internal enum LogRecordKind : byte
 {
     None = 0,
 
-    /// <summary>Starts each batch: everything before the place it names was durable before the batch was written (R29).</summary>
+    /// <summary>
+    /// The batch header. It promises that everything before the position that it names was durable before the batch was written (R29).
+    /// </summary>
     Promise = 1,
     Entry = 2,
 
-    /// <summary>Part of a record that is too long for one (R36). Parts of one replica follow each other; other replicas' records may lie
-    /// between.</summary>
+    /// <summary>
+    /// A part of a long record (R36). A replica's fragments are consecutive, but other replicas' records may lie between them.
+    /// </summary>
     Fragment = 3,
     HardState = 4,
 
-    /// <summary>Entries above an index are gone: a leader of a later term replaced them.</summary>
+    /// <summary>Removes the entries after an index, which a newer leader has replaced.</summary>
     Truncation = 5,
 
-    /// <summary>Entries up to an index are in the state machine's durable state.</summary>
+    /// <summary>Discards the entries up to an index, which are durable in the state machine.</summary>
     CompactionMark = 6,
 
-    /// <summary>An entry written again further on, to free its old segment: fills its index, never truncates (R30).</summary>
+    /// <summary>A copy of an older entry, written so that its segment can be freed. It fills its index and never truncates (R30).</summary>
     RewrittenEntry = 7,
     ReplicaCreated = 8,
     ReplicaRemoved = 9,
 
-    /// <summary>A snapshot replaced the state: names the generation that counts from here on (R33).</summary>
+    /// <summary>Records that a snapshot replaced the state, and names the new current generation (R33).</summary>
     Generation = 10,
 
-    /// <summary>All that a replica is but its entries, written again further on (R30).</summary>
+    /// <summary>A copy of a replica's state apart from its entries, written so that an old segment can be freed (R30).</summary>
     CarriedState = 11,
 
-    /// <summary>Ids of removed replicas, written again further on (R30). Its replica id is 0.</summary>
+    /// <summary>
+    /// A copy of the ids of removed replicas, written so that an old segment can be freed (R30). The record's own replica id is 0.
+    /// </summary>
     RemovedIds = 12,
 }
 
-/// <summary>Why there is no record.</summary>
+/// <summary>The reason why bytes are not a valid record.</summary>
 internal enum LogRecordFault
 {
     None,
@@ -176,7 +186,7 @@ internal enum LogRecordFault
     Checksum,
 }
 
-/// <summary>A record, seen in its bytes.</summary>
+/// <summary>A parsed record that points into the buffer from which it was read.</summary>
 internal readonly ref struct LogRecordView(ReplicaId replica, LogRecordKind kind, ReadOnlySpan<byte> body)
 {
     public ReplicaId Replica { get; } = replica;
@@ -188,7 +198,7 @@ internal readonly ref struct LogRecordView(ReplicaId replica, LogRecordKind kind
     public int RecordBytes => LogFormat.RecordHeaderBytes + Body.Length;
 }
 
-/// <summary>A place in the log: a batch boundary of a segment.</summary>
+/// <summary>A position in the log: a segment number and the offset of a batch boundary.</summary>
 internal readonly record struct LogPoint(long Segment, long Offset) : IComparable<LogPoint>
 {
     public int CompareTo(LogPoint other) => Segment != other.Segment ? Segment.CompareTo(other.Segment) : Offset.CompareTo(other.Offset);
@@ -202,8 +212,8 @@ internal readonly record struct LogPoint(long Segment, long Offset) : IComparabl
     public static bool operator >=(LogPoint left, LogPoint right) => left.CompareTo(right) >= 0;
 }
 
-/// <summary>What was durable when a batch was begun, and how long the batch is (without the zeros at its end).</summary>
+/// <summary>A batch header: the log's durable end when the batch was started, and the batch's length without padding.</summary>
 internal readonly record struct LogPromise(LogPoint Durable, int BatchBytes);
 
-/// <summary>What a segment's first block says.</summary>
+/// <summary>The contents of a segment's first block.</summary>
 internal readonly record struct LogSegmentHeader(Guid LogId, long Number, long Bytes, long StartPosition, int BatchBytesMax);

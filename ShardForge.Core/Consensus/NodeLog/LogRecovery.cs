@@ -2,23 +2,26 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Reads a log from its files and decides where it ends (R29). Changes nothing on disk; <see cref="LogRepair"/> does, once nothing
-/// can refuse the open any more.</summary>
+/// <summary>
+/// Crash recovery of the node log: reads the segments and decides where the log ends (R29). It changes nothing on disk;
+/// <see cref="LogRepair"/> does that once no check can refuse the open.
+/// </summary>
 /// <remarks>
-/// Batches are read one after the other, through all segments, up to the first boundary without a whole valid batch: the break.
+/// Batches are read in order up to the <em>break</em>: the first boundary without a complete, valid batch. Then:
 /// <code>
 /// the next segment starts with a promise
-///   that names the break                    → that segment was begun here: reading goes on in it
+///   that names the break                    → the log moved on to that segment: continue there
 /// there is an end file, and it names
-///   a place behind the break                → damage
-///   the break                               → the log was closed here
-///   a place before the break                → it is old: its removal was lost with the power, and what follows counts as if it were not there
+///   a position after the break              → corruption
+///   the break                               → the log was closed cleanly here
+///   a position before the break             → the file is stale, because a power failure undid its removal: ignore it
 /// a later boundary, here or in any later
-///   segment, has a promise beyond the break → damage: what is missing was durable
-/// otherwise                                 → the torn tail of a batch nobody was told of: cut off
+///   segment, has a promise beyond the break → corruption: the missing batch was durable
+/// otherwise                                 → a torn write of an unacknowledged batch: truncate
 /// </code>
-/// A whole batch counts or none of it. The last batch may have come from the operating system's cache after a failed flush: it is written
-/// again before anything relies on it.</remarks>
+/// A batch is recovered completely or not at all. After a failed fsync the last batch may exist only in the page cache, so it is written
+/// again before anything relies on it.
+/// </remarks>
 internal sealed class LogRecovery : IDisposable
 {
     private readonly string _directory;
@@ -26,29 +29,30 @@ internal sealed class LogRecovery : IDisposable
 
     private LogRecovery(string directory) => _directory = directory;
 
-    /// <summary>Segments of the log, the last one current.</summary>
+    /// <summary>The log's segments in order. The last is the current one.</summary>
     public List<LogSegment> Segments { get; private set; } = [];
 
-    /// <summary>A segment behind the current one, empty; null: there is none.</summary>
+    /// <summary>An empty, preallocated segment after the current one, or null.</summary>
     public LogSegment? Ready { get; private set; }
 
-    /// <summary>More of them, which a crash may have left.</summary>
+    /// <summary>Further empty segments, which a crash may have left.</summary>
     public List<LogSegment> Surplus { get; } = [];
 
-    /// <summary>It must go before the first append, also where it is old.</summary>
+    /// <summary>Whether there is an end file. Even a stale one must be removed before the first append.</summary>
     public bool HasEndFile { get; private set; }
 
-    /// <summary>Whether the log ends where a clean close said: what lies behind is of the file's former life, as a rule.</summary>
+    /// <summary>
+    /// Whether the log ends where the end file says. Any bytes after that are then normally stale contents of a recycled file.
+    /// </summary>
     public bool EndsWhereClosed { get; private set; }
 
-    /// <summary>Where the log goes on.</summary>
+    /// <summary>The position of the next batch.</summary>
     public LogPoint End { get; private set; }
 
-    /// <summary>End of the last batch: the same place, or the end of the segment before where the log goes on at the start of
-    /// one.</summary>
+    /// <summary>The end of the last batch. This equals the next batch's position, unless that is at the start of a new segment.</summary>
     public LogPoint Durable { get; private set; }
 
-    /// <summary>Start of the last batch, which no promise covers; null: there is none such.</summary>
+    /// <summary>The start of the last batch, which no later promise confirms as durable, or null if there is no such batch.</summary>
     public LogPoint? Unpromised { get; private set; }
 
     public byte[] UnpromisedBytes { get; private set; } = [];
@@ -57,7 +61,7 @@ internal sealed class LogRecovery : IDisposable
 
     public IEnumerable<RecoveredReplica> Replicas => _replicas.Values.Where(static replica => !replica.IsRemoved);
 
-    /// <summary>Null: there is no log in the directory.</summary>
+    /// <summary>Recovers the log, or returns null if the directory holds none.</summary>
     public static LogRecovery? Read(LogSegmentStore store)
     {
         LogRecovery recovery = new(store.Directory);
@@ -65,7 +69,7 @@ internal sealed class LogRecovery : IDisposable
         if (segments.Count == 0)
         {
             if (LogEndFile.Exists(store.Files, store.Directory))
-                throw new CorruptionException(store.Directory, 0, "there is the end of a log and no segment.");
+                throw new CorruptionException(store.Directory, 0, "the node log has an end file, but no segment.");
             return null;
         }
 
@@ -85,7 +89,7 @@ internal sealed class LogRecovery : IDisposable
         }
     }
 
-    /// <summary>Closes the segments; only where nobody took them over.</summary>
+    /// <summary>Closes the segments. Call this only if no log has taken ownership of them.</summary>
     public void Dispose()
     {
         Segments.ForEach(static segment => segment.Dispose());
@@ -109,9 +113,8 @@ internal sealed class LogRecovery : IDisposable
 
         if (End < end)
             throw Damage(segments[at], End, $"the log was closed at offset {end.Value.Offset:N0} of segment {end.Value.Segment}");
-        // Where the log seems to have been closed, the end may still be old, and the batch that followed it damaged: then the one after
-        // that lies within the longest batch, or begins the next segment. Further behind nobody looks, so that a start after a clean close
-        // is quick.
+        // An end file that matches the break may still be stale, with a corrupt batch after it. The following batch then starts within the
+        // maximum batch size or at the start of the next segment. Search no further, so that a start after a clean close is fast.
         EndsWhereClosed = End == end;
         if (EndsWhereClosed)
             Unpromised = null;
@@ -126,7 +129,7 @@ internal sealed class LogRecovery : IDisposable
             UnpromisedBytes = new LogBatchReader(segments[at]).ReadPadded(last.Offset, (int)(End.Offset - last.Offset));
     }
 
-    // Applies the batches of a segment. Returns its break: the boundary behind the last one.
+    // Replays the batches of a segment, and returns the boundary after the last valid one.
     private LogPoint ReadSegment(LogBatchReader reader, bool isFirst)
     {
         LogSegment segment = reader.Segment;
@@ -134,11 +137,11 @@ internal sealed class LogRecovery : IDisposable
         Unpromised = null;
         while (reader.TryReadBatch(at.Offset, out LogPromise promise, out ReadOnlySpan<byte> batch))
         {
-            // The first batch of the oldest segment names the end of one that is gone.
+            // The first batch of the oldest segment names the end of a segment that was freed.
             if (promise.Durable != Durable
                 && !(isFirst && at.Offset == LogFormat.HeaderBytes && promise.Durable.Segment == segment.Number - 1))
                 throw new CorruptionException(
-                    segment.Path, at.Offset, $"the batch names {promise.Durable} as what was durable before it; the log has {Durable}.");
+                    segment.Path, at.Offset, $"the batch expects the log before it to end at {promise.Durable}, but it ends at {Durable}.");
             Apply(segment, at.Offset, batch);
             Unpromised = at;
             at = Durable = new LogPoint(segment.Number, at.Offset + LogFormat.AlignUp(promise.BatchBytes));
@@ -173,7 +176,8 @@ internal sealed class LogRecovery : IDisposable
     private void ApplyRemovedIds(in LogRecordView record, LogPlace place)
     {
         if (record.Body.Length % 8 != 0)
-            throw new CorruptionException(place.Segment.Path, place.Offset, $"ids of removed replicas have {record.Body.Length:N0} bytes.");
+            throw new CorruptionException(
+                place.Segment.Path, place.Offset, $"the list of removed replica ids has an invalid length of {record.Body.Length:N0} bytes.");
         for (int i = 0; i < record.Body.Length / 8; i++)
             RemovedIds[LogBody.ReadRemovedId(record.Body, i)] = place.Segment;
     }
@@ -199,10 +203,11 @@ internal sealed class LogRecovery : IDisposable
     }
 
     private CorruptionException Damage(LogSegment segment, LogPoint broken, string why) => new(segment.Path, broken.Offset,
-        $"no whole batch is here, and {why}. The node log in {_directory} was left as it is: restore the disk, or let the node join again as a replacement.");
+        $"there is no valid batch here, but {why}. The node log in {_directory} was left as it is: restore the disk, "
+        + "or let the node join again as a replacement.");
 }
 
-/// <summary>Reads batches of one segment through a window over the file.</summary>
+/// <summary>Reads the batches of one segment through a read-ahead buffer.</summary>
 internal sealed class LogBatchReader(LogSegment segment)
 {
     private const int WindowBytes = 1024 * 1024;
@@ -219,7 +224,7 @@ internal sealed class LogBatchReader(LogSegment segment)
             Peek(offset, LogFormat.PromiseBytes), segment.Seed, offset, out promise);
     }
 
-    /// <summary>Reads the batch that starts at a boundary, if it is there whole.</summary>
+    /// <summary>Reads the batch at a block boundary, if it is complete and valid.</summary>
     public bool TryReadBatch(long offset, out LogPromise promise, out ReadOnlySpan<byte> batch)
     {
         batch = default;
@@ -237,7 +242,7 @@ internal sealed class LogBatchReader(LogSegment segment)
         return at == batch.Length && batch.Length == promise.BatchBytes;
     }
 
-    /// <summary>Copies a batch with its zeros.</summary>
+    /// <summary>Returns a copy of a batch, including its padding.</summary>
     public byte[] ReadPadded(long offset, int bytes) => Peek(offset, bytes).ToArray();
 
     private ReadOnlySpan<byte> Peek(long offset, int bytes)

@@ -2,22 +2,22 @@ using Microsoft.Extensions.Logging;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Makes a recovered log safe to go on with, before its first append. A crash in the middle leaves a log that recovers to the
-/// same.</summary>
-/// <remarks>After a clean close there is nothing to do, and nothing is written.</remarks>
+/// <summary>
+/// Prepares a recovered log for its first append. The repair is idempotent: after a crash in the middle, the log recovers to the same
+/// state.
+/// </summary>
+/// <remarks>After a clean close, the repair normally writes nothing.</remarks>
 internal static class LogRepair
 {
     public static void Apply(LogRecovery recovered, LogSegmentStore store, ILogger logger)
     {
         LogSegment current = recovered.Segments[^1];
-        // The last batch, as it was read: its pages may have been dropped by a failed flush and never reach the disk unless they are
-        // written again.
+        // Rewrite the last batch as it was read. After a failed fsync its pages may never reach the disk unless they are written again.
         if (recovered.Unpromised is { } last)
             current.File.Write(recovered.UnpromisedBytes, last.Offset);
 
-        // R29: behind the end nothing of this life may come back. One batch was in flight, so it lies within the longest one. Looked at
-        // after a clean close, too: the log may have gone on, and the power have taken all of that but a torn batch and the end file's
-        // removal.
+        // R29: zero the torn tail so that none of it can reappear. Only one batch was in flight, so the maximum batch size bounds it. Do
+        // this after a clean close too: a later run may have lost power, leaving only a torn batch and the old end file.
         if (Zero(current, recovered.End.Offset) is > 0 and long bytes && !recovered.EndsWhereClosed)
             NodeLogMessages.CutOff(logger, store.Directory, bytes, recovered.End.Offset, current.Number);
         if (recovered.Ready is not null)
@@ -31,7 +31,7 @@ internal static class LogRepair
         store.RemoveLeftovers();
     }
 
-    // Returns how many bytes were looked at and not all zero.
+    // Zeroes up to one maximum batch from the offset, and returns the size of the chunks that were not zero already.
     private static long Zero(LogSegment segment, long offset)
     {
         byte[] block = new byte[16 * LogFormat.BlockBytes];

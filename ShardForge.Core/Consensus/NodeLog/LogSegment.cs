@@ -2,9 +2,11 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>One open segment file, and how many things in it are still needed.</summary>
-/// <remarks>Counts belong to the log thread; readers pin a segment from any thread, always through something in it that is still needed, so
-/// a segment without needed things gets no new readers.</remarks>
+/// <summary>An open segment file, with counts of the records in it that are still needed (live).</summary>
+/// <remarks>
+/// Only the log thread uses the counts. Readers pin a segment from any thread, always through a live entry, so a segment without live
+/// records gets no new readers.
+/// </remarks>
 internal sealed class LogSegment(string path, IFile file, in LogSegmentHeader header) : IDisposable
 {
     private int _readerCount;
@@ -21,17 +23,17 @@ internal sealed class LogSegment(string path, IFile file, in LogSegmentHeader he
 
     public long StartPosition { get; } = header.StartPosition;
 
-    /// <summary>How far behind a torn batch's start bytes of the same life can lie.</summary>
+    /// <summary>The maximum batch size in this segment, which bounds how far a torn write can extend.</summary>
     public int BatchBytesMax { get; } = header.BatchBytesMax;
 
     public uint Seed { get; } = LogFormat.Seed(header.LogId, header.Number);
 
-    /// <summary>Entries that lie here, wholly or in part, and are needed.</summary>
+    /// <summary>The number of live entries and entry fragments in this segment.</summary>
     public int LiveEntryCount { get; set; }
 
     public long LiveBytes { get; set; }
 
-    /// <summary>Replicas whose last created or carried record lies here, and removed ids that are named here last.</summary>
+    /// <summary>The number of replicas, existing or removed, whose latest state record is in this segment.</summary>
     public int LiveStateCount { get; set; }
 
     public bool IsNeeded => LiveEntryCount > 0 || LiveStateCount > 0;
@@ -45,5 +47,5 @@ internal sealed class LogSegment(string path, IFile file, in LogSegmentHeader he
     public void Dispose() => File.Dispose();
 }
 
-/// <summary>Where a record lies.</summary>
+/// <summary>The disk position and size of a record.</summary>
 internal readonly record struct LogPlace(LogSegment Segment, long Offset, int RecordBytes);

@@ -2,8 +2,8 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Reads entries back from segments; every record is checked again.</summary>
-/// <remarks>Any thread. The caller has pinned the segments.</remarks>
+/// <summary>Reads entries from segment files, and verifies the checksum and identity of every record.</summary>
+/// <remarks>The methods are thread-safe. The caller must have pinned the segments.</remarks>
 internal static class LogSegmentReader
 {
     private const int RunBytesMax = 1024 * 1024, GapBytesMax = 16 * 1024;
@@ -16,7 +16,7 @@ internal static class LogSegmentReader
         return payload[0];
     }
 
-    /// <summary>Reads many: neighbours in one segment with one call of the file.</summary>
+    /// <summary>Reads several entries, with a single file read for those that lie close together in a segment.</summary>
     public static void ReadEntries(List<LogReadRequest> requests, Action<int, ReadOnlyMemory<byte>> found)
     {
         for (int i = 0; i < requests.Count;)
@@ -65,7 +65,7 @@ internal static class LogSegmentReader
                 || totalBytes != body.Length || at != done)
                 throw new CorruptionException(
                     place.Segment.Path, place.Offset,
-                    $"a part of entry {request.Entry.Index} of {request.Entry.Owner.Replica} at {done:N0} was written here.");
+                    $"expected the fragment of entry {request.Entry.Index} of {request.Entry.Owner.Replica} at byte {done:N0}.");
             view.Body[LogFormat.FragmentHeadBytes..].CopyTo(body.AsSpan(done));
             done += view.Body.Length - LogFormat.FragmentHeadBytes;
         }
@@ -86,11 +86,11 @@ internal static class LogSegmentReader
         if (!LogFormat.TryReadRecord(record, place.Segment.Seed, place.Offset, out LogRecordView view, out LogRecordFault fault))
             throw new CorruptionException(
                 place.Segment.Path, place.Offset,
-                $"record of {replica}: the {(fault == LogRecordFault.Length ? "length" : "CRC-32C")} does not fit.");
+                $"record of {replica}: the {(fault == LogRecordFault.Length ? "length" : "CRC-32C")} is wrong.");
         if (view.Replica != replica || view.RecordBytes != place.RecordBytes)
             throw new CorruptionException(
                 place.Segment.Path, place.Offset,
-                $"a record of {replica} with {place.RecordBytes:N0} bytes was written here; this one is of {view.Replica} with "
+                $"expected a record of {replica} with {place.RecordBytes:N0} bytes, but found one of {view.Replica} with "
                 + $"{view.RecordBytes:N0}.");
         return view;
     }
@@ -101,9 +101,10 @@ internal static class LogSegmentReader
             body, out LogIndex index, out Term term, out _) ||
             index != entry.Index || term != entry.Term || body.Length != entry.BodyBytes)
             throw new CorruptionException(
-                place.Segment.Path, place.Offset, $"entry {entry.Index} of term {entry.Term} of {entry.Owner.Replica} was written here.");
+                place.Segment.Path, place.Offset,
+                $"expected entry {entry.Index} (term {entry.Term}) of {entry.Owner.Replica}, but found another record.");
     }
 }
 
-/// <summary>An entry to read, with the places it had when its replica's lock was held.</summary>
+/// <summary>An entry to read, with its disk positions as captured under the replica's lock.</summary>
 internal readonly record struct LogReadRequest(LogEntry Entry, LogPlace Place, LogPlace[]? Parts, int Position);

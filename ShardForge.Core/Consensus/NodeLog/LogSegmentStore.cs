@@ -3,17 +3,18 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>The files of a node log: creates segments, recycles them, finds them again.</summary>
+/// <summary>Creates, recycles and opens the segment files of a node log.</summary>
 /// <remarks><code>
-/// 0000000000000007.seg   a segment; numbers without gaps
-/// 0000000000000007.free  was a segment: nobody needs it, its file may become another one
-/// 0000000000000009.new   is being made a segment; worthless after a crash
+/// 0000000000000007.seg   a segment; the numbers have no gaps
+/// 0000000000000007.free  a former segment, kept for recycling
+/// 0000000000000009.new   a segment being created; deleted after a crash
 /// end                    <see cref="LogEndFile"/>
 /// </code>
-/// A segment appears complete: zeros and header are flushed before the rename to its name. It goes by a rename too, flushed before its file
-/// is touched again; oldest first, so a crash leaves no gap. A recycled file is not zeroed: no record of its former life fits the new
-/// number.
-/// <para>One caller at a time.</para></remarks>
+/// A segment appears atomically: its zeros and header are fsynced before it is renamed. It is also freed by a rename, which is fsynced
+/// before the file is reused. The oldest goes first, so a crash leaves no gap. A recycled file is not zeroed, because the checksums of its
+/// old records do not match the new segment number.
+/// <para>Calls must not overlap.</para>
+/// </remarks>
 internal sealed class LogSegmentStore(IFileSystem files, string directory)
 {
     private const long FillBytes = 1024 * 1024;
@@ -26,7 +27,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
 
     public IFileSystem Files => files;
 
-    /// <summary>Makes a segment ready: from a file that is kept for that, or a new one.</summary>
+    /// <summary>Creates a segment, recycling a freed file of the same size if there is one.</summary>
     public LogSegment Create(in LogSegmentHeader header)
     {
         string path = PathOf(header.Number, SegmentSuffix), source = PathOf(header.Number, NewSuffix);
@@ -54,7 +55,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
         catch (Exception error)
         {
             file.Dispose();
-            // It is tried again: what is left half-done takes room that others need, and so does what is kept.
+            // The caller will retry. Meanwhile, give back the space of the partial file and of the files kept for recycling.
             if (Faults.Passes(error))
             {
                 files.Delete(source);
@@ -69,8 +70,8 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
     }
 
     /// <summary>
-    /// Takes a segment out of the log. Its file is kept for a later one: after a flush of all replicas most segments go at once, and new
-    /// ones cost their zeros. Of a few the largest are kept: a log grows to that size. If it fails, it may be called again.
+    /// Removes a segment from the log and keeps its file for recycling, because segments tend to be freed in bursts and a new file must be
+    /// filled with zeros. Only the largest few files are kept, since segments grow to that size. A failed call may be retried.
     /// </summary>
     public void Free(LogSegment segment)
     {
@@ -91,7 +92,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
         _free.RemoveAt(at);
     }
 
-    /// <summary>Opens the segments that are there, by number. Nothing is changed.</summary>
+    /// <summary>Opens the existing segments in order, without changing anything.</summary>
     public List<LogSegment> OpenAll()
     {
         List<LogSegment> segments = [];
@@ -120,17 +121,17 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
         }
     }
 
-    /// <summary>Removes what a crash left of segments on their way in or out.</summary>
+    /// <summary>Deletes the freed and half-created segment files of an earlier run.</summary>
     public void RemoveLeftovers()
     {
         foreach ((_, string path) in Numbered(FreeSuffix).Concat(Numbered(NewSuffix)).ToArray())
             files.Delete(path);
     }
 
-    // In steps, each flushed: the log thread's flushes wait for what the disk has before them.
+    // Fills the file in small fsynced steps, because the log thread's fsyncs queue behind this I/O.
     private void Fill(IFile file, long bytes)
     {
-        // Where zeros keep no room for what is written over them, they would only cost.
+        // On a copy-on-write file system, zeros reserve no space for later writes, so writing them is wasted.
         if (!(_keepsRoom ??= files.TraitsOf(directory).KeepsRoom))
         {
             file.SetLength(bytes);
@@ -158,7 +159,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
             throw new CorruptionException(
                 path, 0, $"the segment before it is {before.Number}: {header.Number - before.Number - 1} are missing.");
         if (before is not null && (header.LogId != before.LogId || header.StartPosition != before.StartPosition + before.Bytes))
-            throw new CorruptionException(path, 0, $"it does not continue segment {before.Number} of log {before.LogId}.");
+            throw new CorruptionException(path, 0, $"this segment does not continue segment {before.Number} of log {before.LogId}.");
         return new LogSegment(path, file, header);
     }
 

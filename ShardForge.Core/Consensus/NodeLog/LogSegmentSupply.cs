@@ -2,13 +2,13 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Has the next segment ready before it is needed, and takes old ones out of the log: the slow file work, off the log
-/// thread.</summary>
+/// <summary>Does the log's slow file work off the log thread: prepares the next segment before it is needed, and frees old ones.</summary>
 /// <remarks>
-/// At most one segment is wanted at a time. A full disk is no failure, nor is a moment without memory or file descriptors
-/// (<see cref="Faults.Passes"/>): it is tried again after a while and whenever a segment was freed. Any other error is kept and thrown at
-/// the log thread, which stops the log.
-/// <para>Threads: the log thread calls; the work is done by one thread of its own, or inside the calls where that is switched off.</para>
+/// At most one segment is requested at a time. A full disk, or a lack of memory or file descriptors, is transient
+/// (<see cref="Faults.Passes"/>): the work is retried after a delay and whenever a segment is freed. Any other error is rethrown on the log
+/// thread, which stops the log.
+/// <para>Only the log thread calls this class. The work runs on a dedicated thread, or inside the calls if the options disable that
+/// thread.</para>
 /// </remarks>
 internal sealed class LogSegmentSupply : IDisposable
 {
@@ -21,13 +21,13 @@ internal sealed class LogSegmentSupply : IDisposable
     private LogSegmentHeader? _wanted;
     private LogSegment? _ready;
     private Exception? _error;
-    private volatile bool _isDiskFull;                                      // written under the lock, looked at by every append
+    private volatile bool _isDiskFull;                                      // written under the lock, read by every append
     private bool _isStopped, _isFreeingHindered;
 
-    /// <param name="store">Used by nobody else from now on.</param>
-    /// <param name="options">Delays, thread name, whether there is a thread.</param>
-    /// <param name="ready">A segment that is ready already; taken over.</param>
-    /// <param name="changed">Called, outside the lock, when a segment became ready or could not.</param>
+    /// <param name="store">The segment files, which nobody else may use from now on.</param>
+    /// <param name="options">The retry delay, the thread's name, and whether to use a thread.</param>
+    /// <param name="ready">An already prepared segment, of which the supply takes ownership, or null.</param>
+    /// <param name="changed">Called outside the lock when a segment has become ready, or an attempt has failed.</param>
     public LogSegmentSupply(LogSegmentStore store, NodeLogOptions options, LogSegment? ready, Action changed)
     {
         _store = store;
@@ -42,7 +42,7 @@ internal sealed class LogSegmentSupply : IDisposable
 
     public bool IsDiskFull => _isDiskFull;
 
-    /// <summary>Bytes of the segment that is ready; 0: none is.</summary>
+    /// <summary>The size of the prepared segment, or 0 if there is none.</summary>
     public long ReadyBytes
     {
         get
@@ -74,8 +74,8 @@ internal sealed class LogSegmentSupply : IDisposable
             TryPrepare();
     }
 
-    /// <summary>The segment that is ready; null: none is yet.</summary>
-    /// <exception cref="IOException">It could not be made, and not because the disk is full.</exception>
+    /// <summary>Takes the prepared segment, or returns null if none is ready yet.</summary>
+    /// <exception cref="IOException">Creating or freeing a segment failed with an error that is not transient.</exception>
     public LogSegment? TryTake()
     {
         if (_thread is null)
@@ -83,14 +83,16 @@ internal sealed class LogSegmentSupply : IDisposable
         lock (_gate)
         {
             if (_error is not null)
-                throw new IOException($"No further segment in {_store.Directory}: {_error.Message}", _error);
+                throw new IOException($"Cannot create or free a log segment in {_store.Directory}: {_error.Message}", _error);
             LogSegment? ready = _ready;
             _ready = null;
             return ready;
         }
     }
 
-    /// <summary>Takes a segment that nobody needs out of the log; oldest first. Taken over.</summary>
+    /// <summary>
+    /// Takes ownership of a segment that is no longer needed, and queues its removal. Segments must be passed oldest first.
+    /// </summary>
     public void Free(LogSegment segment)
     {
         lock (_gate)
@@ -105,15 +107,16 @@ internal sealed class LogSegmentSupply : IDisposable
         TryPrepare();
     }
 
-    /// <summary>At a clean close: ends the thread, and takes the segments that nobody needs out of the log. One that cannot go stays, with
-    /// those behind it.</summary>
+    /// <summary>
+    /// On a clean close, stops the thread and frees the queued segments. If one cannot be freed, it and the later ones stay.
+    /// </summary>
     public void FreeRest()
     {
         StopThread();
         FreeAll();
     }
 
-    /// <summary>Ends the thread after what it does at the moment, and closes what is left.</summary>
+    /// <summary>Stops the thread after its current step, and closes the remaining segments.</summary>
     public void Dispose()
     {
         StopThread();
@@ -175,7 +178,7 @@ internal sealed class LogSegmentSupply : IDisposable
             }
             catch (Exception error) when (Faults.Passes(error))
             {
-                // It stays the next one: segments go oldest first.
+                // Leave the segment at the head of the queue, because segments must be freed oldest first.
                 lock (_gate)
                     _isFreeingHindered = true;
                 return;
@@ -239,7 +242,7 @@ internal sealed class LogSegmentSupply : IDisposable
         _changed();
     }
 
-    // The top of this thread's work: whatever went wrong is thrown at the log thread by its next TryTake.
+    // Stores an error for the log thread, whose next TryTake throws it.
     private void Fail(Exception error)
     {
         lock (_gate)

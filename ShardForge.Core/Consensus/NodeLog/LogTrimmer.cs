@@ -2,39 +2,41 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Gets rid of old segments: frees what nobody needs, and sees to it that a slow replica does not pin the disk (R30).</summary>
+/// <summary>Garbage collection of the node log: frees unneeded segments, and keeps a slow replica from pinning disk space (R30).</summary>
 /// <remarks>
-/// A segment may go when all that is needed in it has been dropped or lies durably further on: entries, the record that last told a
-/// replica's whole state, the ids of removed replicas. Segments go oldest first. What happens to old ones that are still needed:
+/// Segments are freed oldest first. A segment can go once its live records were dropped or durably copied to the end of the log. Live
+/// records are entries, each replica's latest state record, and the ids of removed replicas. An old segment that is still live is handled
+/// as follows:
 /// <code>
-/// only for states and ids           → they are written again, at once
-/// for entries, log over budget      → each time that a new segment is begun, for as many of the oldest as are over the budget:
-///   not asked before                → their replicas are asked to compact
-///   half of the log is needed, or less, or half of the segment
-///                                   → its entries are written again further on, a few with each batch
-///   more is needed                  → writing again would free too little: entries that are there only for members that are behind are given up
+/// only states and ids are live      → they are rewritten at once
+/// entries are live, log over budget → at each segment roll, for as many of the oldest segments as exceed the budget:
+///   first time                      → their replicas are asked to compact
+///   at most half of the log, or of the segment, is live
+///                                   → its entries are rewritten, a few with each batch
+///   more is live                    → rewriting would free too little, so entries kept only for lagging members are given up
 /// </code>
-/// So the log stays within its budget, or within twice what the replicas themselves need where that is more. Of segments with entries in
-/// them one goes for each that is begun, and more where little is needed in them: what is written again fills no more than half of a new
-/// one.
-/// <para>At a clean close little is needed, as a rule: that is written again in a fresh segment, so that the next start does not read what
-/// nobody needs.</para>
-/// <para>On the log thread only.</para></remarks>
+/// The log thus stays within its budget, or within twice what the replicas themselves need if that is more. Each roll frees one segment
+/// with entries, or several sparse ones; the rewritten entries fill at most half of the new segment.
+/// <para>At a clean close usually little is live. That is rewritten into a fresh segment, so that the next start has little to read.</para>
+/// <para>All of this runs on the log thread.</para>
+/// </remarks>
 internal sealed partial class LogWriter
 {
-    /// <summary>What is written again with one batch: callers wait behind it.</summary>
+    /// <summary>The most bytes of entries rewritten in one batch, since clients' writes wait behind them.</summary>
     private const int MovedBytesPerBatch = 512 * 1024;
 
-    /// <summary>Less than this is read again quickly; and what is written again at a close is no more.</summary>
+    /// <summary>
+    /// A log smaller than this is left as it is at close, because it recovers quickly. It is also the most that a close rewrites.
+    /// </summary>
     private const int CloseBytesMax = 1024 * 1024;
 
-    /// <summary>How often a close looks whether the next segment is ready.</summary>
+    /// <summary>How many times a close waits for the next segment to be ready.</summary>
     private const int CloseWaitsMax = 10;
 
     private readonly Dictionary<ReplicaId, LogSegment> _removedIds;
-    private readonly Queue<LogEntry> _moving = [];                          // to be written again; some may have been dropped meanwhile
-    private long _askedFor, _movedFor, _carriedFor;                         // numbers of segments: up to there it was done
-    private bool _leavesOld;                                                // the log closes, and has begun to write again what is needed
+    private readonly Queue<LogEntry> _moving = [];                          // entries to rewrite; some may be dropped meanwhile
+    private long _askedFor, _movedFor, _carriedFor;                         // the last segment for which each step was done
+    private bool _leavesOld;                                                // the log is closing and rewrites its live entries
 
     private void Trim()
     {
@@ -58,8 +60,8 @@ internal sealed partial class LogWriter
     }
 
     /// <summary>
-    /// Before a clean close, once all is written: where little of the log is needed, that is written again at its end, in the next segment
-    /// if this one is long, and the older ones go. True: there is more to write.
+    /// Shrinks the log before a clean close. If little is live, queues it for rewriting at the end of the log (in a new segment if the
+    /// current one is long), so that the older segments can be freed. Returns true if there is more to write.
     /// </summary>
     private bool TryLeaveOldSegments()
     {
@@ -85,7 +87,7 @@ internal sealed partial class LogWriter
         return true;
     }
 
-    // Into a small one, as in a fresh log, unless the next one was asked for before. Without it the start reads a little more.
+    // Rolls to a small segment, unless a larger one was already requested. If that fails, the next start just reads a little more.
     private bool TryRollForClose()
     {
         if (!_supply.IsWanted)
@@ -115,12 +117,12 @@ internal sealed partial class LogWriter
             left -= _segments[toGo].Bytes;
         Span<LogSegment> old = CollectionsMarshal.AsSpan(_segments)[..toGo];
         old = old[Move(old, isMostlyNeeded)..];
-        // What only waits for its turn to be written again is kept.
+        // Entries that are merely queued for rewriting are not given up.
         if (old.Length > 0)
             AskFor(old[^1].Number, givesUp: old[0].Number <= _askedFor && (isMostlyNeeded || _supply.IsDiskFull));
     }
 
-    /// <returns>How many of the segments go by that.</returns>
+    /// <returns>How many of the segments will be freed by rewriting their entries.</returns>
     private int Move(ReadOnlySpan<LogSegment> old, bool isMostlyNeeded)
     {
         long movedBytes = 0;
@@ -136,7 +138,7 @@ internal sealed partial class LogWriter
                 break;
             movedBytes += segment.LiveBytes;
             if (segment.Number <= _movedFor)
-                continue;                                                   // on its way
+                continue;                                                   // already queued
             _movedFor = segment.Number;
             NodeLogMessages.Rewriting(_options.Logger, _store.Directory, segment.LiveBytes, segment.Number);
             foreach (ReplicaLog replica in _log.AllReplicas())
@@ -157,7 +159,7 @@ internal sealed partial class LogWriter
             if (entry.IsDropped)
                 continue;
             bytes += entry.BodyBytes;
-            // Only this thread moves entries, so the place holds; and while it is not moved, its segment stays.
+            // Only this thread moves entries, so the position is stable, and the segment stays until the entry has moved.
             onDisk.Add(new LogReadRequest(entry, entry.Place, entry.Parts, entries.Count));
             entries.Add(entry);
         }
@@ -165,7 +167,7 @@ internal sealed partial class LogWriter
         LogSegmentReader.ReadEntries(onDisk, (at, payload) => entries[at].Owner.Rewrite(entries[at], payload));
     }
 
-    // With a full disk the reserve is for votes and for the marks that free segments.
+    // On a full disk, rewriting must not use the reserve, which is for votes and compaction marks.
     private bool HasRoomToMove(long bytes) =>
         RoomBytes is var room && (room == long.MaxValue || room - bytes - LogFormat.BlockBytes > CommandReserveBytes);
 
@@ -191,7 +193,7 @@ internal sealed partial class LogWriter
             _log.System.CarryRemovedIds(_removedIds.Keys);
     }
 
-    // Where each replica's state, and each removed id, was told last.
+    // Tracks which segment holds the latest state record of each replica and of each removed id.
     private void CountState(in PendingRecord record)
     {
         LogSegment segment = record.Place.Segment;

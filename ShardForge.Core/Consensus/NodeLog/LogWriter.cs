@@ -5,19 +5,19 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>The log thread: takes what waits, writes it as one batch, flushes once, tells the replicas.</summary>
+/// <summary>The log thread: takes the queued records, writes them as one batch with one fsync, and notifies the replicas.</summary>
 /// <remarks>
-/// Invariants: <c>durable</c> is the end of the last flushed batch and never goes back; a segment is left only when its last batch is
-/// durable, so the next batch's promise can always name all that is before it (R29).
-/// <para>Where many write, it lets more records come for a moment before it writes: <see cref="FlushPace"/>. Not for groups of one
-/// member: no answers travel there, and the writers would idle. There it waits for <see cref="ReturningWriters"/>.</para>
-/// <para>A write that meets a full disk is tried again; appends are refused meanwhile (R34). After any other error of a write, or one of a
-/// flush, nothing is written any more (R35): the kernel may have dropped the pages, and a second flush could succeed without them.</para>
+/// The durable position is the end of the last fsynced batch and never decreases. The log rolls to a new segment only when its last batch
+/// is durable, so each batch's promise can cover everything before it (R29).
+/// <para>With many writers, the thread pauses briefly to collect more records (<see cref="FlushPace"/>). Single-member groups send no
+/// responses that could be batched, so for them it waits for <see cref="ReturningWriters"/> instead.</para>
+/// <para>A write that finds the disk full is retried, and appends are refused meanwhile (R34). Any other write error, and any fsync error,
+/// stops the log (R35): the kernel may have dropped the dirty pages, and a second fsync could succeed without them.</para>
 /// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "Its thread disposes what it owns when it ends.")]
 internal sealed partial class LogWriter
 {
-    /// <summary>Of the reserve, so many parts; one of them is for compaction marks.</summary>
+    /// <summary>The reserve divided by this number is the share that only compaction marks may use.</summary>
     public const int MarksPart = 4;
 
     private const int CachedCountMin = 64 * 1024;
@@ -70,12 +70,12 @@ internal sealed partial class LogWriter
 
     public long RetainedBytes => Volatile.Read(ref _retainedBytes);
 
-    /// <summary>Bytes that can be written without asking the disk for more; without limit while it gives what is asked.</summary>
+    /// <summary>The bytes that can still be written on a full disk, or the maximum value while new segments can be allocated.</summary>
     public long RoomBytes => _isOutOfRoom ? 0 : _supply.IsDiskFull && _supply.ReadyBytes == 0
         ? Volatile.Read(ref _current).Bytes - Interlocked.Read(ref _offset) - _queue.WaitingBytes
         : long.MaxValue;
 
-    /// <summary>So much fits into a batch, and into every empty segment that follows.</summary>
+    /// <summary>The size limit of an atomic group of records, which must fit into one batch and into any later empty segment.</summary>
     public int JointBytesMax =>
         (int)Math.Min(BatchBytesMax - LogFormat.PromiseBytes, Math.Min(Volatile.Read(ref _current).Bytes, _options.SegmentBytes) / 4);
 
@@ -87,13 +87,13 @@ internal sealed partial class LogWriter
         }
         catch (OutOfMemoryException)
         {
-            // The system gives no thread, and the one of the supply runs already.
+            // No thread could be started. Stop the supply's thread, which is already running.
             _supply.Dispose();
             throw;
         }
     }
 
-    // The segment was made under other settings, perhaps: it says how far behind a torn batch's start recovery looks.
+    // The segment may have been created with other settings, and its header bounds how far recovery looks for a torn batch.
     private int BatchBytesMax => Math.Min(_options.BatchBytesMax, _current.BatchBytesMax);
 
     private void Run()
@@ -103,7 +103,7 @@ internal sealed partial class LogWriter
             WriteAll();
             if (_queue.State == GroupCommitState.Closing)
             {
-                // The next start reads what is left.
+                // Free what we can, because the next start reads every remaining segment.
                 _supply.FreeRest();
                 LogEndFile.Write(_store.Files, _store.Directory, _current.LogId, _durable);
             }
@@ -195,11 +195,11 @@ internal sealed partial class LogWriter
         Prepare();
     }
 
-    // Places what fits into the batch; the rest stays, each replica's in its order.
+    // Places the records that fit into the batch, and defers the rest in each replica's order. Returns true if the segment is full.
     private bool PlaceAll()
     {
         _batchNumber++;
-        // A record that is not cut fits into every empty segment, and into a batch.
+        // An unfragmented record must fit into a batch and into any empty segment.
         int fragmentBytes = (int)Math.Min(_options.FragmentBytes, Math.Min(_current.Bytes, BatchBytesMax) / 4), largeBytes = _options.LargeBytesPerBatch;
         bool endsInSegment = _current.Bytes - _offset <= BatchBytesMax, segmentIsFull = false;
         long reserved = _supply.IsDiskFull && _supply.ReadyBytes == 0 ? ReserveOf(_current) / MarksPart : 0;
@@ -220,7 +220,7 @@ internal sealed partial class LogWriter
                 continue;
             }
 
-            // With a full disk, what is left is for votes and for the marks that free segments (R34).
+            // On a full disk, the remaining space is for votes and for the compaction marks that free segments (R34).
             bool mayPlace = reserved == 0 || record.Kind != LogRecordKind.Entry || _batch.SegmentRoomBytes - record.BodyBytes > reserved;
             if (mayPlace && record.BodyBytes <= fragmentBytes && record.FragmentedBytes == 0)
             {
@@ -249,7 +249,7 @@ internal sealed partial class LogWriter
         return segmentIsFull;
     }
 
-    // R57: all of them, or all wait. False: they wait since the batch has no room.
+    // R57: places all of the records or defers them all. Returns false if they were deferred because the batch is full.
     private bool PlaceJoint(ReadOnlySpan<PendingRecord> records, long reserved)
     {
         long bytes = 0;
@@ -280,7 +280,7 @@ internal sealed partial class LogWriter
     {
         if (_hasEndFile)
         {
-            // R31: gone, durably, before the log grows behind the end that it tells.
+            // R31: the end file must be durably removed before the log grows past the position in it.
             LogEndFile.Remove(_store.Files, _store.Directory);
             _hasEndFile = false;
         }
@@ -294,8 +294,8 @@ internal sealed partial class LogWriter
         Volatile.Write(ref _durablePosition, _current.StartPosition + _offset);
     }
 
-    // A volume that writes elsewhere (see VolumeTraits) may be full here. Nothing was flushed and nobody was told, so the same batch is
-    // written again, whole, until there is room.
+    // On a copy-on-write volume (see VolumeTraits) even an overwrite can find the disk full. Nothing was fsynced or acknowledged, so the
+    // whole batch is retried until there is space.
     private void WriteOnceThereIsRoom(ReadOnlySpan<byte> bytes)
     {
         while (true)
@@ -323,7 +323,7 @@ internal sealed partial class LogWriter
         _isOutOfRoom = false;
     }
 
-    // What was placed is durable: counts, caches, and then, outside all locks, those who wait.
+    // The batch is durable: update the live counts and the cache, then complete the waiters outside all locks.
     private void Complete()
     {
         long bodyBytes = 0;
@@ -332,7 +332,7 @@ internal sealed partial class LogWriter
             bodyBytes += record.BodyBytes;
             CountState(record);
             record.Owner.OnDurable(record, _due);
-            // Configurations stay at hand: in the queue one would hold up all that came after it.
+            // Configuration entries are never evicted, so one in this queue would block the eviction of all later entries.
             if (record is { Kind: LogRecordKind.Entry, Entry: { IsDropped: false, Kind: not RaftEntryKind.Configuration } entry })
                 _cached.Enqueue(entry);
         }
@@ -348,14 +348,14 @@ internal sealed partial class LogWriter
 
     private void EvictOld()
     {
-        // The flags may be old by a moment: then it stays for the next look.
+        // The flags are read without the lock. A stale value only postpones an eviction.
         while (_cached.TryPeek(out LogEntry? entry) && (entry.IsDropped || !entry.IsCached || _log.CachedBytes > _options.CacheBytesMax))
         {
             _cached.Dequeue();
             entry.Owner.Evict(entry);
         }
 
-        // Behind an entry that stays, those without bytes would pile up.
+        // Prune the queue, because evicted entries pile up behind one that stays cached.
         if (_cached.Count < _cachedCountMax)
             return;
         LogEntry[] kept = [.. _cached.Where(static entry => entry is { IsDropped: false, IsCached: true })];
@@ -365,11 +365,11 @@ internal sealed partial class LogWriter
         _cachedCountMax = Math.Max(CachedCountMin, 2 * kept.Length);
     }
 
-    // R29: a batch of nothing but a promise covers the batch before it, which no later one would while the log is idle.
+    // R29: an idle log writes an empty batch, whose promise confirms that the last real batch is durable.
     private void WriteIdlePromise()
     {
         _owesPromise = false;
-        // On a full disk the last of the reserve is for what frees segments; the batch before stays without a promise until then.
+        // On a full disk the end of the reserve is for records that free segments, so the last batch stays unconfirmed for now.
         if (RoomBytes - LogFormat.BlockBytes < CommandReserveBytes / MarksPart)
             return;
         if (_current.Bytes - _offset < LogFormat.BlockBytes && !TryRoll())
@@ -388,16 +388,16 @@ internal sealed partial class LogWriter
         Invariant.Require(next.Number == _current.Number + 1);
         _segments.Add(next);
         Volatile.Write(ref _current, next);
-        // What is durable stays the end of the segment before: the first promise here names it, and so covers that segment's last batch.
+        // The durable position stays at the end of the previous segment, so the first promise here covers that segment's last batch.
         Interlocked.Exchange(ref _offset, LogFormat.HeaderBytes);
         OnRolled();
-        // Who listens may have ended before the log does.
+        // Listeners may have been disposed before the log closes.
         if (_queue.State == GroupCommitState.Open)
             _log.TellSegmentBegan(next.Number);
         return true;
     }
 
-    // The next segment is asked for when a quarter of this one is used, so that it is ready in time, and that a full disk is known early.
+    // Requests the next segment when a quarter of this one is used, so that it is ready in time and a full disk is noticed early.
     private void Prepare()
     {
         if (_offset > _current.Bytes / 4 && !_supply.IsWanted)

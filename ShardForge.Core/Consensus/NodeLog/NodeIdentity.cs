@@ -4,14 +4,15 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Whose data directory it is (R38): the file <c>node</c>.</summary>
+/// <summary>The file <c>node</c>, which records the node, cluster and storage engine to which a data directory belongs (R38).</summary>
 /// <remarks><code>
 /// node | magic 8 | version 4 | crc 4 | instance id 16 | cluster id 16 | open count 8 | node id | cluster name | engine |
-/// text | length 2 | UTF-8 |                            little-endian; crc: CRC-32C of all but itself; ids big-endian
+/// text | length 2 | UTF-8 |                            little-endian; crc: CRC-32C of all other fields; ids big-endian
 /// </code>
-/// Replaced as a whole: written beside, flushed, renamed, directory flushed. Versions of the format: 1 (this one).
-/// <para>The instance id is random and as old as the directory; the open count rises durably with each open, before the node says anything
-/// to others. So peers notice a directory that is a copy, or older than one they knew.</para></remarks>
+/// The file is replaced atomically: write a temporary file, fsync, rename, and fsync the directory. The only format version is 1.
+/// <para>The instance id is chosen at random when the directory is created. The open count is durably incremented at each open, before the
+/// node contacts others. Together they let peers detect a copied or rolled-back directory.</para>
+/// </remarks>
 internal sealed record NodeIdentity
 {
     private const string Name = "node", NewName = "node.new";
@@ -22,7 +23,7 @@ internal sealed record NodeIdentity
 
     public required string ClusterName { get; init; }
 
-    /// <summary>Name of the storage engine that the shards' files are of.</summary>
+    /// <summary>The name of the storage engine that wrote the shards' files.</summary>
     public required string Engine { get; init; }
 
     public required Guid InstanceId { get; init; }
@@ -32,8 +33,8 @@ internal sealed record NodeIdentity
 
     public long OpenCount { get; init; }
 
-    /// <summary>Null: the directory has no identity yet.</summary>
-    /// <exception cref="CorruptionException">The file is damaged.</exception>
+    /// <summary>Reads the identity, or returns null if the directory has none yet.</summary>
+    /// <exception cref="CorruptionException">The file is corrupt.</exception>
     /// <exception cref="ConfigurationException">The file has a newer format.</exception>
     public static NodeIdentity? Read(IFileSystem files, string dataDirectory)
     {
@@ -66,7 +67,7 @@ internal sealed record NodeIdentity
         };
     }
 
-    /// <summary>Refuses a directory that is somebody else's. Nothing is changed.</summary>
+    /// <summary>Throws if the directory belongs to another node, cluster or storage engine.</summary>
     public void Check(string dataDirectory, string nodeId, string clusterName, string engine)
     {
         if (!string.Equals(NodeId, nodeId, StringComparison.Ordinal))
@@ -80,7 +81,7 @@ internal sealed record NodeIdentity
                 "StorageEngine", $"{dataDirectory} was written by engine {Engine}; the setting is {engine}. Nothing was changed.");
     }
 
-    /// <summary>Makes this the directory's identity; durable when it returns.</summary>
+    /// <summary>Durably replaces the directory's identity file with this identity.</summary>
     public void Write(IFileSystem files, string dataDirectory)
     {
         byte[] nodeId = Text(NodeId), clusterName = Text(ClusterName), engine = Text(Engine);
@@ -115,14 +116,14 @@ internal sealed record NodeIdentity
         byte[] bytes = Encoding.UTF8.GetBytes(text);
         return bytes.Length <= TextBytesMax
             ? bytes
-            : throw new ConfigurationException("NodeId", $"{text[..40]}… has {bytes.Length:N0} bytes; allowed are {TextBytesMax:N0}.");
+            : throw new ConfigurationException("NodeId", $"{text[..40]}… has {bytes.Length:N0} bytes; the limit is {TextBytesMax:N0}.");
     }
 
     private static string ReadText(ref ReadOnlySpan<byte> rest, string path)
     {
         int bytes = rest.Length >= 2 ? BinaryPrimitives.ReadUInt16LittleEndian(rest) : int.MaxValue - 2;
         if (rest.Length < 2 + bytes)
-            throw new CorruptionException(path, HeadBytes, "the file ends inside a text.");
+            throw new CorruptionException(path, HeadBytes, "the file ends inside a string.");
         string text = Encoding.UTF8.GetString(rest.Slice(2, bytes));
         rest = rest[(2 + bytes)..];
         return text;

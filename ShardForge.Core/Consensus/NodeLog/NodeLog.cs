@@ -4,23 +4,21 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>The durable log of all groups of a node: one sequence of records, one write and one flush for all that waits.</summary>
+/// <summary>The write-ahead log that all Raft groups of a node share: one sequence of records, written with group commit.</summary>
 /// <remarks>
-/// The path of a record: <see cref="ReplicaLog"/> (decides, in memory) → <see cref="GroupCommit"/> (waits) → <see cref="LogWriter"/> (the
-/// log thread) →
-/// <see cref="LogBatch"/> (layout) → disk. Back: <see cref="LogSegmentReader"/>, and at open <see cref="LogRecovery"/>,
-/// <see cref="RecoveredReplica"/>,
-/// <see cref="LogRepair"/>. Files: <see cref="LogSegmentStore"/>, prepared by <see cref="LogSegmentSupply"/>, freed by what LogTrimmer.cs
-/// decides. Formats:
-/// <see cref="LogFormat"/>, <see cref="LogBody"/>, <see cref="LogEndFile"/>.
-/// <para>Durable is what a flush covered: a waiter completes after the flush of the batch that has its record, and not otherwise.</para>
-/// <para>Threads: calls from any; the log thread; one thread that prepares and frees segments. Lock order: replicas, one replica, queue. No
-/// I/O and no waiter's code under any of them.</para>
+/// A record passes through <see cref="ReplicaLog"/> (state in memory), <see cref="GroupCommit"/> (the queue), <see cref="LogWriter"/> (the
+/// log thread) and <see cref="LogBatch"/> (layout) to the disk. <see cref="LogSegmentReader"/> reads entries back. At open,
+/// <see cref="LogRecovery"/>, <see cref="RecoveredReplica"/> and <see cref="LogRepair"/> recover the log. <see cref="LogSegmentStore"/> and
+/// <see cref="LogSegmentSupply"/> manage the files, and LogTrimmer.cs decides when to free them. The formats are in
+/// <see cref="LogFormat"/>, <see cref="LogBody"/> and <see cref="LogEndFile"/>.
+/// <para>A waiter succeeds only after the fsync of the batch that holds its record.</para>
+/// <para>Any thread may call the log. It owns the log thread and a thread that prepares and frees segments. The lock order is the replica
+/// table, a replica, then the queue. No I/O and no waiter's continuation runs under these locks.</para>
 /// </remarks>
 [SuppressMessage("Design", "MA0049", Justification = "The entry type of a folder has the folder's name.")]
 internal sealed class NodeLog : INodeLog
 {
-    /// <summary>Longest descriptor of a replica.</summary>
+    /// <summary>The maximum size of a replica's descriptor.</summary>
     public const int DescriptorBytesMax = 64 * 1024;
 
     private readonly Lock _gate = new();
@@ -52,7 +50,10 @@ internal sealed class NodeLog : INodeLog
 
     public event Action<Exception>? Failed;
 
-    /// <summary>The log goes on in another segment; all of the one before is durable. On the log thread: must be quick.</summary>
+    /// <summary>
+    /// Raised with the new segment's number when the log rolls; the previous segment is durable. Handlers run on the log thread and must be
+    /// quick.
+    /// </summary>
     public event Action<long>? SegmentBegan;
 
     public IReadOnlyCollection<IReplicaLog> Replicas
@@ -68,33 +69,33 @@ internal sealed class NodeLog : INodeLog
 
     public long RetainedBytes => _writer.RetainedBytes;
 
-    /// <summary>Flushes since the open.</summary>
+    /// <summary>The number of fsyncs since the log was opened.</summary>
     public long FlushCount => _writer.FlushCount;
 
     /// <summary>
-    /// Whether commands are admitted (R34): false while the disk is full and only the reserve is left, which is for votes, configurations
-    /// and what frees segments. Appends of commands then throw <see cref="OverloadedException"/>.
+    /// Whether commands are admitted (R34). This is false when the disk is full and little more than the reserve is left, which is for
+    /// votes, configurations and compaction marks. Appending a command then throws <see cref="OverloadedException"/>.
     /// </summary>
-    public bool HasRoom => _writer.RoomBytes > 2 * _writer.CommandReserveBytes;   // before an append is refused
+    public bool HasRoom => _writer.RoomBytes > 2 * _writer.CommandReserveBytes;   // turns false before appends are refused
 
-    /// <summary>As <see cref="IReplicaLog.HasRoomForElections"/>.</summary>
+    /// <inheritdoc cref="IReplicaLog.HasRoomForElections"/>
     public bool HasRoomForElections => _writer.RoomBytes > _writer.CommandReserveBytes / 2;
 
-    /// <summary>Most bytes of records that can be promised one batch (R57). It grows with the segments.</summary>
+    /// <summary>The size limit of records that must share one batch (R57). It grows with the segment size.</summary>
     public int JointBytesMax => _writer.JointBytesMax;
 
     public Exception? Failure => _queue.Failure;
 
     public long CachedBytes => Interlocked.Read(ref _cachedBytes);
 
-    /// <summary>Stands for the node itself: records that belong to no replica.</summary>
+    /// <summary>A pseudo-replica that owns the records that belong to the node rather than to a replica.</summary>
     public ReplicaLog System { get; }
 
-    /// <summary>Recovers the log in a directory, or begins one. Blocks.</summary>
-    /// <param name="files">Where it lies; one in memory for a node without a data directory.</param>
-    /// <param name="directory">Its own directory, created where missing.</param>
-    /// <param name="options">Null: the defaults.</param>
-    /// <exception cref="CorruptionException">Something durable is missing or damaged. Nothing on disk was changed.</exception>
+    /// <summary>Recovers the log in a directory, or creates a new one. Does blocking file I/O.</summary>
+    /// <param name="files">The file system, which is in memory for a node without a data directory.</param>
+    /// <param name="directory">The log's directory, which is created if necessary.</param>
+    /// <param name="options">The options, or null for the defaults.</param>
+    /// <exception cref="CorruptionException">Durable data is missing or corrupt. Nothing on disk was changed.</exception>
     /// <exception cref="ConfigurationException">The log has a newer format. Nothing on disk was changed.</exception>
     public static NodeLog Open(IFileSystem files, string directory, NodeLogOptions? options = null)
     {
@@ -106,7 +107,7 @@ internal sealed class NodeLog : INodeLog
         if (recovered is not null && options.MustBeFresh && (recovered.Replicas.Any() || recovered.RemovedIds.Count > 0))
         {
             recovered.Dispose();
-            throw new CorruptionException(directory, 0, "the log has replicas, and the file that says which node they belong to is gone.");
+            throw new CorruptionException(directory, 0, "the log has replicas, but the node's identity file is gone.");
         }
 
         if (recovered is null)
@@ -175,7 +176,7 @@ internal sealed class NodeLog : INodeLog
         }
     }
 
-    /// <summary>Writes what waits, tells the end of the log in its file, closes. Waits for the log thread.</summary>
+    /// <summary>Closes the log cleanly: writes the queued records and the end file, and waits for the log thread.</summary>
     public async ValueTask DisposeAsync()
     {
         _queue.End(GroupCommitState.Closing);
@@ -183,23 +184,25 @@ internal sealed class NodeLog : INodeLog
         FailWaiters(new ObjectDisposedException(nameof(NodeLog)));
     }
 
-    /// <summary>Stops without a goodbye, as a killed process would: what waits is not written, and its waiters learn that the outcome is
-    /// unknown.</summary>
+    /// <summary>
+    /// Stops the log as if the process were killed. Queued records are not written, and their waiters learn that the outcome is unknown.
+    /// </summary>
     public async ValueTask KillAsync()
     {
         _queue.End(GroupCommitState.Killed);
         await _writer.Ended.ConfigureAwait(false);
         IOException killed = new(
-            $"The node log in {_directory} was stopped. Whether what was not durable yet will be found again is unknown.");
+            $"The node log in {_directory} was stopped. Writes that were not durable yet may or may not have been stored.");
         _queue.Fail(killed);
         FailWaiters(killed);
     }
 
-    /// <summary>R35: the log stops for good.</summary>
+    /// <summary>Stops the log after an I/O error, and fails all waiters (R35).</summary>
     public void Fail(Exception error)
     {
         IOException failure = new(
-            $"The node log in {_directory} stopped: {error.Message} What was not durable yet may or may not be found again.", error);
+            $"The node log in {_directory} stopped: {error.Message} Writes that were not durable yet may or may not have been stored.",
+            error);
         _queue.Fail(failure);
         NodeLogMessages.Stopped(_logger, _directory, error);
         FailWaiters(failure);
@@ -208,8 +211,10 @@ internal sealed class NodeLog : INodeLog
 
     public void Send(ReadOnlySpan<PendingRecord> records, bool isOwn = false) => _queue.Add(records, isOwn);
 
-    /// <summary>R34: refuses what would use the reserve of a full disk: commands all of it, votes and the like the last quarter, which is
-    /// for the marks that free segments.</summary>
+    /// <summary>
+    /// Throws if a write would use the reserve of a full disk (R34). Commands may use none of the reserve. Votes and similar records may
+    /// use all but the last quarter, which is for compaction marks.
+    /// </summary>
     public void CheckRoom(bool isForCommands, long bytes)
     {
         long room = _writer.RoomBytes;
@@ -251,7 +256,7 @@ internal sealed class NodeLog : INodeLog
             options.BatchBytesMax)).Dispose();
     }
 
-    // A listener's error is its own: the log goes on, or stops for the reason it had.
+    // Raises an event. A handler's exception is logged and does not affect the log.
     private void Tell<T>(Action<T>? listeners, T what)
     {
         try
@@ -280,7 +285,7 @@ internal sealed class NodeLog : INodeLog
         foreach (TaskCompletionSource waiter in waiters)
         {
             waiter.TrySetException(failure);
-            _ = waiter.Task.Exception;                                      // seen, also where a cancelled caller does not look any more
+            _ = waiter.Task.Exception;                                      // observe it, in case the caller was cancelled
         }
     }
 }

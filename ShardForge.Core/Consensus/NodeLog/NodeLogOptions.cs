@@ -4,86 +4,95 @@ using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Settings of a node log. Sizes of segments are stored in them, so all may change from one open to the next.</summary>
+/// <summary>The settings of a node log. Each segment stores its own sizes, so every setting may change between runs.</summary>
 internal sealed record NodeLogOptions
 {
-    /// <summary>For the names of the log's threads and log lines.</summary>
+    /// <summary>The node's name, for thread names and log messages.</summary>
     public string NodeName { get; init; } = "node";
 
-    /// <summary>Size of a segment. Default 16 MiB.</summary>
+    /// <summary>The size of a segment. The default is 16 MiB.</summary>
     public int SegmentBytes { get; init; } = 16 * 1024 * 1024;
 
     /// <summary>
-    /// Size of a fresh log's first segment; each next one is twice as large, up to <see cref="SegmentBytes"/>. A segment is filled with
-    /// zeros before it is used, and a node that has little to say should not wait for 16 MiB of them. Default 1 MiB.
+    /// The size of a new log's first segment. Each further segment doubles, up to <see cref="SegmentBytes"/>, so that a new node need not
+    /// wait for a full-size segment to be filled with zeros. The default is 1 MiB.
     /// </summary>
     public int FirstSegmentBytes { get; init; } = 1024 * 1024;
 
-    /// <summary>Most bytes in one batch, i.e. for one write and flush. Default 4 MiB.</summary>
+    /// <summary>The size limit of a batch, which is one write and one fsync. The default is 4 MiB.</summary>
     public int BatchBytesMax { get; init; } = 4 * 1024 * 1024;
 
-    /// <summary>A longer record is cut into parts of this size (R36); a quarter of the segment where that is less. Default 256
-    /// KiB.</summary>
+    /// <summary>
+    /// Longer records are split into fragments of this size, or of a quarter of the segment if that is less (R36). The default is 256 KiB.
+    /// </summary>
     public int FragmentBytes { get; init; } = 256 * 1024;
 
-    /// <summary>Most bytes of long records in one batch, so that they do not hold up everybody's flush. Default 1 MiB.</summary>
+    /// <summary>The most bytes of fragments in one batch, so that long records do not delay other writers. The default is 1 MiB.</summary>
     public int LargeBytesPerBatch { get; init; } = 1024 * 1024;
 
     /// <summary>
-    /// Over it the replicas that hold back the oldest segment are asked to compact, and in the end are written again further on (R30).
-    /// Until then every segment is a new one, and its zeros cost as much writing as what comes after them. Default 64 MiB.
+    /// The log's size budget. Above it, the replicas that hold the oldest segment are asked to compact, and their entries are eventually
+    /// rewritten (R30). A larger budget delays recycling, and filling new segments with zeros doubles the bytes written. The default is 64
+    /// MiB.
     /// </summary>
     public long RetainedBytesMax { get; init; } = 64L * 1024 * 1024;
 
-    /// <summary>On top of <see cref="RetainedBytesMax"/>, for each replica: to make a state durable is worth it for so much log. Default
-    /// 0.</summary>
+    /// <summary>
+    /// An addition to <see cref="RetainedBytesMax"/> for each replica: the amount of log that justifies flushing its state. The default is
+    /// 0.
+    /// </summary>
     public long RetainedBytesPerReplica { get; init; }
 
-    /// <summary>Entries kept in memory for readers, in bytes; those that are not durable come on top. Default 4 MiB.</summary>
+    /// <summary>
+    /// The size of the cache of entry payloads, in bytes. Entries that are not durable yet are kept even above it. The default is 4 MiB.
+    /// </summary>
     public long CacheBytesMax { get; init; } = 4L * 1024 * 1024;
 
-    /// <summary>Room that commands may not use when the disk is full; a quarter of the segment where that is less (R34). Default 4
-    /// MiB.</summary>
+    /// <summary>
+    /// The log space that commands may not use when the disk is full, at most a quarter of the segment (R34). The default is 4 MiB.
+    /// </summary>
     public int ReserveBytes { get; init; } = 4 * 1024 * 1024;
 
-    /// <summary>How long nothing must have been appended for the log to count as idle (R29); <see cref="Timeout.InfiniteTimeSpan"/>: never.
-    /// Default 10 ms.</summary>
+    /// <summary>
+    /// The time without appends after which the log confirms its last batch with an empty one (R29), or
+    /// <see cref="Timeout.InfiniteTimeSpan"/> for never. The default is 10 ms.
+    /// </summary>
     public TimeSpan IdleDelay { get; init; } = TimeSpan.FromMilliseconds(10);
 
-    /// <summary>How long, at least, a busy log lets more records come before a write; see <see cref="FlushPace"/>. Default 100
-    /// us.</summary>
+    /// <summary>The shortest pause in which a busy log collects more records; see <see cref="FlushPace"/>. The default is 100 µs.</summary>
     public TimeSpan GatherPause { get; init; } = TimeSpan.FromMicroseconds(100);
 
-    /// <summary>How long after a full disk the next try to get room comes. Default 100 ms.</summary>
+    /// <summary>The delay before a write is retried on a full disk. The default is 100 ms.</summary>
     public TimeSpan FullDiskRetryDelay { get; init; } = TimeSpan.FromMilliseconds(100);
 
-    /// <summary>Whether segments are made ready by a thread of their own. Off for tests that need one order of file operations.</summary>
+    /// <summary>
+    /// Whether a separate thread prepares segments. Tests that need a deterministic order of file operations turn this off.
+    /// </summary>
     public bool PreparesInBackground { get; init; } = true;
 
-    /// <summary>Whether a log must be there already: a data directory that was in use and has no log has lost it.</summary>
+    /// <summary>Whether a missing log is corruption, as it is in a data directory that was used before.</summary>
     public bool MustExist { get; init; }
 
-    /// <summary>Whether a log that is there must have no replica: a data directory without an identity that has replicas has lost
-    /// it.</summary>
+    /// <summary>Whether existing replicas are corruption, as they are in a data directory without an identity file.</summary>
     public bool MustBeFresh { get; init; }
 
-    /// <summary>Id of a fresh log; null: a random one. Part of every checksum.</summary>
+    /// <summary>The id of a new log, or null for a random one. The id is part of every checksum.</summary>
     public Guid? NewLogId { get; init; }
 
-    /// <summary>Room that the data directory keeps for a full disk (R34), see <see cref="DiskReserve"/>; 0: none. Default 0.</summary>
+    /// <summary>The size of the data directory's <see cref="DiskReserve"/> (R34). The default is 0, which means no reserve.</summary>
     public long DiskReserveBytes { get; init; }
 
-    /// <summary>Told, on any thread, each time that a segment could not be made since the disk is full.</summary>
+    /// <summary>Called on any thread whenever a write or the creation of a segment finds the disk full.</summary>
     public Action? DiskIsFull { get; init; }
 
     public ILogger Logger { get; init; } = NullLogger.Instance;
 
     public NodeInstruments Instruments { get; init; } = NodeInstruments.None;
 
-    /// <summary>Least size of a segment: header, and room for a few blocks.</summary>
+    /// <summary>The minimum segment size: a header and a few blocks.</summary>
     public const int SegmentBytesMin = 16 * LogFormat.BlockBytes;
 
-    /// <summary>For a node without a data directory: what the log retains is memory.</summary>
+    /// <summary>The options for a node without a data directory, whose log takes up memory.</summary>
     public static NodeLogOptions InMemory { get; } = new()
     {
         SegmentBytes = 4 * 1024 * 1024,
@@ -102,7 +111,7 @@ internal sealed record NodeLogOptions
         Check(nameof(LargeBytesPerBatch), LargeBytesPerBatch, 1024, int.MaxValue);
         if (SegmentBytes % LogFormat.BlockBytes != 0 || FirstSegmentBytes % LogFormat.BlockBytes != 0)
             throw new ConfigurationException(
-                nameof(SegmentBytes), $"Sizes of segments are multiples of {LogFormat.BlockBytes:N0}: {SegmentBytes:N0} and "
+                nameof(SegmentBytes), $"Segment sizes must be multiples of {LogFormat.BlockBytes:N0}: {SegmentBytes:N0} and "
                 + $"{FirstSegmentBytes:N0} are not.");
         return this;
     }
@@ -110,6 +119,6 @@ internal sealed record NodeLogOptions
     private static void Check(string name, long value, long least, long most)
     {
         if (value < least || value > most)
-            throw new ConfigurationException(name, $"{name} is {value:N0}; allowed are {least:N0} to {most:N0}.");
+            throw new ConfigurationException(name, $"{name} is {value:N0}, but must be from {least:N0} to {most:N0}.");
     }
 }

@@ -2,14 +2,15 @@ using System.Buffers;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>One replica as recovery puts it together, record by record.</summary>
+/// <summary>Rebuilds one replica's log state from its records during recovery.</summary>
 /// <remarks>
-/// The log may begin in the middle of a replica's life: what is older was dropped, or stands further on as carried state and rewritten
-/// entries. So until its state is told, a replica's first index is unknown, and holes may be filled later. At the end there must be none.
+/// The node log may start in the middle of a replica's life, because older records were dropped or copied further on as carried state and
+/// rewritten entries. Until a state record is found, the first index is unknown, and gaps may still be filled. No gap may remain at the
+/// end.
 /// </remarks>
 internal sealed class RecoveredReplica(ReplicaId replica)
 {
-    private bool _isTold;                                                   // created or carried: the state is whole
+    private bool _isTold;                                                   // a creation or carried-state record was found
     private long? _last;
     private LogFragments? _fragments;
 
@@ -37,7 +38,7 @@ internal sealed class RecoveredReplica(ReplicaId replica)
 
     public Dictionary<long, RecoveredEntry> Entries { get; } = [];
 
-    /// <summary>Takes a record in. <see cref="CorruptionException"/> where it does not follow from those before it.</summary>
+    /// <summary>Replays a record. Throws <see cref="CorruptionException"/> if it contradicts the earlier ones.</summary>
     public void Apply(in LogRecordView record, LogPlace place)
     {
         if (record.Kind == LogRecordKind.Fragment)
@@ -46,18 +47,18 @@ internal sealed class RecoveredReplica(ReplicaId replica)
             return;
         }
 
-        // A record between the parts of another means that the rest of those was cut off: they are void (R29).
+        // A whole record after some fragments means that the remaining fragments were lost in a crash, so discard them (R29).
         _fragments = null;
         Apply(record.Kind, record.Body, place, parts: null);
     }
 
-    /// <summary>At the end of the log: nothing may be missing.</summary>
+    /// <summary>Checks, after the last record, that the state and all entries were found.</summary>
     public void Complete(string directory)
     {
         if (IsRemoved)
             return;
         if (!_isTold)
-            throw new CorruptionException(directory, 0, $"the log has records of replica {replica}, and none that tells its state.");
+            throw new CorruptionException(directory, 0, $"the log has records of replica {replica}, but no record of its state.");
         for (long index = CompactedIndex + 1; index <= LastIndex; index++)
         {
             if (!Entries.ContainsKey(index))
@@ -67,7 +68,7 @@ internal sealed class RecoveredReplica(ReplicaId replica)
 
         if (LastIndex > CompactedIndex && Entries[LastIndex].Term > Term)
             throw new CorruptionException(
-                directory, 0, $"the last entry of replica {replica} has term {Entries[LastIndex].Term}, its hard state {Term}.");
+                directory, 0, $"the last entry of replica {replica} has term {Entries[LastIndex].Term}, above the replica's term {Term}.");
     }
 
     private static CorruptionException Wrong(LogPlace place, string reason) => new(place.Segment.Path, place.Offset, reason);
@@ -75,14 +76,14 @@ internal sealed class RecoveredReplica(ReplicaId replica)
     private void ApplyFragment(in LogRecordView record, LogPlace place)
     {
         if (!LogBody.TryReadFragment(record.Body, out int totalBytes, out int at, out LogRecordKind kind))
-            throw Wrong(place, $"a part of a record of {replica} cannot be read.");
+            throw Wrong(place, $"a fragment of a record of {replica} cannot be read.");
         ReadOnlySpan<byte> part = record.Body[LogFormat.FragmentHeadBytes..];
         if (at == 0)
             _fragments = new LogFragments(totalBytes, kind);
         else if (_fragments is null && _last is null && !_isTold)
-            return;                                                         // its beginning was dropped with an older segment
+            return;                                                         // the first fragment was in a freed segment
         if (_fragments is null || !_fragments.TryAdd(totalBytes, at, kind, part, place))
-            throw Wrong(place, $"a part at {at:N0} of a record of {replica} does not follow the part before it.");
+            throw Wrong(place, $"the fragment at byte {at:N0} of a record of {replica} does not follow the previous one.");
         if (!_fragments.IsComplete)
             return;
         LogFragments whole = _fragments;
@@ -154,14 +155,14 @@ internal sealed class RecoveredReplica(ReplicaId replica)
     {
         if (kind == LogRecordKind.RewrittenEntry)
         {
-            // R30: fills its index, never truncates; at or below the mark nobody needs it.
+            // R30: a rewritten entry fills its index and never truncates. At or below the compaction mark it is obsolete.
             if (index <= CompactedIndex)
                 return;
             if (Entries.TryGetValue(index, out RecoveredEntry there) && there.Term != entry.Term)
                 throw Wrong(entry.Place, $"entry {index} of replica {replica} was rewritten with term {entry.Term}; it has {there.Term}.");
             if (_isTold && index > LastIndex)
-                throw Wrong(entry.Place, $"entry {index} of replica {replica} was rewritten behind the end {LastIndex} of its log.");
-            // It says nothing about where the log ends: later entries may have been rewritten later still.
+                throw Wrong(entry.Place, $"entry {index} of replica {replica} was rewritten after the end {LastIndex} of its log.");
+            // A rewritten entry does not reveal the last index, because later entries may be rewritten further on.
         }
         else
         {
@@ -173,7 +174,7 @@ internal sealed class RecoveredReplica(ReplicaId replica)
         Entries[index] = entry;
     }
 
-    // R30: the highest term counts, and a vote in it is never cleared.
+    // R30: the highest term wins, and a vote in that term is never cleared.
     private void RaiseHardState(Term term, ReplicaId votedFor, LogPlace place)
     {
         if (term < Term)
@@ -188,7 +189,7 @@ internal sealed class RecoveredReplica(ReplicaId replica)
     private void Truncate(long lastKept, LogPlace place)
     {
         if (lastKept < CompactedIndex)
-            throw Wrong(place, $"replica {replica} is cut back to {lastKept}, below its compaction mark {CompactedIndex}.");
+            throw Wrong(place, $"replica {replica} is truncated to {lastKept}, below its compaction mark {CompactedIndex}.");
         for (long index = lastKept + 1; index <= _last; index++)
             Entries.Remove(index);
         _last = lastKept;
@@ -228,7 +229,7 @@ internal sealed class RecoveredReplica(ReplicaId replica)
         CompactedTerm = term;
         CompactedConfiguration = configuration;
         Generation = generation;
-        // A tail that was kept may stand further on; where it ends is not known before the state is told.
+        // If the tail was kept, it may have been rewritten further on, so the last index stays as it is.
         if (!keepsTail)
             _last = index;
     }
@@ -267,11 +268,11 @@ internal sealed class RecoveredReplica(ReplicaId replica)
     }
 }
 
-/// <summary>An entry that recovery found.</summary>
+/// <summary>An entry found during recovery, with its disk position.</summary>
 internal readonly record struct RecoveredEntry(
     Term Term, RaftEntryKind Kind, int PayloadBytes, LogPlace Place, LogPlace[]? Parts, byte[]? Configuration);
 
-/// <summary>Parts of one record, put together.</summary>
+/// <summary>Reassembles the fragments of one record.</summary>
 internal sealed class LogFragments(int totalBytes, LogRecordKind kind)
 {
     private readonly ArrayBufferWriter<byte> _body = new();

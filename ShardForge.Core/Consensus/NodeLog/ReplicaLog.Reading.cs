@@ -1,9 +1,9 @@
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Reading: recent entries from memory, others from segments, which are pinned meanwhile.</summary>
+/// <summary>The read path: recent entries come from the cache, and others from segments, which are pinned during the read.</summary>
 internal sealed partial class ReplicaLog
 {
-    private long _letGoIndex;               // applied entries only, which are never cut off
+    private long _letGoIndex;               // evicted up to here; only applied entries, which are never truncated
 
     public ReplicaLogLease Read(LogIndex first, LogIndex last, long bytesMax)
     {
@@ -22,7 +22,7 @@ internal sealed partial class ReplicaLog
                     (onDisk ??= []).Add(new LogReadRequest(entry, entry.Place, entry.Parts, i));
             }
 
-            // Pinned under the lock: while an entry is here, its segment cannot have gone.
+            // Pin under the lock: while an entry is in the log, its segment cannot have been freed.
             if (onDisk is not null)
                 Pin(onDisk, static segment => segment.Pin());
         }
@@ -69,7 +69,7 @@ internal sealed partial class ReplicaLog
         CheckUsableLocked();
         if (first.Value <= _compactedIndex || last.Value > _lastIndex || first > last)
             throw new ArgumentOutOfRangeException(
-                nameof(first), $"{first} to {last}", $"The log of {Replica} has {_compactedIndex + 1} to {_lastIndex}.");
+                nameof(first), $"{first} to {last}", $"The log of {Replica} has entries {_compactedIndex + 1} to {_lastIndex}.");
     }
 
     private static void Pin(List<LogReadRequest> requests, Action<LogSegment> pin)
@@ -95,7 +95,7 @@ internal sealed partial class ReplicaLog
         return count;
     }
 
-    // The bytes are shared with the log or were read for this lease; the collector frees them.
+    // The payloads are shared with the log or were allocated for this read, so there is nothing to release.
     private sealed class Lease(LogIndex first, ReplicaLogEntry[] entries) : ReplicaLogLease
     {
         public override LogIndex First => first;

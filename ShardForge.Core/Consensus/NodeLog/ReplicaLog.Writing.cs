@@ -1,19 +1,24 @@
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>What the log thread does with a replica: makes records count once they are durable, carries and rewrites old ones.</summary>
+/// <summary>The log thread's side of a replica: publishes records once they are durable, and rewrites old ones to free segments.</summary>
 internal sealed partial class ReplicaLog
 {
     private long _sentGeneration = 1;
     private bool _isCarried;
     private long _toldTicket;               // log thread only
 
-    /// <summary>Where the record that last told the whole state lies. Log thread only.</summary>
+    /// <summary>The segment with the replica's latest state record. Only the log thread uses this.</summary>
     public LogSegment? StateSegment { get; set; }
 
-    /// <summary>Number of the batch in which a record of this replica had to wait, so its later ones wait too. Log thread only.</summary>
+    /// <summary>
+    /// The number of the last batch that deferred a record of this replica, and must therefore defer its later ones. Only the log thread
+    /// uses this.
+    /// </summary>
     public long DeferredIn { get; set; }
 
-    /// <summary>A record is durable. Waiters that are due are added, not completed.</summary>
+    /// <summary>
+    /// Publishes a record that has become durable. Satisfied waiters are added to <paramref name="due"/> for the caller to complete.
+    /// </summary>
     public void OnDurable(in PendingRecord record, List<TaskCompletionSource> due)
     {
         lock (_gate)
@@ -62,7 +67,7 @@ internal sealed partial class ReplicaLog
         }
     }
 
-    /// <summary>Whatever was in the batch is durable: tells who listens, once a batch. Log thread only, off all locks.</summary>
+    /// <summary>Calls the durability callback once for each batch. The log thread calls this outside all locks.</summary>
     public void TellDurable()
     {
         if (_toldTicket == _durableTicket)
@@ -71,7 +76,7 @@ internal sealed partial class ReplicaLog
         DurableRose?.Invoke();
     }
 
-    /// <summary>Gives up the bytes of a durable entry, unless it is a configuration, which is always at hand.</summary>
+    /// <summary>Evicts a durable entry's payload from the cache. Live configuration entries are never evicted.</summary>
     public void Evict(LogEntry entry)
     {
         lock (_gate)
@@ -84,7 +89,7 @@ internal sealed partial class ReplicaLog
             _log.AddCachedBytes(-entry.Evict());
     }
 
-    /// <summary>The log ended: whoever still waits is told by the caller, off the lock.</summary>
+    /// <summary>Removes all waiters when the log has stopped, for the caller to fail outside the lock.</summary>
     public void TakeWaiters(List<TaskCompletionSource> waiters)
     {
         lock (_gate)
@@ -94,7 +99,7 @@ internal sealed partial class ReplicaLog
         }
     }
 
-    /// <summary>Tells the whole state again, further on (R30).</summary>
+    /// <summary>Writes the replica's state again at the end of the log, so that its old segment can be freed (R30).</summary>
     public void CarryState()
     {
         lock (_gate)
@@ -110,10 +115,10 @@ internal sealed partial class ReplicaLog
         LogBody.CarriedState(new(_term, _votedFor, new(_lastIndex), new(_compactedIndex), _compactedTerm, _sentGeneration, Descriptor,
             _compactedConfiguration));
 
-    /// <summary>For the replica that stands for the node: tells the ids of removed replicas again.</summary>
+    /// <summary>Writes the ids of removed replicas again. This is called on the node's pseudo-replica.</summary>
     public void CarryRemovedIds(IReadOnlyCollection<ReplicaId> ids)
     {
-        // Records of the node are not put together again where they were cut, so none is long enough for that.
+        // Recovery does not reassemble fragments of the node's own records, so keep each one too short to be fragmented.
         const int IdsPerRecord = 100;
         lock (_gate)
         {
@@ -122,10 +127,9 @@ internal sealed partial class ReplicaLog
         }
     }
 
-    /// <summary>The log is over its budget. Tells the last entry of this replica that holds it, in segments up to a number; null:
-    /// none does.</summary>
-    /// <param name="lastSegment">The last of the segments that should go.</param>
-    /// <param name="givesUp">Whether those entries are no longer kept for members that are behind.</param>
+    /// <summary>Returns this replica's last entry in the segments that exceed the log's budget, or null if it has none there.</summary>
+    /// <param name="lastSegment">The number of the last segment that should be freed.</param>
+    /// <param name="givesUp">Whether to stop retaining those entries for lagging members.</param>
     public LogIndex? AskFor(long lastSegment, bool givesUp)
     {
         lock (_gate)
@@ -143,7 +147,7 @@ internal sealed partial class ReplicaLog
         }
     }
 
-    /// <summary>Adds the entries that lie in a segment, wholly or in part.</summary>
+    /// <summary>Adds to <paramref name="found"/> the entries that lie wholly or partly in a segment.</summary>
     public void FindEntriesIn(LogSegment segment, Queue<LogEntry> found)
     {
         lock (_gate)
@@ -156,7 +160,7 @@ internal sealed partial class ReplicaLog
         }
     }
 
-    /// <summary>Writes a durable entry again, further on; not where it was dropped meanwhile.</summary>
+    /// <summary>Queues a copy of a durable entry for the end of the log, unless the entry was dropped meanwhile.</summary>
     public void Rewrite(LogEntry entry, ReadOnlyMemory<byte> payload)
     {
         Invariant.Require(payload.Length == entry.PayloadBytes);

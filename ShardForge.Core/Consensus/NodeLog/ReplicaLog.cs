@@ -2,13 +2,15 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>One replica's part of the node log, in memory: decides what a call changes, and sends records for it.</summary>
+/// <summary>
+/// The in-memory state of one replica's part of the node log. It decides what each call changes, and queues the records for it.
+/// </summary>
 /// <remarks>
-/// Every change is decided, applied to memory and put into the queue in one critical section of this object's lock, so the order of memory
-/// and the order on disk are one. Its records are numbered (tickets); durability is a number that only rises.
-/// <para>Term and vote become visible when they are durable, as they must not be answered before; what is on its way already binds the next
-/// call.</para>
-/// <para>Lock order: this, then the queue's. Completed waiters run elsewhere.</para>
+/// Each change is decided, applied in memory and queued in one critical section, so memory and disk see changes in the same order. A
+/// replica's records get sequence numbers (tickets), and durability is tracked as the highest durable ticket.
+/// <para>Term and vote become visible only when they are durable, because no response may rely on them earlier. Queued values already
+/// constrain the next call.</para>
+/// <para>This object's lock is taken before the queue's. Waiters' continuations run on other threads.</para>
 /// </remarks>
 internal sealed partial class ReplicaLog : IReplicaLog
 {
@@ -19,7 +21,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
     private readonly List<PendingRecord> _outgoing = [];                    // empty between calls
     private readonly List<LogEntry> _configurations = [];                   // configuration entries among them, with cached payloads
     private BlankEntries _blanks;
-    private Term _term;                                                     // of the last hard state sent, durable or not
+    private Term _term;                                                     // the last term queued, durable or not
     private ReplicaId _votedFor;
     private long _visibleTerm, _lastIndex, _durableIndex, _compactedIndex, _givenUpIndex, _entryBytes, _generation;
     private ulong _visibleVote;
@@ -75,7 +77,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
 
     public ReadOnlyMemory<byte> Descriptor { get; }
 
-    /// <summary>Its creation is durable.</summary>
+    /// <summary>Whether the replica's creation is durable.</summary>
     public bool IsCreated { get; private set; }
 
     public bool IsRemoved => Volatile.Read(ref _isRemoved);
@@ -106,7 +108,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
 
     public NodeLog Node => _log;
 
-    /// <summary>For <see cref="JointAppend"/>, which holds those of several replicas.</summary>
+    /// <summary>The replica's lock, for <see cref="JointAppend"/>, which holds the locks of several replicas.</summary>
     public Lock Gate => _gate;
 
     public Term LastTerm
@@ -193,8 +195,10 @@ internal sealed partial class ReplicaLog : IReplicaLog
         }
     }
 
-    /// <summary>Makes the record of a next command, and changes nothing. False: the term is another one, or another member may get the
-    /// entry.</summary>
+    /// <summary>
+    /// Builds the record for the next command without appending it. Returns false if the term differs, or if the group may have another
+    /// member that could receive the entry.
+    /// </summary>
     public bool TryPrepareAloneLocked(Term term, ReadOnlyMemory<byte> payload, out PendingRecord record)
     {
         record = default;
@@ -209,7 +213,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
         return true;
     }
 
-    /// <summary>The queue has taken that record.</summary>
+    /// <summary>Adds a prepared record's entry to the log, after the queue has accepted the record.</summary>
     public void NoteSentLocked(in PendingRecord record)
     {
         _lastTicket = record.Ticket;
@@ -239,7 +243,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
                     break;
             }
 
-            // At or below what is committed or compacted, and yet beyond our end: the caller believes in entries that we do not have.
+            // A gap here would mean that the caller's commit index covers entries that this log does not have.
             Invariant.Require(first.Value + at <= _lastIndex + 1);
             if (at < count)
             {
@@ -310,8 +314,8 @@ internal sealed partial class ReplicaLog : IReplicaLog
         lock (_gate)
         {
             CheckUsableLocked();
-            // Entries are read for the state machine under this lock, and only committed ones: what is committed later than this finds the
-            // log reset.
+            // The state machine reads only committed entries, and under this lock, so anything committed after this check finds the log
+            // reset.
             if (committed?.Invoke() >= index)
                 return ValueTask.FromCanceled(new CancellationToken(canceled: true));
             Invariant.Require(generation > _sentGeneration);
@@ -335,7 +339,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
         }
     }
 
-    /// <summary>Before the first record: the log begins behind a state. Nobody else knows the object yet.</summary>
+    /// <summary>Makes a new log start after existing state. Call this before the first record, while the object is not shared.</summary>
     public void BeginWith(LogIndex index, Term term)
     {
         Invariant.Require(index.Value > 0 && term.Value > 0);
@@ -344,7 +348,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
         _lastIndex = _durableIndex = _compactedIndex = index.Value;
     }
 
-    /// <summary>Sends the first record.</summary>
+    /// <summary>Queues the record that creates the replica, and waits until it is durable.</summary>
     public ValueTask CreateAsync(CancellationToken cancellationToken)
     {
         lock (_gate)
@@ -361,7 +365,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
         }
     }
 
-    /// <summary>Sends the last record; every later change is refused.</summary>
+    /// <summary>Queues the record that removes the replica. Every later change is refused.</summary>
     public ValueTask RemoveAsync(CancellationToken cancellationToken)
     {
         lock (_gate)
@@ -376,7 +380,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
         }
     }
 
-    // A new leader's first entry has room where commands have none, here as at the leader.
+    // A new leader's no-op entry may use the reserve that commands may not, on followers as on the leader.
     private void CheckRoom(ReadOnlySpan<ReplicaLogEntry> entries)
     {
         bool areCommands = false;
@@ -401,7 +405,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
             throw new InvalidOperationException($"The log of replica {Replica} was removed.");
     }
 
-    // What makes everything up to an index durable: its entry, or the snapshot that stands for it.
+    // The ticket that makes the log durable up to an index: that of its entry, or of the snapshot that covers it.
     private long TicketOfLocked(long index) =>
         index <= _compactedIndex ? _snapshotTicket : Math.Max(_snapshotTicket, _entries[index - _compactedIndex - 1].Ticket);
 
@@ -421,7 +425,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
         return _compactedConfiguration;
     }
 
-    // All records of one call are handed over together, so that they share a flush; memory follows once they were taken.
+    // Queues all records of one call together, so that they share an fsync. Memory is updated once the queue has accepted them.
     private void ReplaceTailLocked(long first, ReadOnlySpan<ReplicaLogEntry> entries)
     {
         List<LogEntry> released = [];
@@ -442,7 +446,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
             });
         }
 
-        // One array for all of them where that is not large: they come, are read and go together.
+        // Small payloads share one array, because they have the same lifetime.
         long bytes = PayloadBytes(entries);
         byte[]? shared = bytes <= 64 * 1024 ? new byte[bytes] : null;
         int at = 0;
@@ -472,7 +476,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
     {
         try
         {
-            // First all that needs memory: what the log has taken must be here, too.
+            // Allocate first: once the queue has accepted the records, adding them in memory must not fail.
             _entries.Reserve(_outgoing.Count);
             _log.Send(CollectionsMarshal.AsSpan(_outgoing));
             _lastTicket += _outgoing.Count;
@@ -512,7 +516,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
         _configurations.RemoveAll(static entry => entry.IsDropped);
     }
 
-    // Entries up to an index: they are dropped from memory now, and released once the record that says so is durable.
+    // Lists the entries up to an index. The caller drops them from memory; their disk space is released when its record is durable.
     private List<LogEntry> FirstLocked(long last)
     {
         List<LogEntry> first = [];
@@ -532,7 +536,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
     {
         entry.Drop();
         Volatile.Write(ref _entryBytes, _entryBytes - entry.PayloadBytes);
-        // Until it is durable the log thread still encodes it from these bytes.
+        // Until the entry is durable, the log thread still needs its payload.
         if (entry.IsDurable)
             _log.AddCachedBytes(-entry.Evict());
     }

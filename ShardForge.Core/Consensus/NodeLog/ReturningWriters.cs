@@ -1,23 +1,26 @@
 namespace ShardForge.Consensus.NodeLog;
 
-/// <summary>Decides whether the log thread waits for the writers that it has just told, since they write again at once.</summary>
+/// <summary>
+/// Decides whether the log thread waits for the writers that it has just acknowledged, because they are likely to write again at once.
+/// </summary>
 /// <remarks><code>
-/// without   | flush a b | flush c d | flush a b |          two halves take turns: a commit lasts two flushes
-/// with      | flush a b c d | . | flush a b c d |          one flush, and the time that they need to come back
+/// without   | fsync a b | fsync c d | fsync a b |          two halves alternate, so a commit takes two fsyncs
+/// with      | fsync a b c d | . | fsync a b c d |          one fsync, plus the time until the writers return
 /// </code>
-/// It pays where they are back well before a flush would end. After each wait in vain more batches go without one, so writers that take
-/// their time, or come only once, lose next to nothing. Only for groups of one member: elsewhere a flush alone tells nobody.
-/// <para>Decides only. Used by the log thread only.</para></remarks>
+/// Waiting pays if the writers return well within the time of an fsync. Failed waits back off exponentially, so slow or one-time writers
+/// lose almost nothing. This applies only to single-member groups, in which the local fsync alone completes a commit.
+/// <para>The class does no I/O. Only the log thread uses it.</para>
+/// </remarks>
 internal sealed class ReturningWriters
 {
     private const int DoubtMax = 8, DoubtOfMiss = 2;
 
     private int _doubt, _batchesToSkip;
 
-    /// <summary>A batch is durable, and its writers are about to be told.</summary>
-    /// <param name="told">Writers in it.</param>
-    /// <param name="waiting">Those that came while it was flushed.</param>
-    /// <returns>For how many to wait; 0: for none. Otherwise <see cref="Note"/> follows.</returns>
+    /// <summary>Called when a batch is durable, before its writers are notified.</summary>
+    /// <param name="told">The number of writers in the batch.</param>
+    /// <param name="waiting">The number of writers that arrived during its fsync.</param>
+    /// <returns>How many writers to wait for. Unless this is 0, the caller reports the result to <see cref="Note"/>.</returns>
     public int Expect(int told, int waiting)
     {
         if (told + waiting < 2)
