@@ -10,43 +10,47 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Changes definitions within a transaction, so that they are committed or rolled back with its rows.</summary>
-/// <remarks>Every change gives the catalog a new version (R43), and notes what it has touched so that it can be locked.</remarks>
+/// <summary>Writes catalog changes within a transaction, so that DDL commits or rolls back together with the transaction's rows.</summary>
+/// <remarks>
+/// Every change gives the catalog a new version (R43), and records the objects that it touched so that they can be locked.
+/// </remarks>
 internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
 {
     private readonly Dictionary<long, Table?> _tables = [];
     private readonly Dictionary<long, Sequence?> _sequences = [];
     private long _nextId = catalog.NextId;
 
-    /// <summary>Owns what is new, in the place of the administrator; null: nobody else does.</summary>
+    /// <summary>The role that owns new objects, or null for the administrator.</summary>
     public Role? Owner { get; init; }
 
-    /// <summary>Puts schemas before the types and functions in an expression.</summary>
+    /// <summary>Schema-qualifies the types and functions in an expression's text.</summary>
     public Func<string, string> Qualify { get; init; } = static text => text;
 
-    /// <summary>Spells the times and the names in strings of an expression so that every session reads them as this one does.</summary>
+    /// <summary>
+    /// Rewrites an expression's date, time and object name literals so that every session interprets them as this session does.
+    /// </summary>
     public Func<string, IEnumerable<Column>, SqlType?, string> FixLiterals { get; init; } = static (text, _, _) => text;
 
     public bool IsFinished { get; private set; }
 
-    /// <summary>Those that are new or changed, as they are now.</summary>
+    /// <summary>The current definitions of the tables that this change created or altered.</summary>
     public IEnumerable<Table> Tables => _tables.Values.OfType<Table>();
 
-    /// <summary>All that are there by now.</summary>
+    /// <summary>All tables, with this change applied.</summary>
     public IEnumerable<Table> AllTables => catalog.Tables.Where(each => !_tables.ContainsKey(each.Id)).Concat(Tables);
 
     public IEnumerable<Sequence> AllSequences =>
         catalog.Sequences.Where(each => !_sequences.ContainsKey(each.Id)).Concat(_sequences.Values.OfType<Sequence>());
 
-    /// <summary>Sequences that need a new state, with their first numbers; null: their starts.</summary>
+    /// <summary>The sequences that need a new state row, each with its first value, or null for its START value.</summary>
     public Dictionary<long, long?> NewStates { get; } = [];
 
-    /// <summary>States of sequences that are of no use after the commit.</summary>
+    /// <summary>The ids of sequence states that become obsolete at the commit.</summary>
     public List<long> OldStates { get; } = [];
 
     public Sequence GetSequence(long id) => _sequences.GetValueOrDefault(id) ?? catalog.GetSequence(id);
 
-    /// <summary>Of a table or sequence. It counts once <see cref="Finish"/> is called.</summary>
+    /// <summary>Allocates an id for a new object. The catalog records the allocation when <see cref="Finish"/> is called.</summary>
     public long TakeId()
     {
         long id = DrawId?.Invoke(_nextId) ?? _nextId;
@@ -54,10 +58,12 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         return id;
     }
 
-    /// <summary>Gives an id that no other transaction has, from a lowest one on. If it is null, no other transaction takes ids.</summary>
+    /// <summary>
+    /// Returns an id that is at least its argument and that no other transaction has. Null if no other transaction can be allocating ids.
+    /// </summary>
     public Func<long, long>? DrawId { get; init; }
 
-    /// <summary>The tables that were changed or created, and with a null those that were dropped.</summary>
+    /// <summary>The tables that were created or altered, by id. A dropped table maps to null.</summary>
     public IReadOnlyDictionary<long, Table?> ChangedTables => _tables;
 
     /// <summary>The ids of the views and sequences that were changed, created or dropped.</summary>
@@ -67,7 +73,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     public HashSet<long> UsedRelations { get; } = [];
 
     /// <summary>
-    /// The names that objects have got, and those of changed types and functions. A schema or a role has an empty schema.
+    /// The new names of objects, and the names of changed types and functions. For a schema or a role, the schema part is empty.
     /// </summary>
     public HashSet<(string Schema, string Name)> NewNames { get; } = [];
 
@@ -77,7 +83,9 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
             NewNames.Add((schema, name));
     }
 
-    /// <summary><paramref name="old"/>: null: the table is new. <paramref name="table"/>: null: it goes.</summary>
+    /// <summary>
+    /// Creates, alters or drops a table. <paramref name="old"/> is null for a new table, and <paramref name="table"/> is null for a drop.
+    /// </summary>
     public void Replace(Table? old, Table? table)
     {
         if (table is { Oid: 0 })
@@ -120,7 +128,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         static bool IsTemporary(Table each) => TemporarySchemas.IsOne(each.Schema);
     }
 
-    /// <summary>A table or view is a type as well.</summary>
+    /// <summary>Throws if a type has the name, because every table or view also defines a row type.</summary>
     private void RequireNoType(string schema, string name)
     {
         if (catalog.Defined.Types.Find(schema, name) is not null)
@@ -147,7 +155,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
             ? index : index.WithExpressions(Qualify))],
     };
 
-    // Those of an index are fixed when it is defined: before its entries are computed.
+    // Index expressions are not handled here. Their literals are fixed when the index is defined, before its entries are computed.
     private Table WithFixedLiterals(Table table) => table with
     {
         Columns = [.. table.Columns.Select(column => column with
@@ -158,7 +166,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         Checks = [.. table.Checks.Select(check => check with { Condition = FixLiterals(check.Condition, table.Columns, null) })],
     };
 
-    /// <summary>Parts that are new get their numbers; the others keep them, and a truncated table keeps its own.</summary>
+    /// <summary>Assigns OIDs to new indexes and constraints. Existing objects keep theirs, even when the table is truncated.</summary>
     private Table WithOids(Table table) => table with
     {
         Oid = table.Oid != 0 ? table.Oid : table.Id,
@@ -167,10 +175,10 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         ForeignKeys = [.. table.ForeignKeys.Select(key => key.Oid != 0 ? key : key with { Oid = TakeId() })],
     };
 
-    /// <summary>A table as this change has left it. It is there.</summary>
+    /// <summary>Returns a table's definition with this change applied. The table must exist.</summary>
     public Table GetCurrent(long id) => _tables.TryGetValue(id, out Table? table) ? table! : catalog.GetTable(id);
 
-    /// <summary>The foreign keys that lead to a table by now.</summary>
+    /// <summary>Returns the foreign keys that reference a table, with this change applied.</summary>
     public IReadOnlyList<Reference> GetReferences(long table) =>
     [
         .. AllTables.SelectMany(static each => each.ForeignKeys, static (each, key) => new Reference(each, key))
@@ -197,7 +205,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
 
     public void Put(SchemaObject defined)
     {
-        // A type that cannot be built is refused now, and not when the catalog is read.
+        // Build the type now, so that an invalid definition fails here and not when the catalog is next read.
         if (defined is UserType type)
             catalog.Defined.Types.With(type);
         if (defined.Id >= catalog.NextId)
@@ -224,14 +232,14 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         Put(CatalogRows.Of(sequence));
     }
 
-    /// <summary><paramref name="first"/>: its next number; null: that with which it began.</summary>
+    /// <summary>Restarts a sequence at <paramref name="first"/>, or at its START value if that is null.</summary>
     public void Restart(Sequence sequence, long? first = null)
     {
         OldStates.Add(sequence.StateId);
         NewStates[sequence.Id] = first;
     }
 
-    /// <summary>With its state.</summary>
+    /// <summary>Drops a sequence and its state.</summary>
     public void Delete(Sequence sequence)
     {
         store.Put(CatalogRows.Of(sequence).Key, null);
@@ -267,7 +275,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         Forget(catalog.Objects.FindSchema(name)!.Oid);
     }
 
-    // ---- owners and rights
+    // ---- owners and privileges
 
     private void Adopt(ObjectKind kind, long id, string schema, long table = 0) =>
         Adopt(new NamedObject(kind, CatalogObjects.OidOf(id), schema, ""),
@@ -304,7 +312,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         Put(SecurityTables.Row(SecurityTables.Defaults, Cell.Number(key.Owner), Cell.Number(key.Schema), Cell.Number(key.Letter),
             SecurityTables.Pack(grants ?? [])), isKept: grants is not null);
 
-    /// <summary>Deletes the owner, the rights and the comments of an object that goes.</summary>
+    /// <summary>Deletes the owner, privileges and comments of a dropped object.</summary>
     public void Forget(uint oid)
     {
         if (catalog.Security.OwnerOf(oid) != Role.Administrator.Oid)
@@ -314,13 +322,13 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         foreach (DefaultAccessKey key in catalog.Security.Defaults.Keys.Where(key => key.Schema == oid))
             SetDefaultAccess(key, grants: null);
 
-        // Comments on columns, indexes and constraints that were dropped earlier go now.
+        // Also delete the comments left over from columns, indexes and constraints that were dropped earlier.
         foreach (CommentKey key in catalog.Defined.Comments.Keys.Where(key => key.Oid == oid
             || CommentRelations.NumberOf(key, catalog) is null))
             Put(ObjectTables.RowOf(key, text: null), isKept: false);
     }
 
-    /// <summary>Makes it another version.</summary>
+    /// <summary>Completes the change by writing a new catalog version.</summary>
     public void Finish()
     {
         Put(CatalogRows.OfVersion(store.NextRowId(), _nextId));

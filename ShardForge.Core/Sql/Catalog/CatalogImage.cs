@@ -7,12 +7,15 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Everything that is defined, as of one version of the catalog. Immutable and shared by all sessions of a node.</summary>
+/// <summary>
+/// One version of the catalog in memory: all schemas, tables, views, sequences, types and roles. Immutable, and shared by all sessions of a
+/// node.
+/// </summary>
 internal sealed class CatalogImage
 {
     public const string PublicSchema = "public";
 
-    /// <summary>The public schema exists without a row, so a row with this oid says that it was dropped.</summary>
+    /// <summary>The public schema exists by default without a row. A row with this OID records that it was dropped.</summary>
     public const long DroppedOid = -1;
 
     private readonly Dictionary<(string Schema, string Name), Table> _tables = [];
@@ -27,7 +30,7 @@ internal sealed class CatalogImage
     private Tuple<Guid, CatalogImage>? _withLaterPrivileges;
     private readonly ConcurrentDictionary<long, TableReferences> _links = new();
 
-    /// <summary><paramref name="schemas"/>: names and oids.</summary>
+    /// <summary>Builds the catalog. <paramref name="schemas"/> maps schema names to OIDs.</summary>
     public CatalogImage(Guid version, long nextId, IEnumerable<KeyValuePair<string, long>> schemas, IEnumerable<Table> tables,
         IEnumerable<Sequence> sequences, IEnumerable<View> views)
     {
@@ -70,11 +73,11 @@ internal sealed class CatalogImage
 
     public ObjectImage Defined { get; init; } = ObjectImage.Empty;
 
-    /// <summary>The catalog that <see cref="WithPrivilegesOf"/> made this one from, or null if it is a stored one.</summary>
+    /// <summary>The catalog that <see cref="WithPrivilegesOf"/> derived this catalog from, or null if this is a stored version.</summary>
     public CatalogImage? Snapshot { get; private init; }
 
-    /// <summary>The same definitions with the roles, owners and privileges of a later catalog.</summary>
-    /// <remarks>An object that was dropped since can still be read at the snapshot, and keeps the privileges that it had.</remarks>
+    /// <summary>Returns this catalog's definitions combined with the roles, owners and privileges of a later catalog.</summary>
+    /// <remarks>An object that has been dropped since can still be read at the snapshot, and keeps the privileges that it had.</remarks>
     public CatalogImage WithPrivilegesOf(CatalogImage later)
     {
         if (_withLaterPrivileges is { } known && known.Item1 == later.Version)
@@ -94,7 +97,9 @@ internal sealed class CatalogImage
         static IEnumerable<uint> OidsOf(CatalogImage catalog) => NamedObject.AllOf(catalog).Select(static item => item.Oid);
     }
 
-    /// <summary>Indexes that were built after the reader's snapshot. They are maintained, but do not have the entries of that snapshot.
+    /// <summary>
+    /// The indexes that were built after the reader's snapshot. Writes maintain them, but they lack entries for that snapshot, so reads
+    /// cannot use them.
     /// </summary>
     public IReadOnlySet<TableIndex>? UnreadableIndexes { get; private init; }
 
@@ -114,16 +119,18 @@ internal sealed class CatalogImage
 
     public CatalogTypes Types => field ??= new CatalogTypes(this);
 
-    /// <summary>The same with oids, for those who ask about the server.</summary>
+    /// <summary>The catalog's objects by OID, for <c>pg_catalog</c> and the system information functions.</summary>
     public CatalogObjects Objects => _objects ??= new CatalogObjects(this);
 
-    /// <summary>Of a cluster in which nothing was ever defined.</summary>
+    /// <summary>The catalog of a cluster that has never run DDL.</summary>
     public static CatalogImage Empty { get; } = new(Guid.Empty, SystemTables.FirstUserId, [], [], [], []);
 
-    /// <summary>Drawn anew by every change, so two catalogs with one version are the same, committed or not.</summary>
+    /// <summary>
+    /// A unique value that every change generates anew. Two catalogs with the same version are identical, whether committed or not.
+    /// </summary>
     public Guid Version { get; }
 
-    /// <summary>Of the next table or sequence.</summary>
+    /// <summary>The id for the next new object.</summary>
     public long NextId { get; }
 
     public IReadOnlyCollection<string> Schemas => _schemas.Keys;
@@ -136,7 +143,7 @@ internal sealed class CatalogImage
 
     public bool HasSchema(string name) => _schemas.ContainsKey(name);
 
-    /// <summary>0: the schema that every database has.</summary>
+    /// <summary>Returns a schema's stored OID, which is 0 for the built-in public schema.</summary>
     public long GetSchemaOid(string name) => _schemas[name];
 
     public bool TryGetTable(string schema, string name, [NotNullWhen(true)] out Table? table) =>
@@ -151,10 +158,10 @@ internal sealed class CatalogImage
 
     public Table GetTable(long id) => _tablesById[id];
 
-    /// <summary>Foreign keys of all tables, its own too, that lead to this one.</summary>
+    /// <summary>Returns the foreign keys that reference a table, including the table's own.</summary>
     public IReadOnlyList<Reference> ReferencesTo(long table) => _references.GetValueOrDefault(table) ?? [];
 
-    /// <summary>The same, ready for use by statements that change rows of the table.</summary>
+    /// <summary>Returns a table's resolved incoming and outgoing foreign keys, for statements that modify its rows.</summary>
     public TableReferences GetReferences(Table table) =>
         _links.GetOrAdd(table.Id, static (_, pair) => new TableReferences(pair.Catalog, pair.Table), (Catalog: this, Table: table));
 
@@ -166,7 +173,9 @@ internal sealed class CatalogImage
     public bool TryGetIndexOwner(string schema, string index, [NotNullWhen(true)] out Table? table) =>
         _indexOwners.TryGetValue((schema, index), out table);
 
-    /// <summary>Tables, indexes and sequences of a schema share their names.</summary>
+    /// <summary>
+    /// Returns whether a relation name is in use. A schema's tables, views, indexes, sequences and composite types share one namespace.
+    /// </summary>
     public bool IsTaken(string schema, string name) =>
         _tables.ContainsKey((schema, name)) || _sequences.ContainsKey((schema, name)) || _indexOwners.ContainsKey((schema, name))
         || _views.ContainsKey((schema, name)) || Defined.Types.Find(schema, name)?.Fields is not null;

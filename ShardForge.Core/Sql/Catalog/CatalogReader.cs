@@ -7,11 +7,13 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Gives the catalog as of a statement's moment (R44), from memory where its version is known. One for a node; safe for
-/// concurrent use.</summary>
+/// <summary>
+/// Reads the catalog as of a statement's snapshot (R44), and caches recent versions in memory. There is one for each node. Safe for
+/// concurrent use.
+/// </summary>
 internal sealed class CatalogReader
 {
-    // Sessions that change definitions have versions of their own until they commit.
+    // Several versions are cached, because each session with uncommitted DDL has its own.
     private const int ImagesMax = 32;
 
     private readonly Lock _gate = new();
@@ -19,27 +21,27 @@ internal sealed class CatalogReader
     private readonly SharedKey _version = new(SystemTables.Version.Storage.KeyOf([SqlValue.From(0L), default, default]));
     private volatile Tuple<byte[], CatalogImage>? _last;        // the version row that was read last, and its catalog
 
-    /// <summary>Of the row that every change of the catalog writes.</summary>
+    /// <summary>The key of the version row, which every catalog change writes.</summary>
     public byte[] VersionKey => _version.Key;
 
-    /// <summary>The version row, as all statements read it.</summary>
+    /// <summary>The version row as a shared key, which every statement reads.</summary>
     public SharedKey Version => _version;
 
-    /// <summary>Whether this node can tell at once that a catalog is the one of a timestamp.</summary>
+    /// <summary>Returns whether this node knows, without I/O, that a catalog is current at a timestamp.</summary>
     public bool IsCurrent(CatalogImage catalog, TransactionContext context, Timestamp readAt) =>
         _version.TryGet(context, readAt, out byte[]? row) && IsVersionOf(row, catalog);
 
-    /// <summary>Whether a version row is known to be that of a catalog.</summary>
+    /// <summary>Returns whether a version row is known to belong to a catalog.</summary>
     public bool IsVersionOf(byte[]? row, CatalogImage catalog) => VersionOf(catalog) is { } known && known.AsSpan().SequenceEqual(row);
 
-    /// <summary>The version row of a catalog; null: it is not the one that was read last.</summary>
+    /// <summary>Returns a catalog's version row, or null if that catalog is not the most recently read.</summary>
     public byte[]? VersionOf(CatalogImage catalog) => _last is { } last && last.Item2 == catalog ? last.Item1 : null;
 
-    /// <summary>One read of one row, as long as nothing is defined anew.</summary>
+    /// <summary>Returns the catalog at the store's snapshot. This costs a single row read unless DDL has changed the version.</summary>
     public ValueTask<CatalogImage> ReadAsync(IRowStore store, CancellationToken cancellationToken) =>
         ReadSnapshotAsync(store.ForCatalog(), cancellationToken);
 
-    /// <summary>The catalog that is committed now, read in a transaction of its own.</summary>
+    /// <summary>Reads the latest committed catalog in a separate transaction.</summary>
     public async ValueTask<CatalogImage> ReadLatestAsync(StoreClient client, CancellationToken cancellationToken)
     {
         ClientTransaction transaction = await client.BeginTransactionAsync(options: null, cancellationToken).ConfigureAwait(false);

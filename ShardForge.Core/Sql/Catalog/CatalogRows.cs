@@ -2,7 +2,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Turns definitions into rows of <see cref="SystemTables"/>.</summary>
+/// <summary>Converts catalog objects to rows of the <see cref="SystemTables"/>.</summary>
 internal static class CatalogRows
 {
     public static byte[] VersionKey { get; } = OfVersion(Guid.Empty, 0).Key;
@@ -56,7 +56,7 @@ internal static class CatalogRows
     private static SqlValue Numbers(IReadOnlyList<int> numbers) =>
         SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. numbers.Select(static number => SqlValue.From((long)number))]));
 
-    /// <summary>The column, and 1 for descending, 2 for NULLs first, 3 for both.</summary>
+    /// <summary>Encodes an index column as its column id, followed by flags: 1 for descending and 2 for NULLS FIRST.</summary>
     private static IEnumerable<SqlValue> ToNumbers(IndexColumn column) =>
         [SqlValue.From((long)column.ColumnId), SqlValue.From((column.IsDescending ? 1L : 0) + (column.IsNullsFirst ? 2 : 0))];
 

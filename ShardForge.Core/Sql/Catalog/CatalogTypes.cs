@@ -6,19 +6,19 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Finds any type of one version of the catalog: a built-in one, a user-defined one, or the row type of a table or view.</summary>
+/// <summary>Looks up types in one catalog version: built-in types, user-defined types, and the row types of tables and views.</summary>
 internal sealed class CatalogTypes(CatalogImage catalog)
 {
-    /// <summary>Set in the oid of a row type; the other bits are the oid of its relation.</summary>
+    /// <summary>The bit that marks the OID of a row type. The other bits are the relation's OID.</summary>
     public const uint RowBit = 1 << 30;
 
     private readonly ConcurrentDictionary<uint, SqlType> _rows = new();
 
-    /// <summary>All that are not built in, without their arrays.</summary>
+    /// <summary>All user-defined types and row types, without their array types.</summary>
     public IEnumerable<SqlType> OfUsers => catalog.Defined.Types.Definitions.Select(type => Get(type.Oid))
         .Concat(catalog.Objects.Relations.Select(FindRow).OfType<SqlType>());
 
-    /// <summary>The oid of the definition or relation that a type comes and goes with.</summary>
+    /// <summary>Returns the OID of the type definition or relation that an array type or row type is derived from.</summary>
     public static uint SourceOf(uint type) => type & ~(RowBit | UserTypes.ArrayBit);
 
     public SqlType Get(uint oid) => Find(oid) ?? throw new SqlException(SqlState.UndefinedObject, $"type with OID {oid} does not exist");
@@ -31,7 +31,7 @@ internal sealed class CatalogTypes(CatalogImage catalog)
         return (oid & UserTypes.ArrayBit) == 0 ? row : row?.Array;
     }
 
-    /// <summary>Built-in types come first, wherever the search path has <c>pg_catalog</c>.</summary>
+    /// <summary>Resolves a type name. Built-in types take precedence, wherever <c>pg_catalog</c> is in the search path.</summary>
     public SqlType? Find(ObjectName name, IEnumerable<string> schemas) =>
         name.Schema is null or SystemRelation.PgCatalog && SqlTypes.TryGet(name.Name, out SqlType? builtIn) ? builtIn
         : schemas.Select(schema => Find(schema, name.Name) ?? (name.Name is ['_', .. var element] ? Find(schema, element)?.Array : null))
@@ -41,7 +41,7 @@ internal sealed class CatalogTypes(CatalogImage catalog)
         ?? (catalog.IsTaken(schema, name) && catalog.Objects.TryGetRelation(schema, name, out RelationEntry? relation)
             ? FindRow(relation) : null);
 
-    /// <summary>0: the relation has no type.</summary>
+    /// <summary>Returns the OID of a relation's row type, or 0 if it has none.</summary>
     public static uint RowOidOf(RelationEntry relation) => relation.Kind == 'c' ? relation.Oid
         : relation.Kind is 'r' or 'v' or 'm' && !CatalogObjects.IsSystem(relation.Schema) ? relation.Oid | RowBit : 0;
 

@@ -3,8 +3,10 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>The columns that an expression of the catalog mentions, as <see cref="ExpressionText"/> has written it.</summary>
-/// <remarks>There, functions have a bracket behind their names and types two colons before them; every other name is a column.</remarks>
+/// <summary>Finds and renames column references in a stored expression that <see cref="ExpressionText"/> wrote.</summary>
+/// <remarks>
+/// In that form a function name is followed by a parenthesis and a type name is preceded by two colons, so every other name is a column.
+/// </remarks>
 internal static class ExpressionColumns
 {
     public static bool Mentions(string expression, string column) =>
@@ -38,7 +40,7 @@ internal static class ExpressionColumns
             if (isName && !isCall && !isType && !isCollation && !isSyntax)
                 yield return tokens[i];
 
-            // The fields in ::interval day to second are no columns.
+            // Skip interval fields, as in ::interval day to second, which are not columns.
             while (isType && tokens[i].Text is "interval" or "to" && tokens[i + 1].Text is "year" or "month" or "day" or "hour" or "minute"
                 or "second" && tokens[i + 1].Kind == TokenKind.Keyword)
                 i += tokens[i + 2].Is("to") ? 2 : 1;

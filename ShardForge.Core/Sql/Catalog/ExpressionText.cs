@@ -6,10 +6,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Writes an expression as text that parses to the same one: so the catalog keeps defaults and conditions.</summary>
+/// <summary>
+/// Deparses an expression to text that parses back to the same expression. The catalog stores defaults, constraints and index expressions
+/// in this form.
+/// </summary>
 internal static class ExpressionText
 {
-    /// <exception cref="SqlException">0A000: it has something that no definition may have, such as an inner query.</exception>
+    /// <exception cref="SqlException">0A000: the expression contains something that cannot be stored, such as a subquery.</exception>
     public static string Write(Expression expression)
     {
         StringBuilder text = new();
@@ -35,7 +38,7 @@ internal static class ExpressionText
                 AppendString(text, literal.Value);
                 break;
             case ColumnReference column:
-                // Without the name of the table, which may change.
+                // Omit the table's name, because the table may be renamed.
                 text.Append(Identifiers.Quote(column.Name));
                 break;
             case SessionValue value:
@@ -125,7 +128,7 @@ internal static class ExpressionText
         text.Append(close);
     }
 
-    /// <summary>In brackets, so that no precedence matters.</summary>
+    /// <summary>Writes an operation in parentheses, so that operator precedence does not matter.</summary>
     private static void AppendOperation(StringBuilder text, Expression expression)
     {
         switch (expression)

@@ -2,20 +2,20 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>When a constraint is looked at.</summary>
+/// <summary>When a constraint is checked.</summary>
 internal enum ConstraintTiming
 {
-    /// <summary>Behind each statement, always.</summary>
+    /// <summary>NOT DEFERRABLE: always checked at the end of each statement.</summary>
     Immediate,
 
-    /// <summary>Behind each statement, unless the transaction asks for the commit.</summary>
+    /// <summary>DEFERRABLE INITIALLY IMMEDIATE: checked at the end of each statement, unless SET CONSTRAINTS defers it.</summary>
     Deferrable,
 
-    /// <summary>At the commit, unless the transaction asks for each statement.</summary>
+    /// <summary>DEFERRABLE INITIALLY DEFERRED: checked at the commit, unless SET CONSTRAINTS makes it immediate.</summary>
     Deferred,
 }
 
-/// <summary>FOREIGN KEY: columns whose values must be those of a row in another table.</summary>
+/// <summary>The definition of a FOREIGN KEY constraint.</summary>
 internal sealed record ForeignKey
 {
     public required int Id { get; init; }
@@ -25,33 +25,35 @@ internal sealed record ForeignKey
     /// <summary>See <see cref="Table.Oid"/>.</summary>
     public long Oid { get; init; }
 
-    /// <summary>Ids of columns, each with its counterpart in <see cref="ReferencedColumns"/>.</summary>
+    /// <summary>The ids of the referencing columns, in the same order as <see cref="ReferencedColumns"/>.</summary>
     public required IReadOnlyList<int> Columns { get; init; }
 
     public required long ReferencedTable { get; init; }
 
-    /// <summary>All columns of one unique index there, in any order.</summary>
+    /// <summary>The ids of the referenced columns, which are the columns of a unique index in any order.</summary>
     public required IReadOnlyList<int> ReferencedColumns { get; init; }
 
-    /// <summary>All columns are NULL, or none.</summary>
+    /// <summary>Whether the constraint is MATCH FULL, so that either all columns are NULL or none is.</summary>
     public bool IsMatchFull { get; init; }
 
     public ReferentialAction OnUpdate { get; init; }
 
     public ReferentialAction OnDelete { get; init; }
 
-    /// <summary>Which columns SET NULL and SET DEFAULT change; empty: all.</summary>
+    /// <summary>The columns that ON DELETE SET NULL or SET DEFAULT changes. An empty list means all referencing columns.</summary>
     public IReadOnlyList<int> OnDeleteColumns { get; init; } = [];
 
     public ConstraintTiming Timing { get; init; }
 
-    /// <summary>False: rows that are older than the constraint were not looked at.</summary>
+    /// <summary>False for a NOT VALID constraint, which existing rows were not checked against.</summary>
     public bool IsValidated { get; init; } = true;
 
-    /// <summary>The index whose entries are referred to.</summary>
+    /// <summary>Returns the unique index that the foreign key references.</summary>
     public TableIndex FindTarget(Table referenced) => TryFindTarget(referenced)!;
 
-    /// <summary>The same in a definition that may be older than the foreign key.</summary>
+    /// <summary>
+    /// Returns the referenced unique index, or null if this version of the table, which may predate the foreign key, does not have it.
+    /// </summary>
     public TableIndex? TryFindTarget(Table referenced)
     {
         HashSet<int> columns = [.. ReferencedColumns];
@@ -60,5 +62,5 @@ internal sealed record ForeignKey
     }
 }
 
-/// <summary>A foreign key with the table that has it.</summary>
+/// <summary>A foreign key together with its referencing table.</summary>
 internal sealed record Reference(Table Table, ForeignKey Key);

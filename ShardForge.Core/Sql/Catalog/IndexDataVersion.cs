@@ -11,7 +11,7 @@ namespace ShardForge.Sql.Catalog;
 /// the problem for which PostgreSQL records collation versions.</remarks>
 internal static class IndexDataVersion
 {
-    /// <returns>Null if the expressions need neither.</returns>
+    /// <summary>Returns the version string, or null if the expressions depend on neither Unicode nor time zone data.</summary>
     public static string? Of(IEnumerable<RowExpression?> expressions)
     {
         SqlFunction[] calls = [.. expressions.OfType<RowExpression>().SelectMany(static each => CallsOf(each.Value))];

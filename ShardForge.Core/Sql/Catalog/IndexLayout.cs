@@ -7,15 +7,18 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>The keys of one index, or of the primary key: how they follow from a row, and in which slot they are.</summary>
+/// <summary>
+/// The storage layout of one index or primary key: builds entries from rows, decodes them, and computes their hash slots.
+/// </summary>
 /// <remarks><code>
-/// plain index    table | index | columns | primary key | slot      (included columns)
-/// unique index   table | index | columns | slot                    primary key | (included columns)
-///   with a NULL  table | index | columns | primary key | slot      the same
+/// non-unique index   table | index | columns | primary key | slot      (included columns)
+/// unique index       table | index | columns | slot                    primary key | (included columns)
+///   with a NULL      table | index | columns | primary key | slot      the same
 /// </code>
-/// The slot is the hash of the placing columns, each encoded ascending. A plain index without placing columns is local: an entry has the
-/// slot of its row, so both are written in one step. Included columns are stored as a row is (<see cref="RowEncoding"/>), together with
-/// the key columns that a key cannot give back. Safe for concurrent use.</remarks>
+/// The slot is the hash of the partition key columns, each encoded in ascending order. A non-unique index without a partition key is local:
+/// each entry has the slot of its row, so both are written to one shard. Included columns are stored like a row
+/// (<see cref="RowEncoding"/>), together with the key columns whose key encoding is lossy. Safe for concurrent use.
+/// </remarks>
 internal sealed class IndexLayout
 {
     [ThreadStatic]
@@ -23,16 +26,18 @@ internal sealed class IndexLayout
 
     private readonly Table _table;
     private readonly IndexLayout _primary;
-    private readonly byte[] _head;      // all that a key has before its columns
+    private readonly byte[] _head;      // the bytes that precede a key's columns
 
-    // Positions of the columns that give the slot; empty: the index is local, and its columns do not tell the slot of the row.
+    // The positions of the partition key columns. Empty for a local index whose columns do not determine the row's slot.
     private readonly int[] _placing;
     private readonly bool _isPlacedAsEncoded;
     private readonly int[] _storedOrdinals;
     private readonly int[] _storedIds;
     private readonly SqlType[] _storedTypes;
 
-    /// <summary><paramref name="primary"/>: null: this is the primary key.</summary>
+    /// <summary>
+    /// Creates the layout. <paramref name="primary"/> is the layout of the table's primary key, or null if this index is the primary key.
+    /// </summary>
     public IndexLayout(Table table, TableIndex index, IndexLayout? primary)
     {
         (_table, Index, _primary) = (table, index, primary ?? this);
@@ -64,13 +69,13 @@ internal sealed class IndexLayout
 
     public TableIndex Index { get; }
 
-    /// <summary>Of each key column in the table; -1: an expression.</summary>
+    /// <summary>The table ordinal of each key column, or -1 for an expression.</summary>
     public int[] Ordinals { get; }
 
-    /// <summary>Of each key column; null: a column of the table.</summary>
+    /// <summary>The expression of each key column, or null for a plain column.</summary>
     public RowExpression?[] Expressions { get; }
 
-    /// <summary>Null: every row has an entry.</summary>
+    /// <summary>The predicate of a partial index, or null if every row has an entry.</summary>
     public RowExpression? Condition { get; }
 
     public KeyColumn[] Columns { get; }
@@ -78,13 +83,15 @@ internal sealed class IndexLayout
     /// <summary>The Unicode and time zone data with which this node computes entries, or null if it needs none.</summary>
     public string? DataVersion { get; }
 
-    /// <summary>Entries may have been computed with other data, so no query reads the index until it is rebuilt.</summary>
+    /// <summary>
+    /// Whether entries may have been computed with other Unicode or time zone data. Queries do not read such an index until it is rebuilt.
+    /// </summary>
     public bool IsOutdated => DataVersion is not null && DataVersion != Index.DataVersion;
 
     /// <summary>See <see cref="RowExpression.DependsOnSession"/>.</summary>
     public bool DependsOnSession { get; }
 
-    /// <summary>What its keys begin with.</summary>
+    /// <summary>The table and index ids with which all keys of the index begin.</summary>
     public byte[] Prefix { get; }
 
     public static byte[] PrefixOf(Table table, TableIndex index)
@@ -100,7 +107,7 @@ internal sealed class IndexLayout
     public SqlValue ValueOf(int position, SqlValue[] row) =>
         Ordinals[position] is >= 0 and int ordinal ? row[ordinal] : Expressions[position]!.Evaluate(row);
 
-    /// <summary>The key of a row. Of the primary key only.</summary>
+    /// <summary>Returns a row's storage key. Valid only for the primary key's layout.</summary>
     public byte[] KeyOfRow(ReadOnlySpan<SqlValue> row)
     {
         ArrayBufferWriter<byte> key = BeginKey();
@@ -109,12 +116,14 @@ internal sealed class IndexLayout
         return key.WrittenSpan.ToArray();
     }
 
-    /// <returns>Null: the index is partial, and leaves the row out.</returns>
+    /// <summary>Returns a row's index entry, or null if a partial index excludes the row.</summary>
     public StoredEntry? EntryOf(SqlValue[] row) => TryMakeEntry(row, rowKey: [], out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value)
         ? new StoredEntry(key.ToArray(), value.ToArray()) : null;
 
-    /// <summary>The same in bytes that live until the thread's next call of any layout.</summary>
-    /// <remarks><paramref name="rowKey"/>: where it is not empty, the row needs no columns but those of the index.</remarks>
+    /// <summary>Builds a row's index entry in a thread-local buffer, which is valid until this thread next calls any layout.</summary>
+    /// <remarks>
+    /// If <paramref name="rowKey"/> is not empty, the primary key is copied from it, and the row needs only the index's columns.
+    /// </remarks>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public bool TryMakeEntry(SqlValue[] row, ReadOnlySpan<byte> rowKey, out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value)
     {
@@ -180,7 +189,7 @@ internal sealed class IndexLayout
             Append(key, ColumnsIn(rowKey));
     }
 
-    // The library's Write goes by an interface.
+    // The standard Write extension method would go through an interface call.
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static void Append(ArrayBufferWriter<byte> key, ReadOnlySpan<byte> bytes)
     {
@@ -190,7 +199,7 @@ internal sealed class IndexLayout
 
     // ---- from encoded columns
 
-    /// <summary>The one key that a unique index has for a value. <paramref name="columns"/>: all of them, encoded.</summary>
+    /// <summary>Returns the key of a value in a unique index. <paramref name="columns"/> holds all key columns, encoded.</summary>
     public byte[] KeyOf(ReadOnlySpan<byte> columns)
     {
         byte[] key = new byte[KeyBytesOf(columns)];
@@ -207,17 +216,23 @@ internal sealed class IndexLayout
         BinaryPrimitives.WriteUInt16BigEndian(key[^NamespaceKey.SlotBytes..], slot.Value);
     }
 
-    /// <summary>The keys that begin with some encoded columns.</summary>
+    /// <summary>Returns the range of keys that start with the given encoded columns.</summary>
     public KeyRange RangeOf(ReadOnlySpan<byte> columns) => KeyRange.Prefix((byte[])[.. _head, .. columns]);
 
-    /// <summary>Whether the first columns of a key tell its slot.</summary>
+    /// <summary>
+    /// Returns whether the first <paramref name="columnCount"/> key columns include the whole partition key, and so determine the slot.
+    /// </summary>
     public bool IsPlacedWithin(int columnCount) => _placing.Length > 0 && !_placing.ContainsAnyInRange(columnCount, int.MaxValue);
 
-    /// <summary>Where the keys are that begin with so many encoded columns.</summary>
+    /// <summary>
+    /// Returns the slots that can hold keys with the given leading columns: one slot if they determine it, and otherwise all.
+    /// </summary>
     public SlotRange SlotsOf(ReadOnlySpan<byte> columns, int columnCount) =>
         IsPlacedWithin(columnCount) && SlotOf(columns).Value is var slot ? new SlotRange(slot, slot) : SlotRange.All;
 
-    /// <summary><paramref name="columns"/>: encoded, up to the last placing one at least.</summary>
+    /// <summary>
+    /// Computes a key's slot. <paramref name="columns"/> must hold the encoded columns at least up to the last partition key column.
+    /// </summary>
     public Slot SlotOf(ReadOnlySpan<byte> columns)
     {
         if (_table.IsOfCatalog)
@@ -253,10 +268,10 @@ internal sealed class IndexLayout
 
     // ---- from an entry
 
-    /// <summary>The key of the row that an entry names. A unique index needs the value alone.</summary>
+    /// <summary>Returns the key of the row that an entry points to. For a unique index only the entry's value is needed.</summary>
     public byte[] RowKeyOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => _primary.KeyOf(PrimaryKeyIn(key, value));
 
-    /// <summary>Adds the same to a batch.</summary>
+    /// <summary>Adds the key of the row that an entry points to to a read batch.</summary>
     public void AddRowKey(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, ReadBatch batch)
     {
         ReadOnlySpan<byte> columns = PrimaryKeyIn(key, value);
@@ -271,8 +286,8 @@ internal sealed class IndexLayout
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private ReadOnlySpan<byte> ColumnsIn(ReadOnlySpan<byte> key) => key[_head.Length..^NamespaceKey.SlotBytes];
 
-    /// <summary>Whether an entry holds every column that is asked for, so that the row need not be read.</summary>
-    /// <remarks><paramref name="places"/>: for each column of the table, where its value goes; -1: nobody asks.</remarks>
+    /// <summary>Returns whether the entries hold every needed column, which allows an index-only scan.</summary>
+    /// <remarks><paramref name="places"/> has the target position of each table column, or -1 if the column is not needed.</remarks>
     public bool Covers(ReadOnlySpan<int> places)
     {
         for (int i = 0; i < places.Length; i++)

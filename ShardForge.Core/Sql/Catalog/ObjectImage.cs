@@ -5,7 +5,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>The rows of <see cref="ObjectTables"/> as of one version of the catalog. Immutable.</summary>
+/// <summary>
+/// The types, routines, extensions, comments and temporary schemas of one catalog version, loaded from <see cref="ObjectTables"/>.
+/// Immutable.
+/// </summary>
 internal sealed class ObjectImage
 {
     private readonly ILookup<string, Routine> _routinesByName;
@@ -23,7 +26,7 @@ internal sealed class ObjectImage
         IEnumerable<SqlValue[]> Of(Table table) => rows.Where(each => each.Table.Id == table.Id).Select(static each => each.Row);
     }
 
-    // The rows of types and routines, as they are stored.
+    // The raw stored rows of types and routines, for comparing versions.
     private HashSet<byte[]> Stored { get; init; } = [];
 
     public static ObjectImage Empty { get; } = new([]);
@@ -36,12 +39,12 @@ internal sealed class ObjectImage
 
     public IReadOnlyDictionary<CommentKey, string> Comments { get; }
 
-    /// <summary>For each schema of a session, the lease of that session's node.</summary>
+    /// <summary>Maps each temporary schema to the lease of the node whose session owns it.</summary>
     public IReadOnlyDictionary<string, Guid> TemporarySchemas { get; }
 
     public IEnumerable<SchemaObject> All => Types.Definitions.Concat<SchemaObject>(Routines.Values).Concat(Extensions);
 
-    /// <summary>All overloads, in the order of the schemas.</summary>
+    /// <summary>Returns all overloads of a routine, in the order of the given schemas.</summary>
     public IReadOnlyList<Routine> FindRoutines(string name, IEnumerable<string> schemas) => _routinesByName.Contains(name)
         ? [.. schemas.Distinct().SelectMany(schema => _routinesByName[name].Where(routine => routine.Schema == schema))]
         : [];
@@ -64,6 +67,6 @@ internal sealed class ObjectImage
         return new ObjectImage(rows) { Stored = stored };
     }
 
-    /// <summary>Whether no type or routine of it is changed or gone in a later one.</summary>
+    /// <summary>Returns whether every type and routine of this version exists unchanged in a later version.</summary>
     public bool IsKeptBy(ObjectImage later) => later.Stored.IsSupersetOf(Stored);
 }

@@ -9,11 +9,15 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>What a comment is about. <paramref name="Class"/> is the relation of <c>pg_catalog</c> that lists such objects.</summary>
-/// <remarks><paramref name="Column"/> is the id of a table's column, the number of any other column, or 0.</remarks>
+/// <summary>
+/// Identifies the object of a COMMENT. <paramref name="Class"/> is the <c>pg_catalog</c> relation that lists such objects.
+/// </summary>
+/// <remarks>
+/// <paramref name="Column"/> is the column id for a table, the column number for another relation, or 0 for the whole object.
+/// </remarks>
 internal sealed record CommentKey(string Class, uint Oid, int Column = 0);
 
-/// <summary>The tables that keep types, routines, extensions and comments, and the conversion to and from their rows.</summary>
+/// <summary>The system tables that store types, routines, extensions and comments, and the conversion to and from their rows.</summary>
 /// <remarks><code>
 /// 40 types        (id)                    schema, name, kind, labels, parts, not null, default, checks
 /// 41 routines     (id)                    schema, name, parameters, result, body, attributes
@@ -21,7 +25,8 @@ internal sealed record CommentKey(string Class, uint Oid, int Column = 0);
 /// 43 comments     (class, oid, column)    text
 /// 44 temporary    (schema)                the lease of the node whose session owns the schema
 /// </code>
-/// Every change of these tables makes another version of the catalog.</remarks>
+/// Every change to these tables creates a new catalog version.
+/// </remarks>
 internal static class ObjectTables
 {
     private static readonly SqlType s_labels = ListOf(SqlTypes.Int8, SqlTypes.Text, SqlTypes.Int8, SqlTypes.Float8);

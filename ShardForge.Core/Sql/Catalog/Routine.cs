@@ -13,7 +13,7 @@ internal sealed record RoutineParameter(string Name, ParameterMode Mode, uint Ty
     public bool IsOutput => Mode is ParameterMode.Out or ParameterMode.InOut or ParameterMode.Table;
 }
 
-/// <summary>A function or a procedure. Types are kept as oids, since the row type of a table changes with the table.</summary>
+/// <summary>A user-defined function or procedure. Types are stored as OIDs, because a table's row type changes with the table.</summary>
 internal sealed record Routine(long Id, string Schema, string Name) : SchemaObject(Id, Schema, Name)
 {
     public bool IsProcedure { get; init; }
@@ -24,7 +24,7 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
 
     public bool ReturnsSet { get; init; }
 
-    /// <summary>Statements with semicolons between them. <c>return x</c> is kept as <c>SELECT x</c>.</summary>
+    /// <summary>The body's statements, separated by semicolons. <c>return x</c> is stored as <c>SELECT x</c>.</summary>
     public required string Body { get; init; }
 
     public RoutineBodyKind BodyKind { get; init; }
@@ -35,10 +35,12 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
 
     public bool IsSecurityDefiner { get; init; }
 
-    /// <summary>The schemas of SET search_path; null: those of the caller.</summary>
+    /// <summary>The schemas of the routine's SET search_path, or null to use the caller's search path.</summary>
     public IReadOnlyList<string>? SearchPath { get; init; }
 
-    /// <summary>The letter of <c>proparallel</c>. Like cost, rows and leakproofness, it is a hint that only the catalog shows.</summary>
+    /// <summary>
+    /// The letter for <c>proparallel</c>. Like COST, ROWS and LEAKPROOF, it is shown in the catalog and has no other effect.
+    /// </summary>
     public char Parallel { get; init; } = 'u';
 
     public double Cost { get; init; } = 100;
@@ -47,15 +49,15 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
 
     public bool IsLeakproof { get; init; }
 
-    /// <summary>The extension whose built-in code is the body; null: the body is SQL.</summary>
+    /// <summary>The extension whose built-in code implements the routine, or null for a routine with a body of its own.</summary>
     public string? Extension { get; init; }
 
     public string KindName => IsProcedure ? "procedure" : "function";
 
-    /// <summary>With the name, they tell the routine from all others in its schema.</summary>
+    /// <summary>The input parameter types, which together with the name identify the routine in its schema.</summary>
     public IEnumerable<uint> InputTypes => Parameters.Where(static each => each.IsInput).Select(static each => each.Type);
 
-    /// <summary>As <c>regprocedure</c> shows it: <c>add(integer,integer)</c>.</summary>
+    /// <summary>Formats the signature as <c>regprocedure</c> does: <c>add(integer,integer)</c>.</summary>
     public string Describe(CatalogImage catalog, EvaluationContext context) => Dependents.NameOf(Schema, Name, context)
         + $"({string.Join(',', InputTypes.Select(type => catalog.Types.Get(type).NameIn(context)))})";
 }

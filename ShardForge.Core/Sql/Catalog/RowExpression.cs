@@ -8,21 +8,23 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>An expression of an index, bound so that it reads a row in the order of the table's columns.</summary>
-/// <remarks>It is bound and evaluated without a session: every writer must compute the same entry for the same row.</remarks>
+/// <summary>An index expression or predicate, bound so that it reads a row in table column order.</summary>
+/// <remarks>
+/// The expression is bound and evaluated without a session, because every writer must compute the same entry for the same row.
+/// </remarks>
 internal sealed class RowExpression
 {
     private readonly int _width;
     private readonly StatementRun _run = StatementRun.ForConstants;
 
-    /// <exception cref="SqlException">The text makes no sense for the table, or its value depends on more than the row.</exception>
+    /// <exception cref="SqlException">The expression is not valid for the table, or is not immutable.</exception>
     public RowExpression(Table table, string text, bool isCondition)
     {
         PlanContext plan = new(table.Catalog ?? CatalogImage.Empty, EvaluationContext.Default, new ParameterTable([], names: null));
         ScopeColumn[] columns = [.. table.Columns.Select(
             column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })];
 
-        // Slots are given out at first use, so this makes the slot of each column its ordinal.
+        // Slots are allocated on first use, so touching the columns in order makes each slot equal to the column's ordinal.
         foreach (ScopeColumn column in columns)
             _ = column.Slot;
         Scope scope = new(outer: null);
@@ -43,11 +45,13 @@ internal sealed class RowExpression
 
     public BoundExpression Value { get; }
 
-    /// <summary>The user-defined functions that it calls. To them, <c>current_user</c> is the owner of the table.</summary>
+    /// <summary>The user-defined functions that the expression calls. In them, <c>current_user</c> is the table's owner.</summary>
     public IReadOnlyList<Routine> Routines { get; }
 
-    /// <summary>It calls a function that is not immutable by ANY or VARIADIC. A new index is refused. One that an older version has
-    /// accepted is kept up, but never read.</summary>
+    /// <summary>
+    /// Whether the expression calls a non-immutable function through ANY or VARIADIC. Such an index cannot be created. If an older version
+    /// accepted it, it is maintained but never read.
+    /// </summary>
     public bool DependsOnSession => HasMutableCall(Value);
 
     public static SqlException NotImmutable(bool isCondition) => new(RuntimeState.InvalidObjectDefinition,
@@ -66,13 +70,15 @@ internal sealed class RowExpression
 
     public static bool IsImmutable(BoundExpression value) => value.Operands.All(IsImmutable) && value switch
     {
-        // These two are stable where they go through a value's text, for the sake of some types.
+        // I/O casts and || are marked stable because the text form of some types depends on settings. For other types they are immutable.
         CastValue { IsImmutable: false } or FunctionValue { Function: { Name: "||", Schema: null, Volatility: Volatility.Stable } } =>
             HasOneText(value.Type) && value.Operands.All(static operand => HasOneText(operand.Type)),
         _ => value is not (ContextValue or FunctionValue { Function.Volatility: not Volatility.Immutable }),
     };
 
-    /// <summary>Its input and output are immutable in PostgreSQL: they know no time zone, no date style and no catalog.</summary>
+    /// <summary>
+    /// Returns whether a type's input and output functions are immutable in PostgreSQL: they depend on no time zone, date style or catalog.
+    /// </summary>
     private static bool HasOneText(SqlType type) => !type.Base.Name.StartsWith("reg", StringComparison.Ordinal)
         && type.Base.Category is TypeCategory.Boolean or TypeCategory.Numeric or TypeCategory.String or TypeCategory.Network
             or TypeCategory.BitString or TypeCategory.User;

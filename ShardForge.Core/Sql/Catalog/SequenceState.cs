@@ -2,22 +2,26 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Where a sequence stands. If <paramref name="IsCalled"/> is false, <paramref name="Last"/> has not been taken yet.</summary>
+/// <summary>
+/// The stored position of a sequence. If <paramref name="IsCalled"/> is false, <paramref name="Last"/> is the next value to return.
+/// </summary>
 internal readonly record struct SequenceState(long Last, bool IsCalled)
 {
-    /// <summary>The node that has reserved the numbers up to <see cref="Last"/>, or null if all of them count as given out.</summary>
-    /// <remarks>Older builds do not read this and drop it when they write the row, which ends the reservation as any write does.</remarks>
+    /// <summary>The node that has reserved the values up to <see cref="Last"/>, or null if they all count as used.</summary>
+    /// <remarks>Older builds ignore this field and drop it when they write the row, which ends the reservation as any write does.</remarks>
     public string? Node { get; init; }
 
-    /// <summary>Tells this reservation from every other one, also from one that ends with the same number.</summary>
+    /// <summary>
+    /// A unique id that distinguishes this reservation from every other, even from a reservation that ends at the same value.
+    /// </summary>
     public Guid Reservation { get; init; }
 
     public static byte[] KeyOf(long id) => SystemTables.SequenceValues.Storage.KeyOf([SqlValue.From(id)]);
 
-    /// <summary>Of a range that has this row alone.</summary>
+    /// <summary>Returns a key prefix that matches only this state's row.</summary>
     public static byte[] PrefixOf(long id) => NamespaceKey.BytesOf(KeyOf(id)).ToArray();
 
-    /// <summary>Decodes the row. A sequence without one stands before <paramref name="start"/>.</summary>
+    /// <summary>Decodes the state row. A sequence without a row returns <paramref name="start"/> next.</summary>
     public static SequenceState Read(long id, long start, byte[]? value)
     {
         if (value is null)

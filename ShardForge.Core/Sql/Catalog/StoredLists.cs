@@ -3,7 +3,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Lists of records in a column of a system table, kept as an array of a composite type.</summary>
+/// <summary>Stores a list of records in one column of a system table, as an array of a composite type.</summary>
 internal static class StoredLists
 {
     public static SqlType ListOf(params SqlType[] fields) =>

@@ -3,7 +3,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>The tables in which the catalog itself is kept. Their columns have numbers for ever, as those of every table.</summary>
+/// <summary>The system tables that store the catalog. As in every table, their column ids must never change.</summary>
 /// <remarks><code>
 /// 1 version       (only: 0)         version, next id                                      every change writes it (R43)
 /// 2 schemas       (name)            oid
@@ -19,15 +19,16 @@ namespace ShardForge.Sql.Catalog;
 /// 22 dropped      (prefix of keys)  see DroppedRows
 /// 23 to 25        schema changes    see StorageIds, JobRows
 /// 25 to 28        sessions          see AdvisoryRows, LeaseRows
-/// 30 to 34        roles and rights  see SecurityTables
+/// 30 to 34        roles, privileges see SecurityTables
 /// 40 to 44        types, routines   see ObjectTables
 /// 50 row traces   (key of a row)    see RowTrace
 /// </code>
-/// All but epochs and row traces are in one slot, so a change of the catalog alone is one entry of one shard, and a node reads everything
-/// by one scan of tables 1 to 9.</remarks>
+/// Everything except epochs and row traces is in one slot. A change to the catalog alone is therefore one log entry in one shard, and a
+/// node loads tables 1 to 9 with a single scan.
+/// </remarks>
 internal static class SystemTables
 {
-    /// <summary>Tables and sequences of users begin here.</summary>
+    /// <summary>The first id for user-defined objects.</summary>
     public const long FirstUserId = 100;
 
     private const int LastCatalogId = 9;
@@ -81,13 +82,13 @@ internal static class SystemTables
         20, "sequence_values", 1, ("id", SqlTypes.Int8), ("last", SqlTypes.Int8), ("is_called", SqlTypes.Boolean), ("node", SqlTypes.Text),
         ("reservation", SqlTypes.Uuid));
 
-    /// <summary>Those that make a <see cref="CatalogImage"/>.</summary>
+    /// <summary>The tables from which a <see cref="CatalogImage"/> is loaded.</summary>
     public static IReadOnlyList<Table> All { get; } =
         [Version, Schemas, Tables, Columns, Indexes, Constraints, Sequences, References, Views];
 
     public static Table Get(long id) => All[(int)id - 1];
 
-    /// <summary>Where the catalog lives: the slot of a key without columns.</summary>
+    /// <summary>The slot that holds the catalog, which is the hash of an empty partition key.</summary>
     public static Slot Slot { get; } = ShardForge.Slot.OfPartitionKey([]);
 
     /// <summary>All rows of the catalog.</summary>

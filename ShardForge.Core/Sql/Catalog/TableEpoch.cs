@@ -4,14 +4,15 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Refuses the commits of writers that have missed a table lock, and so may not know the table's definition (R47).</summary>
+/// <summary>Rejects the commits of writers that missed a table lock, and so may have used an outdated table definition (R47).</summary>
 /// <remarks><code>
-/// a commit that kept writers out:   validate that no row is new, and write the epoch keys of all 256 parts
-/// every writer of the table:        validate that an epoch key in each of its shards was not written since it planned
+/// a commit that locked writers out:   validates that no row is new, and writes the epoch keys of all 256 parts
+/// every writer of the table:          validates that an epoch key in each of its shards was not written since it planned
 /// </code>
-/// So a row that was planned without an index is committed before the index, which has then read it, or not at all. A part is 256 slots,
-/// so a writer of one shard still needs one entry. The keys are tombstones, unless nodes below feature level 4 compare their values with
-/// <see cref="Table.Epoch"/>. They are <c>21 | 1 | table | part | first slot of the part</c>.</remarks>
+/// So a row written without knowledge of a new index either commits before the index, whose build has then read the row, or does not commit
+/// at all. A part is 256 slots, so a write to one shard still needs only one log entry. The keys are tombstones, unless nodes below feature
+/// level 4 compare their values with <see cref="Table.Epoch"/>. Their format is <c>21 | 1 | table | part | first slot of the part</c>.
+/// </remarks>
 internal static class TableEpoch
 {
     public const int PartCount = 256;
@@ -31,7 +32,7 @@ internal static class TableEpoch
         return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, new Slot((ushort)(part * PartCount)));
     }
 
-    /// <summary>The epochs of tables, a copy of each for every shard.</summary>
+    /// <summary>Returns a fence that gives each shard its own copy of the tables' epoch keys.</summary>
     public static ShardFence FenceOf(List<TableStorage> tables) => slots =>
     {
         int part = (slots.First + ClientTransaction.FenceSlots - 1) / ClientTransaction.FenceSlots;
@@ -43,7 +44,10 @@ internal static class TableEpoch
         return keys;
     };
 
-    /// <summary>What the epochs of a storage begin with; null: the prefix is that of less than a storage.</summary>
+    /// <summary>
+    /// Returns the prefix of the epoch keys for a table's storage prefix, or null if the prefix covers only part of a table, such as one
+    /// index.
+    /// </summary>
     public static byte[]? PrefixOfEpochs(ReadOnlySpan<byte> storagePrefix)
     {
         ArrayBufferWriter<byte> bytes = new(16);

@@ -1,14 +1,16 @@
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>An index, or the primary key. Its keys: <see cref="IndexLayout"/>.</summary>
+/// <summary>The definition of an index or a primary key. For the key format, see <see cref="IndexLayout"/>.</summary>
 internal sealed record TableIndex
 {
-    /// <summary>Of every primary key.</summary>
+    /// <summary>The index id of every primary key.</summary>
     public const int PrimaryId = 1;
 
     public required int Id { get; init; }
 
-    /// <summary>The second number of its keys: its id, or another one if it was built in bulk or rebuilt.</summary>
+    /// <summary>
+    /// The id that follows the table's id in the index's keys. It differs from the index's id if the index was bulk built or rebuilt.
+    /// </summary>
     public long StorageId
     {
         get => field == 0 ? Id : field;
@@ -22,48 +24,54 @@ internal sealed record TableIndex
 
     public required IReadOnlyList<IndexColumn> Columns { get; init; }
 
-    /// <summary>Ids of the columns behind INCLUDE.</summary>
+    /// <summary>The ids of the INCLUDE columns.</summary>
     public IReadOnlyList<int> Included { get; init; } = [];
 
-    /// <summary>WHERE of a partial index, as <see cref="ExpressionText"/> writes it; null: every row has an entry.</summary>
+    /// <summary>The predicate of a partial index, as <see cref="ExpressionText"/> writes it, or null if every row has an entry.</summary>
     public string? Condition { get; init; }
 
-    /// <summary>Positions in <see cref="Columns"/> whose hash is the slot of an entry. Empty: all columns of a unique index; the entries of
-    /// another index are in the slot of their row.</summary>
+    /// <summary>
+    /// The partition key: the positions in <see cref="Columns"/> that are hashed to an entry's slot. If empty, a unique index hashes all
+    /// its columns, and any other index stores each entry in its row's slot.
+    /// </summary>
     public IReadOnlyList<int> PlacedBy { get; init; } = [];
 
-    /// <summary>No two entries have the same values at any moment. Not set for a deferrable constraint.</summary>
+    /// <summary>Whether uniqueness is enforced on every write. False for a deferrable unique constraint.</summary>
     public bool IsUnique { get; init; }
 
-    /// <summary>Other than immediate: the index is stored as a plain one, and its uniqueness is checked afterwards.</summary>
+    /// <summary>When uniqueness is checked. A deferrable constraint is stored as a non-unique index and checked afterwards.</summary>
     public ConstraintTiming Timing { get; init; }
 
     public bool IsNullsNotDistinct { get; init; }
 
-    /// <summary>USING hash: placed by its column, and used for equality only.</summary>
+    /// <summary>Whether the index is USING hash: partitioned by its column, and used only for equality.</summary>
     public bool IsHash { get; init; }
 
-    /// <summary>Made by PRIMARY KEY or UNIQUE, so it goes with the constraint only.</summary>
+    /// <summary>Whether a PRIMARY KEY or UNIQUE constraint created the index, which can then be dropped only with the constraint.</summary>
     public bool IsConstraint { get; init; }
 
     /// <summary>See <see cref="Table.Options"/>.</summary>
     public IReadOnlyList<string> Options { get; init; } = [];
 
-    /// <summary>The Unicode and time zone data that computed its entries (<see cref="IndexDataVersion"/>). Null if it needs none, or if
-    /// a node that takes them from its host may have written entries.</summary>
+    /// <summary>
+    /// The version of the Unicode and time zone data that computed the entries (<see cref="IndexDataVersion"/>). Null if none is needed, or
+    /// if an older node that uses its host's data may have written entries.
+    /// </summary>
     public string? DataVersion { get; init; }
 
     public bool IsPrimary => Id == PrimaryId;
 
     public bool IsDeferrable => Timing != ConstraintTiming.Immediate;
 
-    /// <summary>Nobody asked for it: it finds the rows that refer to another one, or is the key of a table that was given none.</summary>
+    /// <summary>
+    /// Whether the index was created implicitly: to find the children of a foreign key, or as the key of a table without a primary key.
+    /// </summary>
     public bool IsHidden => Name.StartsWith('(');
 
-    /// <summary>Unique over plain columns and all rows: a foreign key can refer to it.</summary>
+    /// <summary>Whether the index is unique, not partial and on plain columns, so that a foreign key can reference it.</summary>
     public bool IsKey => IsUnique && !Expressions.Any();
 
-    /// <summary>Those of its columns, and its condition.</summary>
+    /// <summary>The texts of the key expressions and of the predicate.</summary>
     public IEnumerable<string> Expressions => Columns.Select(static column => column.Expression).Append(Condition).OfType<string>();
 
     public bool DependsOn(Column column) => Columns.Any(each => each.ColumnId == column.Id) || Included.Contains(column.Id)
@@ -76,12 +84,17 @@ internal sealed record TableIndex
     };
 }
 
-/// <summary><paramref name="ColumnId"/>: 0 for an expression. <paramref name="IsNullsFirst"/>: in the order of the index.</summary>
+/// <summary>
+/// A key column of an index. <paramref name="ColumnId"/> is 0 for an expression. <paramref name="IsNullsFirst"/> refers to the index's
+/// physical order.
+/// </summary>
 internal readonly record struct IndexColumn(int ColumnId, bool IsDescending, bool IsNullsFirst)
 {
-    /// <summary>As <see cref="ExpressionText"/> writes it; null: a column.</summary>
+    /// <summary>The key expression as <see cref="ExpressionText"/> writes it, or null for a plain column.</summary>
     public string? Expression { get; init; }
 
-    /// <summary>One of the pattern classes, which order as the default ones do under collation C; null: the default.</summary>
+    /// <summary>
+    /// A pattern operator class such as <c>text_pattern_ops</c>, or null for the default. Under the C collation both sort the same way.
+    /// </summary>
     public string? OperatorClass { get; init; }
 }

@@ -5,16 +5,17 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>A key and what it holds; null: the key is to be deleted.</summary>
+/// <summary>A storage key and its value. A null value means that the key is to be deleted.</summary>
 internal readonly record struct StoredEntry(byte[] Key, byte[]? Value);
 
-/// <summary>Turns the rows of one table into keys and values, with their entries in indexes, and back. Rows are arrays in the order of
-/// the table's columns.</summary>
+/// <summary>
+/// Converts one table's rows to and from storage keys and values, and builds their index entries. A row is an array in table column order.
+/// </summary>
 /// <remarks><code>
 /// row            table | 1 | primary key | slot of the key                   columns that are not in the key
 /// index          see IndexLayout
-/// guard          table | -index | columns | slot of the columns            never a value: deleted whenever a row that others refer to
-///                                                                          gives the columns up
+/// guard          table | -index | columns | slot of the columns            always a tombstone: written when a row that foreign keys
+///                                                                          can reference is deleted or changes these columns
 /// </code></remarks>
 internal sealed class TableStorage
 {
@@ -54,14 +55,14 @@ internal sealed class TableStorage
 
     public Table Table { get; }
 
-    /// <summary>Beside the primary key.</summary>
+    /// <summary>The unique indexes other than the primary key.</summary>
     public TableIndex[] UniqueIndexes => field ??= [.. Table.Indexes.Where(static index => index.IsUnique && !index.IsPrimary)];
 
     public TableIndex[] OutdatedUniqueIndexes => field ??= Array.FindAll(UniqueIndexes, IsOutdated);
 
     public bool IsOutdated(TableIndex index) => index.Expressions.Any() && LayoutOf(index).IsOutdated;
 
-    /// <summary>Made at the first use, when the catalog that its expressions need is complete.</summary>
+    /// <summary>Returns an index's layout. It is created on first use, when the catalog that its expressions need is complete.</summary>
     public IndexLayout LayoutOf(TableIndex index)
     {
         if (index.IsPrimary)
@@ -77,10 +78,10 @@ internal sealed class TableStorage
 
     public KeyColumn[] KeyColumnsOf(TableIndex index) => LayoutOf(index).Columns;
 
-    /// <summary>What the keys of the index begin with.</summary>
+    /// <summary>Returns the prefix that all keys of an index share.</summary>
     public byte[] PrefixOf(TableIndex index) => LayoutOf(index).Prefix;
 
-    /// <summary>Of its rows and of all its entries.</summary>
+    /// <summary>The prefix that the table's rows and all its index entries share.</summary>
     public byte[] TablePrefix
     {
         get
@@ -91,7 +92,7 @@ internal sealed class TableStorage
         }
     }
 
-    /// <summary>See <see cref="TableEpoch"/>. Kept, since every commit asks.</summary>
+    /// <summary>Returns an epoch key; see <see cref="TableEpoch"/>. The keys are cached, because every commit needs them.</summary>
     public byte[] EpochKeyOf(int part) =>
         (_epochKeys ??= new byte[]?[TableEpoch.PartCount])[part] ??= TableEpoch.KeyOf(Table.StorageId, part);
 
@@ -99,7 +100,7 @@ internal sealed class TableStorage
 
     public byte[] KeyOf(ReadOnlySpan<SqlValue> row) => _primary.KeyOfRow(row);
 
-    /// <summary><paramref name="primaryKey"/>: the encoded columns of the key.</summary>
+    /// <summary>Returns the storage key for the encoded columns of a primary key.</summary>
     public byte[] KeyOfPrimary(ReadOnlySpan<byte> primaryKey) => _primary.KeyOf(primaryKey);
 
     public byte[] ValueOf(ReadOnlySpan<SqlValue> row, uint transaction)
@@ -111,8 +112,8 @@ internal sealed class TableStorage
         return RowEncoding.Encode(transaction, _storedIds, _storedTypes, stored);
     }
 
-    /// <summary>What reads the columns that are asked for.</summary>
-    /// <remarks><paramref name="places"/>: for each column of the table, where its value goes; -1: nobody asks.</remarks>
+    /// <summary>Creates a decoder for the needed columns.</summary>
+    /// <remarks><paramref name="places"/> has the target position of each table column, or -1 if the column is not needed.</remarks>
     public RowDecoder CreateDecoder(int[] places)
     {
         KeyField[] key = [.. _keyOrdinals.Select((ordinal, i) => new KeyField(_keyColumns[i], _keyPlaces[ordinal] < 0 ? -1 : places[ordinal]))];
@@ -123,7 +124,7 @@ internal sealed class TableStorage
         return new RowDecoder(_rowPrefix.Length, key[..(Array.FindLastIndex(key, static field => field.Place >= 0) + 1)], [.. stored]);
     }
 
-    /// <summary>A whole row, in the order of the columns.</summary>
+    /// <summary>Decodes all columns of a stored row.</summary>
     public SqlValue[] Read(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         SqlValue[] row = new SqlValue[_keyPlaces.Length];
@@ -131,13 +132,15 @@ internal sealed class TableStorage
         return row;
     }
 
-    // ---- entries of indexes
+    // ---- index entries
 
-    /// <returns>Null: the index is partial, and leaves the row out.</returns>
+    /// <summary>Returns a row's index entry, or null if a partial index excludes the row.</summary>
     public StoredEntry? EntryOf(TableIndex index, SqlValue[] row) => LayoutOf(index).EntryOf(row);
 
-    /// <summary>What an index needs when a row takes the place of another; a null row is none.</summary>
-    /// <returns>The key to delete and the entry to write; null: none.</returns>
+    /// <summary>
+    /// Computes the index maintenance for replacing a row. The old row is null for an insert, and the new row is null for a delete.
+    /// </summary>
+    /// <returns>The key to delete and the entry to write, each null if it is not needed.</returns>
     public (byte[]? Gone, StoredEntry? Written) ChangeOf(TableIndex index, SqlValue[]? old, SqlValue[]? row)
     {
         StoredEntry? before = old is null ? null : EntryOf(index, old), after = row is null ? null : EntryOf(index, row);
@@ -145,12 +148,14 @@ internal sealed class TableStorage
             ? (null, was.Value.AsSpan().SequenceEqual(now.Value) ? null : after) : (before?.Key, after);
     }
 
-    /// <summary>Where the entry of a value is, if it is there: a unique index has one place for it.</summary>
-    /// <remarks><paramref name="columns"/>: all of the index, encoded; none is NULL.</remarks>
+    /// <summary>Returns the only key under which a unique index can store a value.</summary>
+    /// <remarks><paramref name="columns"/> holds all key columns, encoded. None of them may be NULL.</remarks>
     public byte[] KeyOfUnique(TableIndex index, ReadOnlySpan<byte> columns) => LayoutOf(index).KeyOf(columns);
 
-    /// <summary>What changes only when the row gives up its values in a unique index: whoever refers to the row has it stay as it is until
-    /// the commit, and other changes of the row do not matter.</summary>
+    /// <summary>
+    /// Returns the guard key, which is written only when a row gives up its values in a unique index. A transaction that references the row
+    /// validates this key at commit, so other updates of the row do not conflict.
+    /// </summary>
     public byte[] GuardKeyOf(TableIndex index, ReadOnlySpan<SqlValue> row)
     {
         IndexLayout layout = LayoutOf(index);
@@ -161,6 +166,6 @@ internal sealed class TableStorage
         return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, layout.SlotOf(columns));
     }
 
-    /// <summary>The key of the row that an entry names.</summary>
+    /// <summary>Returns the key of the row that an index entry points to.</summary>
     public byte[] RowKeyOf(TableIndex index, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => LayoutOf(index).RowKeyOf(key, value);
 }

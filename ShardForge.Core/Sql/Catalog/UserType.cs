@@ -10,13 +10,13 @@ internal enum UserTypeKind
     Enum = 'e',
 }
 
-/// <summary>A CHECK of a domain. Its condition calls the value <c>value</c>.</summary>
+/// <summary>A CHECK constraint of a domain. The condition refers to the checked value as <c>value</c>.</summary>
 internal sealed record DomainCheck(long Id, string Name, string Condition, bool IsValidated);
 
 /// <summary>A field of a composite type, or the base type of a domain.</summary>
 internal sealed record TypePart(string Name, uint Type, int Modifier);
 
-/// <summary>What CREATE TYPE or CREATE DOMAIN has defined.</summary>
+/// <summary>The stored definition from CREATE TYPE or CREATE DOMAIN.</summary>
 internal sealed record UserType(long Id, string Schema, string Name, UserTypeKind Kind) : SchemaObject(Id, Schema, Name)
 {
     public IReadOnlyList<EnumLabel> Labels { get; init; } = [];

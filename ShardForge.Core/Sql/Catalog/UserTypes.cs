@@ -4,13 +4,13 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Turns the definitions of enums, domains and composite types into types that values can have. Immutable once built.</summary>
+/// <summary>Builds runtime types from the stored definitions of enums, domains and composite types. Immutable once built.</summary>
 internal sealed class UserTypes
 {
-    /// <summary>Set in the oid of an array of a user-defined type; the other bits are the oid of the element.</summary>
+    /// <summary>The bit that marks the OID of an array of a user-defined type. The other bits are the element's OID.</summary>
     public const uint ArrayBit = 1 << 29;
 
-    /// <summary>Values are read and written by recursion over their type, so the nesting of types has a bound.</summary>
+    /// <summary>The maximum nesting depth of types, because values are read and written by recursion over their type.</summary>
     private const int DepthMax = 64;
 
     private readonly Dictionary<uint, UserType> _definitions;
@@ -32,7 +32,7 @@ internal sealed class UserTypes
 
     public SqlType? Find(string schema, string name) => _byName.GetValueOrDefault((schema, name));
 
-    /// <summary>Finds built-in types too, but not the row types of relations.</summary>
+    /// <summary>Finds a user-defined or built-in type by OID. Row types of relations are not included.</summary>
     public SqlType? Find(uint oid)
     {
         if (SqlTypes.TryGet(oid, out SqlType? builtIn))
@@ -85,7 +85,9 @@ internal sealed class UserTypes
             Format = new CompositeFormat(fields),
         };
 
-    /// <summary>Stands for the type of a parameter that a client has given by its oid, until the statement is planned.</summary>
+    /// <summary>
+    /// Creates a placeholder for a parameter type that a client gave by OID. It is resolved when the statement is planned.
+    /// </summary>
     public static SqlType Unresolved(uint oid) =>
         new() { Schema = "", Name = "", DisplayName = $"{oid}", Oid = oid, Category = TypeCategory.User, Format = SqlTypes.Text.Format };
 

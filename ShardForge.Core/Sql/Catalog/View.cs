@@ -8,7 +8,9 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>A query with a name. What it reads stands in its text with schemas, so it means the same in every session.</summary>
+/// <summary>
+/// The definition of a view or materialized view. Its text has schema-qualified names, so it means the same in every session.
+/// </summary>
 internal sealed record View
 {
     private static readonly ConditionalWeakTable<string, Query> s_parsed = [];
@@ -23,30 +25,31 @@ internal sealed record View
 
     public required IReadOnlyList<ViewColumn> Columns { get; init; }
 
-    /// <summary>Ids of the tables and views that it reads.</summary>
+    /// <summary>The ids of the tables and views that the query reads.</summary>
     public required IReadOnlyList<long> Sources { get; init; }
 
-    /// <summary>The columns that these had when the view was created. So they may gain or rename columns, and the text keeps its
-    /// meaning.</summary>
+    /// <summary>
+    /// The columns that the sources had when the view was created. This keeps the text's meaning when a source gains or renames columns.
+    /// </summary>
     public required IReadOnlyList<ViewSource> Reads { get; init; }
 
-    /// <summary>Each as <c>name=value</c>.</summary>
+    /// <summary>The options of the WITH clause, each as <c>name=value</c>.</summary>
     public IReadOnlyList<string> Options { get; init; } = [];
 
-    /// <summary>Its rows are kept in the table that has the same id and name.</summary>
+    /// <summary>Whether this is a materialized view, whose rows are stored in a table with the same id and name.</summary>
     public bool IsMaterialized { get; init; }
 
     public bool IsPopulated { get; init; } = true;
 
     public Query Query => s_parsed.GetValue(Text, static text => (Query)SqlParser.Parse(text)[0].Statement);
 
-    /// <summary><c>local</c>, <c>cascaded</c> or null.</summary>
+    /// <summary>The view's CHECK OPTION: <c>local</c>, <c>cascaded</c>, or null for none.</summary>
     public string? CheckOption =>
         Options.FirstOrDefault(static option => option.StartsWith("check_option=", StringComparison.Ordinal))?.Split('=')[1];
 
     public bool Has(string option) => Options.Contains($"{option}=true");
 
-    /// <summary>For <see cref="SystemTables.Views"/>.</summary>
+    /// <summary>Converts the view to a row of <see cref="SystemTables.Views"/>.</summary>
     public SqlValue[] ToRow() =>
     [
         Number(Id), Cell.Text(Schema), Cell.Text(Name), Cell.Text(Text),
@@ -73,5 +76,5 @@ internal sealed record View
 
 internal sealed record ViewColumn(string Name, uint TypeOid, int Modifier);
 
-/// <summary>A column of a relation under the name that it has in the text of a view.</summary>
+/// <summary>A column of a source relation, with the name that the view's text uses for it.</summary>
 internal sealed record ViewSource(long Relation, int Column, string Name, bool IsUsed);

@@ -6,11 +6,13 @@ using ShardForge.Sql.Types.Ranges;
 
 namespace ShardForge.Sql.Encodings;
 
-/// <summary>Arrays, composite values, ranges, jsonb and times with a zone as bytes that compare as the values do. A key holds these bytes
-/// as it holds a bytea; the value itself is kept in the row.</summary>
+/// <summary>
+/// The order-preserving key encoding of arrays, composite values, ranges, jsonb and timetz. A key embeds these bytes like a bytea. They are
+/// never decoded, because the row also stores the value.
+/// </summary>
 /// <remarks><code>
 /// array       (1 | element) … | 0 | dimensions | lengths | lower bounds          every part as in KeyEncoding
-/// composite   (position | field) for each that is not NULL | FF                  so a field that is added changes no key
+/// composite   (position | field) for each that is not NULL | FF                  so adding a field changes no key
 /// range       0 if empty, else 1 | lower bound | upper bound
 /// jsonb       rank of the kind | scalar, or count and members
 /// </code></remarks>

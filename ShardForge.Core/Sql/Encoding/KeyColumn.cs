@@ -2,8 +2,8 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Encodings;
 
-/// <summary>How one column stands in a key.</summary>
-/// <remarks><paramref name="IsNullsFirst"/>: in the order of the key, whichever its direction.</remarks>
+/// <summary>The type and sort order of one key column.</summary>
+/// <remarks><paramref name="IsNullsFirst"/> refers to the physical key order, whether the column is ascending or descending.</remarks>
 internal readonly record struct KeyColumn(SqlType Type, bool IsDescending, bool IsNullsFirst)
 {
     public static KeyColumn Ascending(SqlType type) => new(type, IsDescending: false, IsNullsFirst: false);

@@ -9,25 +9,28 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Encodings;
 
-/// <summary>Values as bytes that compare as the values do, one behind the other without lengths. For ever: keys on disk are made of
-/// them.</summary>
+/// <summary>
+/// The order-preserving (memcomparable) encoding of key columns, which are concatenated without lengths. The format is stored on disk and
+/// must never change.
+/// </summary>
 /// <remarks><code>
 /// integers, boolean,       80+n, n significant bytes;                          300 = 82 01 2C
 ///   dates, times           negative: 7F-n, n bytes of the two's complement     -1 = 7F
-/// text, char (no blanks)   UTF-8, in it 01 → 02 01 and 02 → 02 02; end 01      'a' = 61 01
+/// text, char (unpadded)    UTF-8, in it 01 → 02 01 and 02 → 02 02; end 01      'a' = 61 01
 /// bytea                    80, then as text, and 00 → 02 00                    \x00ff = 80 02 00 FF 01
 /// uuid                     80, its 16 bytes
 /// real, double precision   80, the double's bits: sign flipped,                1.5 = 80 BF F8 00 00 00 00 00 00
-///                          negative ones complemented
+///                          negative values complemented
 /// numeric                  see <see cref="NumericKey"/>                        12.5 = 8F 81 01 0E 34 01
 /// interval                 16 bytes of microseconds, sign flipped; a month has 30 days
-/// enum                     its place, as an integer
+/// enum                     its sort position, as an integer
 /// inet, cidr; arrays, …    as bytea: see NetworkAddress and ContainerKey
-/// NULL                     FF, above all; where it comes first 00
+/// NULL                     FF, which sorts last; 00 for NULLS FIRST
 /// descending               every byte complemented                             1 = 7E FE   NULL = 00
 /// </code>
-/// Some values do not come back as they were: the scale of a numeric, -0, the blanks of a char, intervals. See <see cref="IsLossy"/>.
-/// All integers share one form, so that a column may grow from integer to bigint without a new key.</remarks>
+/// Some values do not round-trip: a key loses a numeric's scale, the sign of -0, a char's padding and an interval's fields. See
+/// <see cref="IsLossy"/>. All integer types share one encoding, so a column can be widened from integer to bigint without rewriting keys.
+/// </remarks>
 internal static class KeyEncoding
 {
     private const byte Null = 0xFF;
@@ -36,14 +39,14 @@ internal static class KeyEncoding
     private const byte TextEnd = 0x01;
     private const byte TextEscape = 0x02;
 
-    /// <summary>Whether a row must keep the column's value beside its key.</summary>
+    /// <summary>Returns whether the key encoding loses information, so that the row must also store the column's value.</summary>
     public static bool IsLossy(SqlType type) => type == SqlTypes.Numeric || type == SqlTypes.Float4 || type == SqlTypes.Float8
         || type == SqlTypes.Char || type == SqlTypes.Interval || type.Category == TypeCategory.Enum || IsContainer(type);
 
     private static bool IsContainer(SqlType type) =>
         type.Format is ArrayFormat or Types.Formats.CompositeFormat or RangeFormat or JsonbFormat or TimeTzFormat;
 
-    /// <exception cref="SqlException">0A000: values of the type cannot be keys.</exception>
+    /// <exception cref="SqlException">0A000: the type cannot be used in a key.</exception>
     public static void Append(ArrayBufferWriter<byte> key, KeyColumn column, SqlValue value)
     {
         if (value.IsNull)
@@ -104,7 +107,7 @@ internal static class KeyEncoding
         _ => IsContainer(type) && type.Format.HasOrder && type.Element?.IsPseudo != true ? KeyKind.Bytes : throw NotSupported(type),
     };
 
-    /// <exception cref="SqlException">0A000: values of the type cannot be keys.</exception>
+    /// <exception cref="SqlException">0A000: the type cannot be used in a key.</exception>
     public static void RequireKeyType(SqlType type) => KindOf(type);
 
     private static SqlException NotSupported(SqlType type) => SqlException.NotSupported($"A key with a column of type {type}");
@@ -162,7 +165,7 @@ internal static class KeyEncoding
 
     private static void AppendFloat(ArrayBufferWriter<byte> key, double value)
     {
-        // Both zeros are equal, and so is every NaN, which is above infinity.
+        // Normalize the value: 0 equals -0, and all NaNs are equal and sort above infinity.
         long bits = BitConverter.DoubleToInt64Bits(
             value == 0 ? 0 : double.IsNaN(value) ? BitConverter.Int64BitsToDouble(long.MaxValue) : value);
         Span<byte> bytes = key.GetSpan(9);
@@ -184,10 +187,10 @@ internal static class KeyEncoding
         key.Write(kept);
     }
 
-    // ---- back
+    // ---- decoding
 
-    /// <summary>Takes the value off the front of <paramref name="key"/>.</summary>
-    /// <exception cref="CorruptionException">The bytes are no such value.</exception>
+    /// <summary>Decodes the value at the front of <paramref name="key"/>, and advances the span past it.</summary>
+    /// <exception cref="CorruptionException">The bytes are not a valid value of the column's type.</exception>
     public static SqlValue Read(ref ReadOnlySpan<byte> key, KeyColumn column)
     {
         if (key.IsEmpty)
@@ -209,12 +212,12 @@ internal static class KeyEncoding
         return value;
     }
 
-    /// <summary>The same where nobody wants the value. Integers and most texts are not decoded.</summary>
+    /// <summary>Advances the span past one value. Integers and most texts are skipped without decoding.</summary>
     public static void Skip(ref ReadOnlySpan<byte> key, KeyColumn column)
     {
         int head = key.IsEmpty ? Null : key[0];
 
-        // A complement has the length of what it is made of: 7E is as far below the middle as 81 is above it.
+        // This works for descending columns too, because complementing preserves the encoded length: 7E and 81 both mean one byte.
         if (column.Type.Format is IntegerFormat && head is >= Zero - 9 and <= Zero + 8)
             Take(ref key, head >= Zero ? 1 + head - Zero : Zero - head);
         else if (!column.IsDescending && column.Type.Format is TextFormat && head is not (Null or NullFirst)
@@ -294,5 +297,5 @@ internal static class KeyEncoding
     }
 
     internal static CorruptionException Damaged() =>
-        new("a key of a table", 0, "it ends inside a column, or holds no value of the column's type.");
+        new("a key of a table", 0, "it ends inside a column, or holds an invalid value for the column's type.");
 }

@@ -4,7 +4,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Encodings;
 
-/// <summary>Numbers of any length as bytes that keep their order.</summary>
+/// <summary>The order-preserving key encoding of numeric values of any precision.</summary>
 /// <remarks><code>
 /// -Infinity 70 | negative 71, the rest complemented | 0 80 | positive 8F | Infinity 90 | NaN 91
 /// rest = exponent as an integer, pairs of decimal digits + 2 (the last one not 00), end 01        number = 0.pairs * 100^exponent
@@ -32,7 +32,7 @@ internal static class NumericKey
         key.Write([value.Sign > 0 ? Positive : Negative]);
         int start = key.WrittenCount;
         string digits = NumericText.DigitsOf(BigInteger.Abs(value.Digits));
-        int pointAt = digits.Length - value.DecimalPlaces;                     // digits before the point, or zeros behind it
+        int pointAt = digits.Length - value.DecimalPlaces;                     // digits before the point; if negative, zeros after it
         int exponent = (int)Math.Ceiling(pointAt / 2.0);
         if (pointAt % 2 != 0)
             digits = "0" + digits;
@@ -45,7 +45,7 @@ internal static class NumericKey
             KeyEncoding.Complement(key, start);
     }
 
-    /// <summary>With as few digits behind the point as the number needs.</summary>
+    /// <summary>Decodes a numeric with the smallest scale that represents it, because the key does not store the original scale.</summary>
     public static SqlNumeric Read(ref ReadOnlySpan<byte> key)
     {
         byte head = KeyEncoding.Take(ref key, 1)[0];

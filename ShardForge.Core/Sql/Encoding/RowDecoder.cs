@@ -5,10 +5,12 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Encodings;
 
-/// <summary>A column of a row's key. <paramref name="Place"/>: where its value goes; -1: it is stepped over.</summary>
+/// <summary>A primary key column to decode. <paramref name="Place"/> is the slot for its value, or -1 to skip the column.</summary>
 internal readonly record struct KeyField(KeyColumn Column, int Place);
 
-/// <summary>A column of a row's value. <paramref name="Missing"/>: what rows have that are older than the column.</summary>
+/// <summary>
+/// A non-key column to decode. <paramref name="Missing"/> is its value in rows that were written before the column was added.
+/// </summary>
 internal sealed record StoredField(int Id, SqlType Type, int Place, SqlValue Missing)
 {
     public bool IsInteger { get; } = StoredValue.IsInteger(Type);
@@ -18,13 +20,15 @@ internal sealed record StoredField(int Id, SqlType Type, int Place, SqlValue Mis
     public bool IsNumeric { get; } = Type.Format is NumericFormat;
 }
 
-/// <summary>Reads some columns of stored rows into their places. It knows nothing else of the table, so it can go to another node.</summary>
-/// <param name="PrefixBytes">Of table and index, before the columns of a key.</param>
-/// <param name="Key">Up to the last one that is wanted.</param>
-/// <param name="Stored">Those that are wanted, by ascending ids.</param>
+/// <summary>
+/// Decodes selected columns of stored rows into their slots. The decoder does not depend on the catalog, so it can be sent to another node.
+/// </summary>
+/// <param name="PrefixBytes">The length of the table and index ids that precede a key's columns.</param>
+/// <param name="Key">The key columns, up to the last column that is needed.</param>
+/// <param name="Stored">The needed non-key columns, in ascending order of id.</param>
 internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[] Stored)
 {
-    /// <summary>Where <c>xmin</c> goes; -1: nobody asks.</summary>
+    /// <summary>The slot for <c>xmin</c>, or -1 if it is not needed.</summary>
     public int TransactionPlace { get; init; } = -1;
 
     public bool Fills(int place) =>
@@ -50,7 +54,8 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
         }
     }
 
-    // Most rows: all numbers have one byte, so one walk along the ids finds every column. False: another form, or damage.
+    // The fast path for the usual row, whose ids and offsets take one byte each: one pass over the ids finds every column. Returns false
+    // for a wider format or a corrupt row.
     private bool TryReadShort(ReadOnlySpan<byte> row, Span<SqlValue> target)
     {
         const int IdsAt = RowEncoding.HeaderBytes + 2;
@@ -86,7 +91,7 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
         return true;
     }
 
-    // The eight bytes that end with it, less those before it: no loop whose length changes from row to row.
+    // Reads the eight bytes that end with the integer and shifts out the excess, which avoids a loop whose length varies from row to row.
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static long ReadInteger(ReadOnlySpan<byte> row, int end, ReadOnlySpan<byte> bytes)
     {

@@ -4,17 +4,18 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Encodings;
 
-/// <summary>The columns of a row that are not in its key.</summary>
+/// <summary>The stored format of a row's non-key columns.</summary>
 /// <remarks><code>
 /// format 1 | xmin 4 | number of values | number of NULLs | ids of values | ids of NULLs | end offsets of values | values
 /// 'Ann' in column 2, 12.50 in column 3, written by transaction 123:
 /// 01 | 7B 00 00 00 | 02 | 00 | 02 03 | | 03 06 | 41 6E 6E 02 04 E2
 ///   format      01, 11 or 21: numbers, ids and offsets take 1, 2 or 4 bytes, little-endian
 ///   xmin        the low 32 bits of the transaction's id
-///   ids         of columns, each list in ascending order; never used again for another column
+///   ids         column ids, each list in ascending order; an id is never reused for another column
 /// </code>
-/// A column in neither list was added after the row was written: its value is the default that was recorded then. So a new column writes no
-/// rows, and NULLs are listed. Values: <see cref="StoredValue"/>.</remarks>
+/// A column in neither list was added after the row was written, and has the default that was recorded at that time. This is why NULLs are
+/// listed explicitly, and why ADD COLUMN rewrites no rows. For the values, see <see cref="StoredValue"/>.
+/// </remarks>
 internal static class RowEncoding
 {
     internal const int HeaderBytes = 5;
@@ -25,7 +26,7 @@ internal static class RowEncoding
     [ThreadStatic]
     private static ArrayBufferWriter<byte>? s_body;
 
-    /// <summary><paramref name="columnIds"/>: ascending.</summary>
+    /// <summary>Encodes a row. <paramref name="columnIds"/> must be in ascending order.</summary>
     public static byte[] Encode(uint transaction, ReadOnlySpan<int> columnIds, ReadOnlySpan<SqlType> types, ReadOnlySpan<SqlValue> values)
     {
         ArrayBufferWriter<byte> body = s_body ?? new();
@@ -66,21 +67,21 @@ internal static class RowEncoding
             row[at++] = (byte)number;
     }
 
-    /// <summary>Bytes of a number, or zero: no version that this build knows.</summary>
+    /// <summary>Returns the size in bytes of a format's counts, ids and offsets, or 0 if this build does not know the format.</summary>
     internal static int WidthOf(byte format) => format switch { 0x01 => 1, 0x11 => 2, 0x21 => 4, _ => 0 };
 }
 
-/// <summary>What <see cref="RowReader"/> found of a column.</summary>
+/// <summary>The result of looking a column up with <see cref="RowReader"/>.</summary>
 internal enum StoredColumn
 {
     Value,
     Null,
 
-    /// <summary>The column is younger than the row: the default that was recorded with it counts.</summary>
+    /// <summary>The column was added after the row was written, so the default recorded with the column applies.</summary>
     Missing,
 }
 
-/// <summary>Finds single columns in a row without reading the others.</summary>
+/// <summary>Reads individual columns of a stored row without decoding the others.</summary>
 internal readonly ref struct RowReader
 {
     private readonly ReadOnlySpan<byte> _row;
@@ -88,7 +89,7 @@ internal readonly ref struct RowReader
     private readonly int _valueCount;
     private readonly int _nullCount;
 
-    /// <exception cref="CorruptionException">The bytes are no row.</exception>
+    /// <exception cref="CorruptionException">The bytes are not a valid row.</exception>
     public RowReader(ReadOnlySpan<byte> row)
     {
         _row = row;
@@ -102,7 +103,7 @@ internal readonly ref struct RowReader
             throw Damaged();
     }
 
-    /// <summary>32 bits of the id of the transaction that wrote the row.</summary>
+    /// <summary>The low 32 bits of the id of the transaction that wrote the row (<c>xmin</c>).</summary>
     public uint Transaction => BinaryPrimitives.ReadUInt32LittleEndian(_row[1..]);
 
     private int EndsAt => 2 + _valueCount + _nullCount;
@@ -142,7 +143,7 @@ internal readonly ref struct RowReader
         return -1;
     }
 
-    /// <summary>The numbers behind the header, counted from 0.</summary>
+    /// <summary>Reads the count, id or offset at a zero-based index after the header.</summary>
     private int Number(int index)
     {
         ReadOnlySpan<byte> bytes = _row[(RowEncoding.HeaderBytes + (index * _width))..];
@@ -154,5 +155,5 @@ internal readonly ref struct RowReader
         };
     }
 
-    private static CorruptionException Damaged() => new("a row of a table", 0, "its length does not fit its header.");
+    private static CorruptionException Damaged() => new("a row of a table", 0, "its length does not match its header.");
 }

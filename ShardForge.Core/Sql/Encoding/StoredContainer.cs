@@ -5,12 +5,14 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Encodings;
 
-/// <summary>Composite values and arrays of user-defined types inside a row. The wire format will not do: it spells out enum
-/// labels.</summary>
+/// <summary>
+/// The stored format of composite values and arrays of user-defined types. The wire format is unsuitable, because it contains enum labels,
+/// which can be renamed.
+/// </summary>
 /// <remarks><code>
-/// composite   items                                                       fields that were added later are missing, and NULL
+/// composite   items                                                       fields added later are absent, and read as NULL
 /// array       dimensions | length, lower bound of each | items
-/// item        length (-1: NULL) | the value as in StoredValue             all numbers as integers in keys
+/// item        length (-1: NULL) | the value as in StoredValue             all numbers are encoded like integers in keys
 /// </code></remarks>
 internal static class StoredContainer
 {

@@ -7,13 +7,16 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Encodings;
 
-/// <summary>One value inside a row: its length is known from outside, its order does not matter. For ever, as keys are.</summary>
+/// <summary>
+/// The stored format of one value in a row. The row records the length, and the bytes need not preserve order. The format must never
+/// change.
+/// </summary>
 /// <remarks><code>
-/// integers, boolean, dates, times   two's complement, big-endian, as few bytes as will do     0 = (none)   1 = 01   -1 = FF   300 = 01 2C
+/// integers, boolean, dates, times   two's complement, big-endian, in the fewest bytes         0 = (none)   1 = 01   -1 = FF   300 = 01 2C
 /// numeric                           scale (varint), digits as an integer                      12.50 = 02 04 E2
 /// NaN, Infinity, -Infinity          scale 16384, then 00, 01, 02
-/// enum                              the order of its label, as an integer
-/// composite, arrays of own types    see StoredContainer
+/// enum                              the sort position of its label, as an integer
+/// composite, user-defined arrays    see StoredContainer
 /// jsonb                             its text
 /// others                            PostgreSQL's binary form: UTF-8, raw bytes, 8 bytes of a double …
 /// </code></remarks>
@@ -122,5 +125,5 @@ internal static class StoredValue
         };
     }
 
-    private static CorruptionException Damaged(SqlType type) => new("a row of a table", 0, $"its bytes are no value of type {type}.");
+    private static CorruptionException Damaged(SqlType type) => new("a row of a table", 0, $"it has an invalid value of type {type}.");
 }

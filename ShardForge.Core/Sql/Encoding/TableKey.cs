@@ -4,26 +4,29 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Encodings;
 
-/// <summary>The key of a row or of an entry of an index.</summary>
+/// <summary>The storage key of a table row or an index entry.</summary>
 /// <remarks><code>
 /// table id | index id | column … | slot 2, big-endian
 /// accounts(42)    81 6C | 81 01 | 81 2A | 0D 5B
 /// </code>
-/// The slot is at the end, so keys of one shard are in the order of their columns; and it is a function of the columns, so equal rows have
-/// equal keys. Tables and indexes are left out of the hash: <c>customers(42)</c> and <c>orders(42, 7)</c>, both placed by the customer,
-/// share a shard.</remarks>
+/// The hash slot comes last, so a shard's keys sort by their columns. The slot is a function of the columns, so equal rows have equal keys.
+/// Table and index ids are not hashed, so <c>customers(42)</c> and <c>orders(42, 7)</c> are in the same shard if both are partitioned by
+/// the customer id.
+/// </remarks>
 internal static class TableKey
 {
     public const int SlotBytes = 2;
 
-    /// <summary>What all keys of an index begin with; a range of it needs no more.</summary>
+    /// <summary>Appends the prefix that all keys of an index share.</summary>
     public static void AppendPrefix(ArrayBufferWriter<byte> key, long tableId, long indexId)
     {
         KeyEncoding.AppendInteger(key, tableId);
         KeyEncoding.AppendInteger(key, indexId);
     }
 
-    /// <summary>Of the placing columns, which count as ascending ones whatever the index has.</summary>
+    /// <summary>
+    /// Hashes the partition key columns to a slot. They are always encoded in ascending order, whatever the index's direction.
+    /// </summary>
     public static Slot SlotOf(ReadOnlySpan<SqlType> types, ReadOnlySpan<SqlValue> values)
     {
         ArrayBufferWriter<byte> placing = new(32);

@@ -2,7 +2,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language;
 
-/// <summary>What a column of a result is called when the statement gives it no name.</summary>
+/// <summary>Derives the name of a result column that has no alias, by PostgreSQL's rules.</summary>
 internal static class ColumnNames
 {
     public const string Unknown = "?column?";
@@ -11,7 +11,9 @@ internal static class ColumnNames
 
     public static string Of(Expression expression) => Find(expression).Name ?? Unknown;
 
-    /// <returns>Weak names, as that of a type, give way to whatever stands around or inside.</returns>
+    /// <summary>
+    /// Returns an expression's name. A weak name, such as a cast's type name, is used only if no operand supplies a strong name.
+    /// </summary>
     private static (string? Name, bool IsWeak) Find(Expression expression)
     {
         StackGuard.Check();

@@ -2,14 +2,20 @@ using System.Text;
 
 namespace ShardForge.Sql.Language;
 
-/// <summary>What a name in a statement stands for in the catalog, and back.</summary>
+/// <summary>
+/// Converts between identifiers as written in SQL and names as stored in the catalog: case folding, truncation and quoting.
+/// </summary>
 internal static class Identifiers
 {
-    /// <summary>In UTF-8. PostgreSQL cuts longer names silently, so tools rely on finding <c>ix_very_long…</c> under its first 63
-    /// bytes.</summary>
+    /// <summary>
+    /// The maximum length of a name in UTF-8 bytes. PostgreSQL truncates longer names, and tools rely on finding an object under its first
+    /// 63 bytes.
+    /// </summary>
     public const int BytesMax = 63;
 
-    /// <summary>An unquoted name: A to Z become small, and nothing else does. With UTF-8, PostgreSQL leaves Ä and its kin alone.</summary>
+    /// <summary>
+    /// Folds an unquoted identifier to lower case. Only A to Z change: with UTF-8, PostgreSQL leaves letters such as Ä alone.
+    /// </summary>
     public static string Fold(ReadOnlySpan<char> name)
     {
         Span<char> folded = name.Length <= 128 ? stackalloc char[name.Length] : new char[name.Length];
@@ -18,7 +24,7 @@ internal static class Identifiers
         return Keywords.TryGet(folded, out Keyword? keyword) ? keyword.Word : Cut(folded.ToString());
     }
 
-    /// <summary>At most <see cref="BytesMax"/> bytes, cut between characters.</summary>
+    /// <summary>Truncates a name to at most <see cref="BytesMax"/> bytes, at a character boundary.</summary>
     public static string Cut(string name)
     {
         if (name.Length * 3 <= BytesMax || Encoding.UTF8.GetByteCount(name) <= BytesMax)
@@ -37,7 +43,7 @@ internal static class Identifiers
         return name[..length];
     }
 
-    /// <summary>The name as a statement must write it: quoted only where it has to be.</summary>
+    /// <summary>Returns a name as it must be written in SQL, with quotes only if they are needed.</summary>
     public static string Quote(string name)
     {
         bool isPlain = name.Length > 0 && (char.IsAsciiLetterLower(name[0]) || name[0] == '_');

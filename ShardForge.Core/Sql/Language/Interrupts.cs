@@ -3,8 +3,9 @@ using System.Runtime.CompilerServices;
 namespace ShardForge.Sql.Language;
 
 /// <summary>Lets synchronous code notice that its statement was cancelled, without passing a token to every method.</summary>
-/// <remarks>The parser, the planner and a function call each run on one thread without waiting. Whoever starts one of them watches the
-/// statement's token for that time, and every loop or recursion below it that can run long calls <see cref="Check"/> or
+/// <remarks>
+/// The parser, the planner and a function call each run on one thread without waiting. The code that starts one of them watches the
+/// statement's token for its duration, and every loop or recursion below it that can run long calls <see cref="Check"/> or
 /// <see cref="Spend"/>. The scope is a <c>ref struct</c>, so it cannot live across an <c>await</c>.
 /// <code>
 /// using Interrupts.Scope scope = Interrupts.Watch(cancellationToken);
@@ -13,7 +14,7 @@ namespace ShardForge.Sql.Language;
 /// </code></remarks>
 internal static class Interrupts
 {
-    // Work is counted in characters read. A function call gets a few milliseconds of it after its token is cancelled.
+    // Work is measured in characters read. A function call may do this much more, a few milliseconds' worth, after its token is cancelled.
     private const long CallGrace = 1 << 20;
     private const int StepWork = 256;
 
@@ -30,7 +31,7 @@ internal static class Interrupts
     /// that must not run long, such as constant folding, passes a token that is cancelled already.</summary>
     public static Scope WatchCall(CancellationToken cancellationToken) => new(CallGrace, cancellationToken);
 
-    /// <summary>Accounts for one step of a recursion or of a loop over larger things than characters.</summary>
+    /// <summary>Accounts for one step of a recursion or of a loop over items larger than characters.</summary>
     /// <exception cref="OperationCanceledException">The statement was cancelled.</exception>
     public static void Check() => Spend(StepWork);
 

@@ -2,24 +2,25 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge.Sql.Language;
 
-/// <summary>Where a key word may stand for a name.</summary>
+/// <summary>The category of a keyword, which determines where it may be used as an unquoted name.</summary>
 internal enum KeywordKind
 {
-    /// <summary>Anywhere.</summary>
+    /// <summary>Allowed as any name.</summary>
     Unreserved,
 
-    /// <summary>For a column or a table, but not for a function or a type: it begins an expression with a grammar of its own.</summary>
+    /// <summary>
+    /// Allowed as a column or table name, but not as a function or type name, because it starts an expression with special syntax.
+    /// </summary>
     ColumnName,
 
-    /// <summary>For a function or a type, but not for a column or a table: it is an operator or a kind of join.</summary>
+    /// <summary>Allowed as a function or type name, but not as a column or table name, because it is an operator or a join type.</summary>
     FunctionName,
 
-    /// <summary>Only behind AS or a dot.</summary>
+    /// <summary>Allowed as a name only after AS or a dot.</summary>
     Reserved,
 }
 
-/// <summary>PostgreSQL's key words. Which of them are reserved decides which columns need quotes, so the lists are the same as
-/// there.</summary>
+/// <summary>PostgreSQL's keywords. The categories match PostgreSQL's exactly, because they determine which names need quotes.</summary>
 internal static class Keywords
 {
     private const string Unreserved = """
@@ -64,7 +65,9 @@ internal static class Keywords
         union unique user using variadic when where window with
         """;
 
-    /// <summary>These need AS before them when they name a column of the result: <c>select 1 year</c> is an interval cut short.</summary>
+    /// <summary>
+    /// The keywords that need AS when used as a column alias. Without AS, <c>select 1 year</c> would be ambiguous with interval syntax.
+    /// </summary>
     private const string NeedsAs = """
         array as char character create day except fetch filter for from grant group having hour intersect into isnull limit minute month
         notnull offset on order over overlaps precision returning second to union varying where window with within without year
@@ -77,7 +80,7 @@ internal static class Keywords
 
     public static IReadOnlyCollection<Keyword> All => s_all.Values;
 
-    /// <summary><paramref name="word"/>: in lower case.</summary>
+    /// <summary>Looks up a keyword. <paramref name="word"/> must be in lower case.</summary>
     public static bool TryGet(ReadOnlySpan<char> word, [NotNullWhen(true)] out Keyword? keyword) => s_bySpan.TryGetValue(word, out keyword);
 
     private static Dictionary<string, Keyword> Load()
@@ -100,6 +103,5 @@ internal static class Keywords
     private static string[] Split(string words) => words.Split((char[]?)null, StringSplitOptions.RemoveEmptyEntries);
 }
 
-/// <summary><paramref name="Word"/>: in lower case.
-/// <paramref name="IsBareLabel"/>: names a column of the result without AS.</summary>
+/// <summary>A keyword in lower case. <paramref name="IsBareLabel"/> tells whether it can be a column alias without AS.</summary>
 internal sealed record Keyword(string Word, KeywordKind Kind, bool IsBareLabel);

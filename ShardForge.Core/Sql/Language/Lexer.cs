@@ -4,19 +4,27 @@ using System.Numerics;
 
 namespace ShardForge.Sql.Language;
 
-/// <summary>Cuts a text into tokens by the rules of PostgreSQL's scanner. Strings are read by <see cref="StringLexer"/>.</summary>
-/// <remarks>Never throws for a bad text: the place where it turns bad becomes a token, with the error beside it, so that the parser
-/// reports what is wrong first.</remarks>
+/// <summary>
+/// Splits SQL text into tokens by the rules of PostgreSQL's scanner. Quoted tokens are read by <see cref="StringLexer"/>.
+/// </summary>
+/// <remarks>
+/// The lexer never throws for invalid text. It emits an error token at that point instead, so that the parser reports an earlier syntax
+/// error first.
+/// </remarks>
 internal sealed class Lexer
 {
-    /// <summary>A shorter text, such as <c>ROLLBACK</c>, is read whether its statement is cancelled or not.</summary>
+    /// <summary>
+    /// The number of tokens between cancellation checks. A shorter text, such as <c>ROLLBACK</c>, is read even if its statement is
+    /// cancelled.
+    /// </summary>
     public const int TokensBetweenChecks = 1_024;
 
     private const string OperatorChars = "~!@#^&|`?+-*/%<>=";
 
     private static readonly SearchValues<char> s_unusualOperatorChars = SearchValues.Create("~!@#^&|`?%");
 
-    // The tokens of a long INSERT are on the heap of large objects, where each new list brings a full collection nearer.
+    // One token list is reused, because that of a long INSERT is on the large object heap, where each allocation brings a full collection
+    // nearer.
     private const int SpareTokensMin = 2_048, SpareTokensMax = 131_072;
     private static List<Token>? s_spare;
 
@@ -29,7 +37,7 @@ internal sealed class Lexer
     private LiteralRows? _lastList;
     private bool _hasUnderscoreInNumber;
     private int _at;
-    private int _positionAt;          // _position belongs to this index
+    private int _positionAt;          // the text index that _position corresponds to
     private int _position = 1;
 
     private Lexer(string text, IReadOnlySet<string>? parameterNames, Queue<LiteralRows>? longLists)
@@ -41,10 +49,13 @@ internal sealed class Lexer
         _hasSurrogates = text.AsSpan().ContainsAnyInRange('\uD800', '\uDFFF');
     }
 
-    /// <summary><paramref name="parameterNames"/>: names that stand for parameters behind <c>@</c> or <c>:</c>; null or not among them:
-    /// the sign is an operator.
-    /// <paramref name="error"/>: what the token of kind <see cref="TokenKind.Error"/> at the end is about.
-    /// <paramref name="longLists"/>: gets what tokens of kind <see cref="TokenKind.MoreRows"/> stand for; null: there are none.</summary>
+    /// <summary>Tokenizes a text.</summary>
+    /// <param name="text">The SQL text.</param>
+    /// <param name="parameterNames">The names that are parameters after <c>@</c> or <c>:</c>. Before any other name, or if this is null,
+    /// those characters keep their usual meaning.</param>
+    /// <param name="error">The error for the final <see cref="TokenKind.Error"/> token, or null if there is none.</param>
+    /// <param name="longLists">Receives the rows that <see cref="TokenKind.MoreRows"/> tokens stand for. If null, no such tokens are
+    /// produced.</param>
     public static List<Token> Read(
         string text, IReadOnlySet<string>? parameterNames, out SqlException? error, Queue<LiteralRows>? longLists = null)
     {
@@ -63,7 +74,7 @@ internal sealed class Lexer
         return lexer._tokens;
     }
 
-    /// <summary>Takes back what <see cref="Read"/> gave, once nobody uses it.</summary>
+    /// <summary>Returns a list from <see cref="Read"/> for reuse. The caller must no longer use it.</summary>
     public static void Return(List<Token> tokens)
     {
         if (tokens.Capacity is < SpareTokensMin or > SpareTokensMax)
@@ -88,7 +99,7 @@ internal sealed class Lexer
         Add(TokenKind.End, "", _at, _at);
     }
 
-    /// <summary>What UTF-8 or PostgreSQL's text cannot hold is no part of a statement either.</summary>
+    /// <summary>Rejects NUL characters and unpaired surrogates, which PostgreSQL's text or UTF-8 cannot represent.</summary>
     private void CheckCharacters()
     {
         if (_text.Contains('\0', StringComparison.Ordinal))
@@ -156,7 +167,7 @@ internal sealed class Lexer
             string name = Identifiers.Fold(_text.AsSpan(_at, end - _at));
             Add(Keywords.TryGet(name, out _) ? TokenKind.Keyword : TokenKind.Identifier, name, _at, end);
 
-            // Behind a dot it may be the name of a function.
+            // After a dot, "values" may be the name of a function.
             if (name == "values" && _longLists is not null && !_hasSurrogates && _tokens is not [.., { Text: "." }, _])
                 _lastList = LiteralRows.TryRead(_text, end);
         }
@@ -175,8 +186,10 @@ internal sealed class Lexer
         Add(TokenKind.QuotedIdentifier, Identifiers.Cut(name), _at, end);
     }
 
-    /// <summary><c>12</c>, <c>1_000</c>, <c>0x1F</c>, <c>1.5</c>, <c>.5</c>, <c>1e-3</c>. A letter that follows at once is a mistake, not
-    /// a new word.</summary>
+    /// <summary>
+    /// Reads a number such as <c>12</c>, <c>1_000</c>, <c>0x1F</c>, <c>1.5</c>, <c>.5</c> or <c>1e-3</c>. A letter directly after it is an
+    /// error.
+    /// </summary>
     private void ReadNumber()
     {
         if (_text[_at] == '0' && RadixOf(At(_at + 1)) is int radix and > 0)
@@ -262,7 +275,7 @@ internal sealed class Lexer
         throw Near(message, _at, end);
     }
 
-    /// <summary><c>$1</c> or <c>$tag$ … $tag$</c>.</summary>
+    /// <summary>Reads a parameter (<c>$1</c>) or a dollar-quoted string (<c>$tag$ … $tag$</c>).</summary>
     private void ReadDollar()
     {
         if (char.IsAsciiDigit(At(_at + 1)))
@@ -291,14 +304,14 @@ internal sealed class Lexer
         while (Identifiers.IsPart(At(end)))
             end++;
         string name = _text[(at + 1)..end];
-        // The other colon of a cast is taken by ReadPunctuation, so this one stands alone.
+        // ReadPunctuation consumes both colons of a cast, so a colon that gets here is a single colon.
         if (!_parameterNames.Contains(name))
             return false;
         Add(TokenKind.NamedParameter, name, at, end);
         return true;
     }
 
-    /// <summary>The longest run of operator characters, less what belongs to what follows.</summary>
+    /// <summary>Reads the longest run of operator characters, except for characters that belong to the next token.</summary>
     private void ReadOperator()
     {
         int end = _at;
@@ -309,7 +322,7 @@ internal sealed class Lexer
             end++;
         }
 
-        // A run that ends in + or - has a sign at its end, as in a=-1, unless it has a character that plain SQL does not use.
+        // A trailing + or - is a sign, as in a=-1, unless the run has a character that standard SQL operators do not use.
         if (!_text.AsSpan(_at, end - _at).ContainsAny(s_unusualOperatorChars))
         {
             while (end - _at > 1 && _text[end - 1] is '+' or '-')
@@ -322,7 +335,9 @@ internal sealed class Lexer
 
     private bool StartsComment(int at) => (_text[at] == '-' && At(at + 1) == '-') || (_text[at] == '/' && At(at + 1) == '*');
 
-    /// <summary>In <c>id=@id</c> the sign belongs to the name; in <c>a&lt;@b</c> and <c>a@@b</c> it belongs to the operator.</summary>
+    /// <summary>
+    /// Returns whether <c>@</c> starts a parameter, as in <c>id=@id</c>. In <c>a&lt;@b</c> and <c>a@@b</c> it belongs to the operator.
+    /// </summary>
     private bool StartsParameter(int at)
     {
         if (_text[at] != '@' || _parameterNames is null || (at == _at + 1 && _text[_at] is '<' or '@'))
@@ -342,7 +357,7 @@ internal sealed class Lexer
         Add(TokenKind.Symbol, _text.Substring(_at, length), _at, _at + length);
     }
 
-    /// <summary>White space and comments; those in /* */ nest.</summary>
+    /// <summary>Skips white space and comments. Block comments nest.</summary>
     private int SkipBlanks(int at)
     {
         while (at < _text.Length)

@@ -3,10 +3,12 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language;
 
-/// <summary>A long list behind VALUES that has nothing but plain numbers, strings and NULLs, kept as places in its text.</summary>
-/// <remarks>An INSERT takes its values from here, without a token and a node for each. Whoever asks for a row gets the nodes that the
-/// parser would have made. Anything else in the list, be it a comment or a doubled quote, leaves all of it to the parser. Safe for
-/// concurrent use.</remarks>
+/// <summary>A long VALUES list of plain numbers, strings and NULLs, stored as offsets into the statement's text.</summary>
+/// <remarks>
+/// An INSERT reads its values from here, without a token and a syntax node for each. The indexer builds the nodes that the parser would
+/// have built. If the list contains anything else, even a comment or a doubled quote, the parser handles all of it. Safe for concurrent
+/// use.
+/// </remarks>
 internal sealed class LiteralRows : IReadOnlyList<IReadOnlyList<Expression>>
 {
     private const int RowsMin = 16;
@@ -19,20 +21,20 @@ internal sealed class LiteralRows : IReadOnlyList<IReadOnlyList<Expression>>
 
     public int Count { get; private set; }
 
-    /// <summary>Values of each row.</summary>
+    /// <summary>The number of values in each row.</summary>
     public int Width { get; private set; }
 
-    /// <summary>Where in the text the comma behind the first row is.</summary>
+    /// <summary>The text index of the comma after the first row.</summary>
     public int FirstComma { get; private set; }
 
-    /// <summary>Behind the bracket that closes the last row.</summary>
+    /// <summary>The text index after the last row's closing parenthesis.</summary>
     public int End { get; private set; }
 
     public IReadOnlyList<Expression> this[int row] => (_rows ??= new Expression[]?[Count])[row] ??= ParseRow(row);
 
-    /// <param name="text">Without surrogates, so that positions follow from indexes.</param>
-    /// <param name="at">Behind the word VALUES.</param>
-    /// <returns>Null: the list is none of this kind.</returns>
+    /// <param name="text">The statement's text. It must have no surrogates, so that positions can be derived from indexes.</param>
+    /// <param name="at">The index after the keyword VALUES.</param>
+    /// <returns>The rows, or null if the list is short or has anything but plain literals.</returns>
     public static LiteralRows? TryRead(string text, int at)
     {
         LiteralRows rows = new(text);
@@ -40,7 +42,7 @@ internal sealed class LiteralRows : IReadOnlyList<IReadOnlyList<Expression>>
         {
             rows.End = at;
             if (rows.TakeMark(ref at) is not ',' and var next)
-                return rows.Count >= RowsMin && next is not ('-' or '/') ? rows : null;     // behind a comment the list may go on
+                return rows.Count >= RowsMin && next is not ('-' or '/') ? rows : null;     // the list may continue after a comment
             if (rows.Count == 1)
                 rows.FirstComma = at - 1;
         }
@@ -48,7 +50,7 @@ internal sealed class LiteralRows : IReadOnlyList<IReadOnlyList<Expression>>
         return null;
     }
 
-    /// <summary>A value as it is written: <c>-1.5</c>, <c>'Ann'</c>, <c>null</c>.</summary>
+    /// <summary>Returns a value's source text, such as <c>-1.5</c>, <c>'Ann'</c> or <c>null</c>.</summary>
     public ReadOnlySpan<char> TextAt(int row, int column)
     {
         (int start, int end) = _cells[(row * Width) + column];
@@ -95,7 +97,8 @@ internal sealed class LiteralRows : IReadOnlyList<IReadOnlyList<Expression>>
         return mark == ')' && _cells.Count == Count * Width;
     }
 
-    // 0: the text begins with none. What only looks like one, as 1e5 or 'a''b', is followed by neither a comma nor a bracket.
+    // Returns 0 if the text does not start with a literal. A partial match, as in 1e5 or 'a''b', fails later, because no comma or
+    // parenthesis follows it.
     private static int LengthOfLiteral(ReadOnlySpan<char> text)
     {
         if (text is ['\'', .. var rest])

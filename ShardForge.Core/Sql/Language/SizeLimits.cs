@@ -1,7 +1,7 @@
 namespace ShardForge.Sql.Language;
 
-/// <summary>PostgreSQL's limits on the width of things, with its errors.</summary>
-/// <remarks>They apply to what a statement defines or says. A stored definition that is wider stays usable.</remarks>
+/// <summary>PostgreSQL's limits on the numbers of columns, arguments and array elements, with its error messages.</summary>
+/// <remarks>The limits apply to new statements and definitions. A stored definition that exceeds them stays usable.</remarks>
 internal static class SizeLimits
 {
     private const int TableColumnsMax = 1_600, RowEntriesMax = 1_664, KeyColumnsMax = 32, ArgumentsMax = 100, DimensionsMax = 6;

@@ -1,9 +1,13 @@
 namespace ShardForge.Sql.Language;
 
-/// <summary>A statement was refused or failed, in the terms of PostgreSQL. Each skin turns it into what its clients expect.</summary>
-/// <remarks><paramref name="sqlState"/>: a constant of <see cref="Language.SqlState"/>.
-/// <paramref name="message"/>: as PostgreSQL words it: lower case, no full stop; clients and tests compare it.
-/// <paramref name="position"/>: of the fault in the text of the statement, in characters from 1; 0: none.</remarks>
+/// <summary>
+/// A SQL error with PostgreSQL's SQLSTATE and error fields. The ADO.NET provider and the wire protocol convert it for their clients.
+/// </summary>
+/// <remarks>
+/// <paramref name="sqlState"/> is a constant of <see cref="Language.SqlState"/>. <paramref name="message"/> uses PostgreSQL's wording, in
+/// lower case and without a full stop, because clients and tests compare it. <paramref name="position"/> is the one-based character
+/// position of the error in the statement, or 0 for none.
+/// </remarks>
 internal sealed class SqlException(string sqlState, string message, int position = 0, Exception? innerException = null)
     : Exception(message, innerException)
 {
@@ -28,13 +32,15 @@ internal sealed class SqlException(string sqlState, string message, int position
 
     public string? ConstraintName { get; init; }
 
-    /// <summary>The function of PostgreSQL that reports it, for the one error that drivers know by it.</summary>
+    /// <summary>
+    /// The name of the PostgreSQL source function that reports this error. Set only for an error that drivers recognize by that field.
+    /// </summary>
     public string? Routine { get; init; }
 
-    /// <summary>The same error, told where it happened. A place that is known already stays.</summary>
+    /// <summary>Returns the error with a position, unless it already has one.</summary>
     public SqlException At(int position) => Position != 0 || position == 0 ? this : Copy(position, Detail, Where);
 
-    /// <summary>The same error, from a text that is not the client's, so that its position means nothing there.</summary>
+    /// <summary>Returns the error with a CONTEXT and without its position, which refers to a text that the client did not send.</summary>
     public SqlException Within(string where) => Copy(position: 0, Detail, Where ?? where);
 
     public SqlException WithoutDetail() => Copy(Position, detail: null, Where);
@@ -52,7 +58,10 @@ internal sealed class SqlException(string sqlState, string message, int position
         Routine = Routine,
     };
 
-    /// <summary>For what PostgreSQL has and ShardForge has not: refused by name, never accepted and ignored.</summary>
+    /// <summary>
+    /// Creates error 0A000 for a PostgreSQL feature that ShardForge lacks. Such a feature is always rejected by name, and never silently
+    /// ignored.
+    /// </summary>
     public static SqlException NotSupported(string what, int position = 0) =>
         new(Language.SqlState.FeatureNotSupported, $"{what} is not supported", position);
 }

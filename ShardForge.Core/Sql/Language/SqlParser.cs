@@ -3,22 +3,24 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language;
 
-/// <summary>Turns text into statements, as PostgreSQL's grammar has them.</summary>
-/// <remarks>The way of a text: <see cref="Lexer"/> → <see cref="TokenReader"/> → <see cref="StatementParser"/> and the other parsers of
-/// <see cref="Grammar"/> → the records in <c>Syntax</c>. No table is looked at: whether names exist and types fit, the binder
-/// says.</remarks>
+/// <summary>Parses SQL text into syntax trees, following PostgreSQL's grammar.</summary>
+/// <remarks>
+/// The stages are <see cref="Lexer"/> → <see cref="TokenReader"/> → <see cref="StatementParser"/> and the other parsers of
+/// <see cref="Grammar"/> → the syntax records. The parser does not consult the catalog: the binder checks names and types later.
+/// </remarks>
 internal static class SqlParser
 {
-    /// <summary>How high a syntax tree may grow. Whoever walks it recurses, and a thread's stack holds that much with room to
-    /// spare.</summary>
+    /// <summary>
+    /// The maximum height of a syntax tree. Later stages recurse over the tree, and a thread's stack holds this depth with room to spare.
+    /// </summary>
     public const int NestingMax = 1000;
 
-    /// <summary><paramref name="text"/>: any number of statements, with semicolons between them.
-    /// <paramref name="parameterNames"/>: what stands for a parameter behind <c>@</c> and <c>:</c>. Null, as from the wire: nothing,
-    /// since both
-    /// signs have another meaning in PostgreSQL.</summary>
-    /// <exception cref="SqlException">One of them is wrong, so none counts: 42601 with its position, 54001 when it is nested too deeply,
-    /// 0A000 for what is not supported.</exception>
+    /// <summary>Parses any number of statements that are separated by semicolons.</summary>
+    /// <param name="text">The SQL text.</param>
+    /// <param name="parameterNames">The names that are parameters after <c>@</c> or <c>:</c>. The wire protocol passes null, because both
+    /// characters have other meanings in PostgreSQL.</param>
+    /// <exception cref="SqlException">A statement is invalid, so none is returned: 42601 for a syntax error, 54001 for too deep nesting, or
+    /// 0A000 for an unsupported feature.</exception>
     public static IReadOnlyList<ParsedStatement> Parse(string text, IReadOnlySet<string>? parameterNames = null)
     {
         Grammar grammar = new(text, parameterNames);
@@ -27,7 +29,7 @@ internal static class SqlParser
         return statements;
     }
 
-    /// <summary>An expression alone, as the catalog keeps defaults and conditions.</summary>
+    /// <summary>Parses a single expression that the catalog stores, such as a default or a CHECK condition.</summary>
     public static Expression ParseExpression(string text)
     {
         Grammar grammar = new(text, null) { IsStored = true };
@@ -35,7 +37,7 @@ internal static class SqlParser
         return grammar.Tokens.Current.Kind == TokenKind.End ? expression : throw grammar.Tokens.Unexpected();
     }
 
-    /// <summary>A type alone, as in <c>'numeric(10,2)'::regtype</c>.</summary>
+    /// <summary>Parses a single type name, as in <c>'numeric(10,2)'::regtype</c>.</summary>
     public static TypeReference ParseType(string text)
     {
         Grammar grammar = new(text, null);

@@ -1,6 +1,6 @@
 namespace ShardForge.Sql.Language;
 
-/// <summary>The five characters by which PostgreSQL's clients know what went wrong. Names follow its manual (appendix A).</summary>
+/// <summary>The SQLSTATE error codes, as listed in appendix A of PostgreSQL's manual.</summary>
 internal static class SqlState
 {
     public const string FeatureNotSupported = "0A000";

@@ -5,9 +5,12 @@ namespace ShardForge.Sql.Language;
 /// <summary>Turns a recursion that is about to exhaust the stack into an error. A stack overflow would end the host's process.</summary>
 internal static class StackGuard
 {
-    /// <summary>Every recursion calls this once for each level. It also looks for a cancellation, since a recursion can branch.</summary>
-    /// <exception cref="SqlException">54001.</exception>
-    /// <exception cref="OperationCanceledException">The statement was cancelled: see <see cref="Interrupts"/>.</exception>
+    /// <summary>
+    /// Checks the remaining stack. Every recursion calls this at each level. It also checks for cancellation, because a branching recursion
+    /// can run long.
+    /// </summary>
+    /// <exception cref="SqlException">54001: the stack is nearly exhausted.</exception>
+    /// <exception cref="OperationCanceledException">The statement was cancelled; see <see cref="Interrupts"/>.</exception>
     public static void Check()
     {
         Interrupts.Check();

@@ -5,7 +5,7 @@ using System.Text;
 
 namespace ShardForge.Sql.Language;
 
-/// <summary>Everything in quotes: plain strings, those with escapes, those between dollars, and quoted names.</summary>
+/// <summary>Reads quoted tokens: plain strings, escape strings, dollar-quoted strings and quoted identifiers.</summary>
 internal sealed class StringLexer(string text)
 {
     private static readonly UTF8Encoding s_strict = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
@@ -20,7 +20,10 @@ internal sealed class StringLexer(string text)
         return length < 0 ? text.Length : at + length;
     }
 
-    /// <summary>A string without escapes. The next one continues it if only white space with a line break is between them.</summary>
+    /// <summary>
+    /// Reads a string without escapes. A following string continues it if they are separated only by white space that includes a line
+    /// break.
+    /// </summary>
     public string ReadPlain(int quote, out int end)
     {
         StringBuilder? earlier = null;
@@ -42,7 +45,9 @@ internal sealed class StringLexer(string text)
         return name.Length > 0 ? name : throw Near(SqlState.SyntaxError, "zero-length delimited identifier", quote, end);
     }
 
-    /// <summary><paramref name="start"/>: where the token began, for the message.</summary>
+    /// <summary>
+    /// Reads up to the closing quote, and undoubles quotes. <paramref name="start"/> is the token's start, for error messages.
+    /// </summary>
     private string ReadQuoted(int quote, int start, char mark, string unterminated, out int end)
     {
         int at = quote + 1;
@@ -64,7 +69,9 @@ internal sealed class StringLexer(string text)
         return hasDoubled ? value.Replace(new string(mark, 2), mark.ToString(), StringComparison.Ordinal) : value;
     }
 
-    /// <returns>Index of the quote that goes on with a string which ended before <paramref name="at"/>; negative: it is complete.</returns>
+    /// <summary>
+    /// Returns the index of the quote that continues a string which ended before <paramref name="at"/>, or -1 if the string is complete.
+    /// </summary>
     private int FindContinuation(int at)
     {
         bool hasLineBreak = false;
@@ -88,8 +95,10 @@ internal sealed class StringLexer(string text)
         return -1;
     }
 
-    /// <summary><c>E'…'</c>. Octal and hexadecimal escapes are bytes, which must be UTF-8 in the end.</summary>
-    /// <remarks><paramref name="quote"/>: the letter stands before it.</remarks>
+    /// <summary>
+    /// Reads an escape string (<c>E'…'</c>). Octal and hexadecimal escapes give bytes, and the result must be valid UTF-8.
+    /// </summary>
+    /// <remarks><paramref name="quote"/> is the index of the opening quote, which follows the E.</remarks>
     public string ReadEscaped(int quote, out int end)
     {
         ArrayBufferWriter<byte> bytes = new(64);
@@ -141,7 +150,7 @@ internal sealed class StringLexer(string text)
         }
 
         char plain = c switch { 'b' => '\b', 'f' => '\f', 'n' => '\n', 'r' => '\r', 't' => '\t', 'v' => '\v', _ => c };
-        // Both halves of a character beyond U+FFFF are taken together.
+        // Keep the two halves of a surrogate pair together.
         int length = char.IsHighSurrogate(c) ? 2 : 1;
         s_strict.GetBytes(length == 2 ? _text.AsSpan(at + 1, 2) : [plain], bytes);
         at += 1 + length;
@@ -156,7 +165,7 @@ internal sealed class StringLexer(string text)
         return value;
     }
 
-    /// <summary><c>\u00e4</c>, <c>\U0001F600</c>, or two halves of a pair in a row.</summary>
+    /// <summary>Reads one character written as <c>\u00e4</c>, as <c>\U0001F600</c>, or as two escapes that form a surrogate pair.</summary>
     private string ReadUnicodeEscapes(ref int at)
     {
         int first = ReadUnicodeEscape(ref at);
@@ -186,9 +195,13 @@ internal sealed class StringLexer(string text)
         return value;
     }
 
-    /// <summary><c>U&amp;'d\0061t\+000061'</c>, with another sign than the backslash behind UESCAPE.</summary>
-    /// <remarks><paramref name="start"/>: of the value in the text, for messages.
-    /// <paramref name="end"/>: moves behind UESCAPE and its sign.</remarks>
+    /// <summary>
+    /// Decodes the Unicode escapes of <c>U&amp;'d\0061t\+000061'</c>. A UESCAPE clause can replace the backslash with another character.
+    /// </summary>
+    /// <remarks>
+    /// <paramref name="start"/> is the value's index in the text, for error messages. <paramref name="end"/> is advanced past any UESCAPE
+    /// clause.
+    /// </remarks>
     public string Unescape(string value, int start, ref int end)
     {
         char sign = ReadEscapeSign(ref end);

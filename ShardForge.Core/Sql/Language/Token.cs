@@ -2,55 +2,59 @@ namespace ShardForge.Sql.Language;
 
 internal enum TokenKind
 {
-    /// <summary>Behind the last one; its text is empty.</summary>
+    /// <summary>The end of the input. Its text is empty.</summary>
     End,
 
-    /// <summary>An unquoted word of <see cref="Keywords"/>, in lower case.</summary>
+    /// <summary>An unquoted word from <see cref="Keywords"/>, in lower case.</summary>
     Keyword,
 
-    /// <summary>An operator or a mark of punctuation.</summary>
+    /// <summary>An operator or a punctuation mark.</summary>
     Symbol,
 
-    /// <summary>An unquoted name, folded and cut as <see cref="Identifiers"/> says.</summary>
+    /// <summary>An unquoted identifier, folded and truncated by <see cref="Identifiers"/>.</summary>
     Identifier,
 
-    /// <summary>A name in double quotes, without them.</summary>
+    /// <summary>A double-quoted identifier. Its text excludes the quotes.</summary>
     QuotedIdentifier,
 
-    /// <summary>Digits without point and exponent, always decimal.</summary>
+    /// <summary>An integer literal. Its text is decimal, whatever base it was written in.</summary>
     Integer,
 
     /// <summary>A number with a point or an exponent.</summary>
     Decimal,
 
-    /// <summary>A string of any notation; its text is what it stands for.</summary>
+    /// <summary>A string literal in any notation. Its text is the decoded value.</summary>
     String,
 
-    /// <summary><c>B'0101'</c>: the digits.</summary>
+    /// <summary>A binary bit string such as <c>B'0101'</c>. Its text is the digits.</summary>
     BitString,
 
-    /// <summary><c>X'1F'</c>: the digits.</summary>
+    /// <summary>A hexadecimal bit string such as <c>X'1F'</c>. Its text is the digits.</summary>
     HexString,
 
-    /// <summary><c>$1</c>: the number.</summary>
+    /// <summary>A positional parameter such as <c>$1</c>. Its text is the number.</summary>
     Parameter,
 
-    /// <summary><c>@name</c> or <c>:name</c>: the name as the caller gave it.</summary>
+    /// <summary>A named parameter, <c>@name</c> or <c>:name</c>. Its text is the name, with its case preserved.</summary>
     NamedParameter,
 
-    /// <summary>Two of these stand for all of some <see cref="LiteralRows"/> but their first row: the first comma, the last bracket.
+    /// <summary>
+    /// A placeholder for the rows of a <see cref="LiteralRows"/> after the first. There are two: one at the first comma, and one at the
+    /// last parenthesis.
     /// </summary>
     MoreRows,
 
-    /// <summary>Here the text stops being SQL. The parser reports it when it gets here: a mistake before it comes first.</summary>
+    /// <summary>A lexical error. The parser reports it only on reaching it, so an earlier syntax error comes first.</summary>
     Error,
 }
 
-/// <summary><paramref name="Start"/>: index of its first char in the text.
-/// <paramref name="End"/>: index behind its last char.
-/// <paramref name="Position"/>: of its first character, from 1. Clients count characters, not chars: an emoji is one.</summary>
+/// <summary>A token of SQL text.</summary>
+/// <remarks>
+/// <paramref name="Start"/> and <paramref name="End"/> delimit it as UTF-16 indexes, with the end exclusive. <paramref name="Position"/> is
+/// one-based and counts code points as clients do, so an emoji is one character.
+/// </remarks>
 internal readonly record struct Token(TokenKind Kind, string Text, int Start, int End, int Position)
 {
-    /// <summary>Whether it is this key word or symbol.</summary>
+    /// <summary>Returns whether the token is the given keyword or symbol.</summary>
     public bool Is(string word) => Kind is TokenKind.Keyword or TokenKind.Symbol && Text == word;
 }

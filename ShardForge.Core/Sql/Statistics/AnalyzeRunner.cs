@@ -11,7 +11,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Statistics;
 
-/// <summary>ANALYZE and VACUUM. Old versions are collected by compaction, so VACUUM alone only brings the row count up to date.</summary>
+/// <summary>Runs ANALYZE and VACUUM. Compaction removes old row versions, so VACUUM without ANALYZE only updates the row count.</summary>
 internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, TransactionStore store)
 {
     private readonly ServerView _server = plan.Evaluation.Server!;
@@ -31,7 +31,7 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
                 continue;
             }
 
-            // Sessions that analyse one table take turns.
+            // This lock serializes sessions that analyze the same table.
             await store.Rows.LockSystemKeyAsync(StoredStatistics.KeyOf(table), cancellationToken).ConfigureAwait(false);
             await store.RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
             long now = plan.Evaluation.StatementStart;
@@ -48,7 +48,7 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
         return SessionStatements.Done(Tag);
     }
 
-    /// <returns>Whether columns are to be described.</returns>
+    /// <summary>Validates the options, and returns whether column statistics are to be stored.</summary>
     private bool ReadOptions()
     {
         foreach (OptionItem option in statement.Options)

@@ -4,8 +4,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Statistics;
 
-/// <summary>The distribution of one column, with the meanings of <c>pg_stats</c>.</summary>
-/// <remarks><paramref name="Distinct"/>: a count, or if negative a fraction of the rows; 0: unknown.</remarks>
+/// <summary>The distribution of one column's values, with the same meanings as in <c>pg_stats</c>.</summary>
+/// <remarks>
+/// <paramref name="Distinct"/> is the number of distinct values, or a fraction of the rows if it is negative, or 0 if it is unknown.
+/// </remarks>
 internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int Width, double Distinct)
 {
     private const int ValuesMax = 100;
@@ -15,15 +17,15 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
 
     public double[] CommonFractions { get; init; } = [];
 
-    /// <summary>Divide the other values into equally populated buckets.</summary>
+    /// <summary>The histogram bounds, which divide the values that are not among the most common into equally populated buckets.</summary>
     public SqlValue[] Bounds { get; init; } = [];
 
-    /// <summary>Of the rows that are neither NULL nor common.</summary>
+    /// <summary>The fraction of rows that are neither NULL nor one of the most common values.</summary>
     public double OtherFraction => Math.Max(1 - NullFraction - CommonFractions.Sum(), 0);
 
     public double CountDistinct(double rows) => Distinct < 0 ? -Distinct * rows : Distinct;
 
-    /// <summary>From a uniform sample of a table with that many rows.</summary>
+    /// <summary>Computes statistics from a uniform sample of a table that has <paramref name="rows"/> rows.</summary>
     public static ColumnStatistics Compute(SqlType type, IReadOnlyList<SqlValue> sample, double rows, CancellationToken cancellationToken)
     {
         SqlValue[] values = [.. sample.Where(static value => !value.IsNull)];
@@ -45,7 +47,7 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
         double singles = runs.Count(static run => run.Count == 1);
         double distinct = (double)values.Length * runs.Count / (values.Length - singles + (singles * sample.Count / rows));
 
-        // In a sample, a value counts as common only if chance does not explain its lead.
+        // In a sample, a value counts as common only if its frequency is significantly above the average.
         double average = (double)values.Length / runs.Count;
         double least = sample.Count >= rows || runs.Count <= ValuesMax ? 2 : average + (4 * Math.Sqrt(average));
         runs.RemoveAll(static run => run.Value.HeapBytes > ValueBytesMax);
@@ -63,7 +65,9 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
         };
     }
 
-    /// <summary>From the first rows in key order, which say nothing about the range of the values.</summary>
+    /// <summary>
+    /// Estimates statistics from the first rows in key order. Those say nothing about the range of values, so there is no histogram.
+    /// </summary>
     public static ColumnStatistics Extrapolate(SqlType type, IReadOnlyList<SqlValue> first, double rows)
     {
         SqlValue[] values = [.. first.Where(static value => !value.IsNull)];
@@ -71,7 +75,7 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
         if (values.Length < 2 || !IsComparable(type))
             return plain;
 
-        // Assumes that the count goes on growing with each doubling of the rows as it did with the last one.
+        // Assume that the distinct count keeps growing with each doubling of the rows as it did with the last doubling.
         HashSet<int> hashes = [.. values.Take(values.Length / 2).Select(type.Format.Hash)];
         double half = hashes.Count;
         hashes.UnionWith(values.Skip(values.Length / 2).Select(type.Format.Hash));

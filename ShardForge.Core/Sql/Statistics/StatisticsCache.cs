@@ -3,13 +3,14 @@ using ShardForge.Sql.Catalog;
 
 namespace ShardForge.Sql.Statistics;
 
-/// <summary>The statistics by which a node plans. Safe for concurrent use.</summary>
+/// <summary>A node's cache of the table statistics that the planner uses. Safe for concurrent use.</summary>
 /// <remarks><code>
 /// AnalyzeRunner ─► TableSampler ─► StoredStatistics ─┐
 ///                  TableSampler (quick sample) ──────┴► StatisticsCache ─► Estimates (of one plan)
 /// </code>
-/// Planning does no I/O. A plan notes the entries it has used; the session refreshes those that are due, and plans again if one has
-/// changed. Statistics only choose between correct plans, so it does not matter which snapshot they come from.</remarks>
+/// Planning does no I/O. A plan records the entries that it used. The session then refreshes the entries that are due, and plans again if
+/// one has changed. Statistics only choose between correct plans, so it does not matter which snapshot they come from.
+/// </remarks>
 internal sealed class StatisticsCache
 {
     private const int TablesMax = 2_048;
@@ -27,7 +28,7 @@ internal sealed class StatisticsCache
 
     internal sealed class Entry
     {
-        // A small table is cheap to read and quick to double, so it is looked at more often.
+        // A small table is cheap to sample and can double quickly, so it is refreshed more often.
         private const long AgeMicrosecondsMin = 1_000_000, AgeMicrosecondsPerRow = 10_000, AgeMicrosecondsMax = 60_000_000;
         private const double ToleratedGrowth = 1.3;
 
@@ -47,7 +48,7 @@ internal sealed class StatisticsCache
 
         public async Task RefreshAsync(Table table, TableSampler.Scanner scan, long now, CancellationToken cancellationToken)
         {
-            // Other sessions go on with what is known.
+            // Mark the entry as fresh first, so that other sessions keep using the old statistics in the meantime.
             Volatile.Write(ref _readAt, now);
             TableStatistics found = await new TableSampler(table, scan, cancellationToken).SampleAsync().ConfigureAwait(false);
             if (found.Rows >= TableSampler.QuickRowsMax
@@ -55,7 +56,7 @@ internal sealed class StatisticsCache
                 && stored.Rows >= TableSampler.QuickRowsMax)
                 found = stored with { Rows = stored.Rows * found.Rows / stored.SampledRows };
 
-            // Replacing the statistics invalidates every plan that has used them.
+            // Replacing the statistics invalidates every plan that used them, so small changes are ignored.
             double growth = (found.Rows + 1) / (Current.Rows + 1);
             if (growth is > ToleratedGrowth or < 1 / ToleratedGrowth || found.AnalyzedAt > Current.AnalyzedAt
                 || ReferenceEquals(Current, TableStatistics.Unknown))

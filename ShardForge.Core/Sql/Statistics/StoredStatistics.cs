@@ -7,13 +7,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Statistics;
 
-/// <summary>The results of ANALYZE in the store. They lie under their table's prefix, so DROP and TRUNCATE take them along.</summary>
+/// <summary>The stored results of ANALYZE. Their keys are under the table's prefix, so DROP and TRUNCATE remove them too.</summary>
 /// <remarks><code>
 /// storage id | 0 | 0 | slot           rows, bytes, rows by the quick sample, time
 /// storage id | 0 | column id | slot   type, null fraction, width, distinct, common values, their fractions, bounds
 /// </code>
-/// Values are rows (<see cref="RowEncoding"/>) with these fields as columns 1, 2 and so on. Values of the column are stored as
-/// text.</remarks>
+/// Each value is a row (<see cref="RowEncoding"/>) with these fields as columns 1, 2 and so on. The common values and bounds are stored as
+/// text.
+/// </remarks>
 internal static class StoredStatistics
 {
     private const int WholeTable = 0;
@@ -54,7 +55,7 @@ internal static class StoredStatistics
         }
     }
 
-    /// <returns>Null: the table was never analysed.</returns>
+    /// <summary>Reads a table's statistics, or returns null if the table has never been analyzed.</summary>
     public static async Task<TableStatistics?> ReadAsync(Table table, TableSampler.Scanner scan, CancellationToken cancellationToken)
     {
         byte[] prefix = PrefixOf(table).WrittenSpan.ToArray();
@@ -78,7 +79,10 @@ internal static class StoredStatistics
     private static TableStatistics ReadTable(SqlValue[] fields, Dictionary<int, ColumnStatistics> columns) =>
         new(fields[0].Float, columns) { Bytes = fields[1].Integer, SampledRows = fields[2].Float, AnalyzedAt = fields[3].Integer };
 
-    /// <returns>Null: the type has changed since, or no longer has one of the values (a renamed label of an enum).</returns>
+    /// <summary>
+    /// Decodes a column's statistics. Returns null if its type has changed, or if a stored value is no longer valid, as with a renamed enum
+    /// label.
+    /// </summary>
     private static ColumnStatistics? ReadColumn(SqlType type, byte[] value)
     {
         SqlValue[] fields = Decode(s_columnFields, value);

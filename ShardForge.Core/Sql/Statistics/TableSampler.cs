@@ -5,10 +5,10 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Statistics;
 
-/// <summary>Reads rows of a table to compute its statistics: all of them for ANALYZE, or a bounded number for the planner.</summary>
+/// <summary>Reads a table's rows to compute statistics: all rows for ANALYZE, or a quick sample of limited size for the planner.</summary>
 internal sealed class TableSampler(Table table, TableSampler.Scanner scan, CancellationToken cancellationToken)
 {
-    /// <summary>A quick sample reads no more rows, so it describes a smaller table exactly.</summary>
+    /// <summary>The most rows that a quick sample reads. The sample of a smaller table is exact.</summary>
     public const int QuickRowsMax = 2_048;
 
     private const int QuickBytesMax = 2 * 1024 * 1024;
@@ -22,7 +22,7 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
     public delegate IAsyncEnumerable<KeyValuePair<byte[], byte[]>> Scanner(
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken);
 
-    /// <summary>Counts all rows, and describes the columns by a reservoir sample (Vitter's algorithm R).</summary>
+    /// <summary>Counts all rows, and computes column statistics from a reservoir sample (Vitter's algorithm R).</summary>
     public async Task<TableStatistics> AnalyzeAsync(Random random)
     {
         List<KeyValuePair<byte[], byte[]>> sample = [];
@@ -53,7 +53,9 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
         }
     }
 
-    /// <summary>Reads the first rows and the last one, and assumes that keys are as dense in between.</summary>
+    /// <summary>
+    /// Takes a quick sample: reads the first rows and the last row, and estimates the row count by assuming evenly dense keys.
+    /// </summary>
     public async Task<TableStatistics> SampleAsync()
     {
         List<KeyValuePair<byte[], byte[]>> first = await ReadAsync(new ScanOptions { Limit = QuickRowsMax }).ConfigureAwait(false);
@@ -79,10 +81,12 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
         return entries;
     }
 
-    /// <summary>How many times the keys from <paramref name="low"/> to <paramref name="reached"/> fit into the whole table.</summary>
+    /// <summary>
+    /// Estimates how many times the key range from <paramref name="low"/> to <paramref name="reached"/> fits into the whole table.
+    /// </summary>
     private double EstimateGrowth(SqlValue[] low, SqlValue[] reached, SqlValue[] high)
     {
-        // For keys that have no even density, such as names and the hidden keys of several transactions.
+        // The factor for keys that are not evenly dense, such as names or the hidden keys of several transactions.
         const double Guess = 32;
         double growth = 1;
         foreach (int ordinal in table.Storage.LayoutOf(table.PrimaryKey).Ordinals)
@@ -96,7 +100,7 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
             if (covered > 0)
                 return growth * (whole / covered > GrowthMax ? Guess : whole / covered);
 
-            // The sample ends within the first value of this column: the next column tells how far within.
+            // The sample ends within this column's first value, so the next column tells how much of that value it covers.
             growth *= whole < GrowthMax ? whole + 1 : Guess;
         }
 

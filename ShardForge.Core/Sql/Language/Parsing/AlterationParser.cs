@@ -2,7 +2,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>ALTER of everything.</summary>
+/// <summary>Parses ALTER statements and REINDEX.</summary>
 internal sealed class AlterationParser(Grammar grammar)
 {
     private readonly Grammar _grammar = grammar;
@@ -90,7 +90,7 @@ internal sealed class AlterationParser(Grammar grammar)
         return new AddEnumLabel(position, type, label, ifNotExists, neighbour, isBefore);
     }
 
-    /// <summary>What every kind of object can have.</summary>
+    /// <summary>Parses OWNER TO or SET SCHEMA, which apply to all kinds of objects. Returns null for any other action.</summary>
     private AlterAction? ParseCommonAction()
     {
         int position = _tokens.Position;
@@ -225,7 +225,7 @@ internal sealed class AlterationParser(Grammar grammar)
         return new SetColumnType(position, column, type, collation, _tokens.Accept("using") ? _grammar.Expressions.Parse() : null);
     }
 
-    /// <summary><c>set generated always set increment by 2 restart</c>.</summary>
+    /// <summary>Parses identity options, as in <c>set generated always set increment by 2 restart</c>.</summary>
     private SetIdentity ParseSetIdentity(int position, string column)
     {
         bool? isAlways = null;

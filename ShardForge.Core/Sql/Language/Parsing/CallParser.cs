@@ -3,15 +3,19 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>What begins with a name: columns, functions, constants with their type in front, and the functions whose arguments have words
-/// between them.</summary>
+/// <summary>
+/// Parses expressions that start with a name: column references, function calls, typed literals, and functions with special syntax such as
+/// <c>extract(day from d)</c>.
+/// </summary>
 internal sealed class CallParser(Grammar grammar)
 {
     private readonly Grammar _grammar = grammar;
     private readonly TokenReader _tokens = grammar.Tokens;
 
-    /// <summary>A function that stands for a notation of its own. With its schema, so that no function of the user gets in
-    /// between.</summary>
+    /// <summary>
+    /// Creates the function call that a special syntax stands for. The name is schema-qualified, so that no user-defined function can
+    /// shadow it.
+    /// </summary>
     public static FunctionCall BuiltIn(int position, string name, params ReadOnlySpan<Expression> arguments)
     {
         FunctionArgument[] list = new FunctionArgument[arguments.Length];
@@ -39,14 +43,14 @@ internal sealed class CallParser(Grammar grammar)
         return TokenReader.IsName(token) ? ParseColumn() : ParseBehindFunctionName();
     }
 
-    /// <summary>A word that names functions only must be one.</summary>
+    /// <summary>Reports the syntax error for a keyword that can only be a function name but has no argument list.</summary>
     private Expression ParseBehindFunctionName()
     {
         _tokens.Take();
         throw _tokens.Unexpected();
     }
 
-    /// <summary><c>a.b.c</c>, where the last name may turn out to be a function's or a type's.</summary>
+    /// <summary>Parses a dotted name such as <c>a.b.c</c>, which may turn out to be a function or type name.</summary>
     private Expression ParseColumn()
     {
         Token first = _tokens.Take();
@@ -85,7 +89,7 @@ internal sealed class CallParser(Grammar grammar)
     {
         int position = _tokens.Position;
         StringLiteral value = new(position, _tokens.String());
-        // The fields of an interval stand behind its value: interval '1' day.
+        // An interval's fields follow its value, as in interval '1' day.
         if (type is { Name: { Schema: "pg_catalog", Name: "interval" }, IntervalFields: IntervalFields.All, Modifiers.Count: 0 })
             type = _grammar.Types.ParseIntervalFields(type);
         return new CastExpression(type.Position, value, type);
@@ -189,7 +193,7 @@ internal sealed class CallParser(Grammar grammar)
     public WindowDefinition ParseWindow()
     {
         int position = _tokens.Expect("(");
-        // These words begin what follows, although they could be names.
+        // These words could be window names, but here they start the next clause.
         string? baseName = TokenReader.IsName(_tokens.Current) && !_tokens.IsAny("partition", "range", "rows", "groups")
             ? _tokens.Name()
             : null;
@@ -265,7 +269,7 @@ internal sealed class CallParser(Grammar grammar)
         return FrameExclusion.None;
     }
 
-    // ---- functions with words between their arguments
+    // ---- functions with special syntax
 
     private Expression? ParseSpecial(Token token)
     {
@@ -324,7 +328,9 @@ internal sealed class CallParser(Grammar grammar)
         _ => null,
     };
 
-    /// <summary><paramref name="count"/>: how many there must be; 0: any number.</summary>
+    /// <summary>
+    /// Parses a keyword and its parenthesized operands. <paramref name="count"/> is the required number of operands, or 0 for any number.
+    /// </summary>
     private List<Expression> ParseOperands(int count)
     {
         _tokens.Take();
@@ -378,7 +384,7 @@ internal sealed class CallParser(Grammar grammar)
         return BuiltIn(position, "position", whole, part);
     }
 
-    /// <summary>FROM and FOR in either order, SIMILAR … ESCAPE, or plain arguments.</summary>
+    /// <summary>Parses SUBSTRING with FROM and FOR in either order, with SIMILAR … ESCAPE, or with plain arguments.</summary>
     private FunctionCall ParseSubstring()
     {
         Token name = _tokens.Take();
@@ -409,7 +415,7 @@ internal sealed class CallParser(Grammar grammar)
         if (length is null && _tokens.Accept("for"))
             length = _grammar.Expressions.Parse();
         _tokens.Expect(")");
-        // A length alone must be a number: with a string it would be taken for a pattern.
+        // Without FROM, the substring starts at position 1.
         start ??= new NumberLiteral(0, "1");
         return length is null ? BuiltIn(name.Position, "substring", text, start) : BuiltIn(name.Position, "substring", text, start, length);
     }
@@ -438,7 +444,9 @@ internal sealed class CallParser(Grammar grammar)
             : BuiltIn(name.Position, "overlay", text, replacement, start, length);
     }
 
-    /// <summary><c>trim(both 'x' from a)</c>, <c>trim(from a)</c>, <c>trim(a, 'x')</c>: btrim, ltrim or rtrim.</summary>
+    /// <summary>
+    /// Parses <c>trim(both 'x' from a)</c>, <c>trim(from a)</c> or <c>trim(a, 'x')</c> as a call of btrim, ltrim or rtrim.
+    /// </summary>
     private FunctionCall ParseTrim()
     {
         int position = _tokens.Take().Position;

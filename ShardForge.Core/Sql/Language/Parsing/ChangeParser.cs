@@ -2,7 +2,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>INSERT, UPDATE, DELETE, MERGE, TRUNCATE and COPY.</summary>
+/// <summary>Parses INSERT, UPDATE, DELETE, MERGE, TRUNCATE and COPY.</summary>
 internal sealed class ChangeParser(Grammar grammar)
 {
     private readonly Grammar _grammar = grammar;
@@ -87,7 +87,7 @@ internal sealed class ChangeParser(Grammar grammar)
         };
     }
 
-    /// <summary>SET is a name too, but not for the table that an UPDATE changes.</summary>
+    /// <summary>Parses the target table and its alias. SET is normally a valid name, but cannot be an alias here without AS.</summary>
     private NamedTable ParseTargetTable()
     {
         NamedTable table = _grammar.Sources.ParseRelation();
@@ -235,7 +235,9 @@ internal sealed class ChangeParser(Grammar grammar)
             options.Add(option);
     }
 
-    /// <summary>The notation from before version 9, which tools still write: <c>csv header delimiter as ';'</c>.</summary>
+    /// <summary>
+    /// Parses a COPY option in the syntax from before PostgreSQL 9.0, which tools still use: <c>csv header delimiter as ';'</c>.
+    /// </summary>
     private OptionItem? ParseOldOption()
     {
         int position = _tokens.Position;

@@ -2,7 +2,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>Columns with their types and constraints, and the constraints of tables.</summary>
+/// <summary>Parses column definitions, column constraints and table constraints.</summary>
 internal sealed class ConstraintParser(Grammar grammar)
 {
     private readonly Grammar _grammar = grammar;
@@ -10,7 +10,7 @@ internal sealed class ConstraintParser(Grammar grammar)
 
     public ColumnDefinition ParseColumn() => ParseColumn(_tokens.Position, _tokens.Name());
 
-    /// <summary>What stands behind the name.</summary>
+    /// <summary>Parses the part of a column definition that follows its name.</summary>
     public ColumnDefinition ParseColumn(int position, string name)
     {
         TypeReference type = _grammar.Types.Parse();
@@ -67,7 +67,7 @@ internal sealed class ConstraintParser(Grammar grammar)
         return new GeneratedConstraint(position, name, value);
     }
 
-    /// <summary>ALWAYS or BY DEFAULT.</summary>
+    /// <summary>Parses ALWAYS (true) or BY DEFAULT (false).</summary>
     public bool ParseAlways()
     {
         if (_tokens.Accept("always"))
@@ -89,7 +89,7 @@ internal sealed class ConstraintParser(Grammar grammar)
         return new IdentityConstraint(position, name, isAlways, options);
     }
 
-    // ---- of tables
+    // ---- table constraints
 
     public bool IsTableConstraint() => _tokens.IsAny("constraint", "check", "unique", "primary", "foreign", "exclude");
 
@@ -158,7 +158,7 @@ internal sealed class ConstraintParser(Grammar grammar)
         };
     }
 
-    /// <summary>Scripts that tools write name the default one, which is all there is.</summary>
+    /// <summary>Accepts only <c>pg_default</c>. There are no tablespaces, but generated scripts often name the default.</summary>
     public void ParseTablespace()
     {
         _tokens.Expect("tablespace");
@@ -226,7 +226,7 @@ internal sealed class ConstraintParser(Grammar grammar)
         return isNull ? ReferentialAction.SetNull : ReferentialAction.SetDefault;
     }
 
-    /// <summary>DEFERRABLE, INITIALLY and NOT VALID, in any order.</summary>
+    /// <summary>Parses DEFERRABLE, INITIALLY and NOT VALID, in any order.</summary>
     private Constraint ParseAttributes(Constraint constraint, bool ofTable)
     {
         bool isFixed = false;

@@ -2,7 +2,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>CREATE of everything, and DROP.</summary>
+/// <summary>Parses CREATE and DROP statements.</summary>
 internal sealed class DefinitionParser(Grammar grammar)
 {
     private readonly Grammar _grammar = grammar;
@@ -95,7 +95,7 @@ internal sealed class DefinitionParser(Grammar grammar)
 
     private Statement ParseTable(int position, TablePersistence persistence)
     {
-        // Without brackets, or with plain names in them, the table takes its columns from a query.
+        // If there are no parentheses, or only bare column names in them, this is CREATE TABLE AS.
         int distance = _tokens.Is("if") ? 3 : 0;
         while (_tokens.Peek(distance + 1).Is("."))
             distance += 2;
@@ -234,7 +234,7 @@ internal sealed class DefinitionParser(Grammar grammar)
         return _tokens.Accept("where") ? index with { Where = _grammar.Expressions.Parse() } : index;
     }
 
-    /// <summary>Of an index, and of ON CONFLICT.</summary>
+    /// <summary>Parses a key column of CREATE INDEX or of an ON CONFLICT target.</summary>
     public IndexItem ParseIndexItem()
     {
         int position = _tokens.Position;
@@ -246,7 +246,7 @@ internal sealed class DefinitionParser(Grammar grammar)
         }
         else
         {
-            // Only a name or a call: what follows it may be the name of an operator class.
+            // Parse only a name or a call, because the next word may be an operator class.
             bool isCall = _tokens.Peek().Is("(") || _tokens.Peek().Is(".");
             value = isCall ? _grammar.Calls.ParseNameOrCall() : new ColumnReference(position, [_tokens.Name()]);
         }
@@ -301,7 +301,7 @@ internal sealed class DefinitionParser(Grammar grammar)
         List<Statement> elements = [];
         while (_tokens.IsAny("create", "grant"))
         {
-            // A schema holds no schemas.
+            // CREATE SCHEMA cannot be nested.
             if (_tokens.Peek().Is("schema"))
                 throw _tokens.Unexpected(_tokens.Peek());
             elements.Add(_tokens.Is("create") ? ParseCreate() : _grammar.Grants.Parse());
@@ -441,7 +441,7 @@ internal sealed class DefinitionParser(Grammar grammar)
         return new Drop(position, kind, names, ifExists, _grammar.Options.AcceptCascade()) { IsConcurrent = isConcurrent };
     }
 
-    /// <returns>Null, and nothing taken: no kind of object that there is.</returns>
+    /// <summary>Parses an object type such as TABLE. Returns null and consumes nothing if the next word is not a supported type.</summary>
     public ObjectKind? ParseKind()
     {
         if (_tokens.Accept("materialized", "view"))

@@ -3,16 +3,19 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>Expressions, by precedence climbing: an operand, then each operator that binds at least as tightly as the caller
-/// asks.</summary>
-/// <remarks>Two kinds, as in PostgreSQL. A restricted expression has no AND, NOT, IN, LIKE and their kin at its top: it stands where those
-/// words mean something else, as in <c>between 1 and 2</c> and <c>default 1 not null</c>.</remarks>
+/// <summary>
+/// Parses expressions by precedence climbing: an operand, and then each operator that binds at least as tightly as the caller requires.
+/// </summary>
+/// <remarks>
+/// As in PostgreSQL's grammar (b_expr), a restricted expression has no AND, NOT, IN, LIKE or similar operator at its top level. It is used
+/// where those words mean something else, as in <c>between 1 and 2</c> and <c>default 1 not null</c>.
+/// </remarks>
 internal sealed class ExpressionParser(Grammar grammar)
 {
     private readonly Grammar _grammar = grammar;
     private readonly TokenReader _tokens = grammar.Tokens;
 
-    /// <summary>From loose to tight.</summary>
+    /// <summary>Operator precedence, from loosest to tightest.</summary>
     private enum Precedence
     {
         None,
@@ -34,7 +37,7 @@ internal sealed class ExpressionParser(Grammar grammar)
 
     public Expression Parse() => Parse(Precedence.Or, isRestricted: false);
 
-    /// <summary>The same for an item of VALUES. Long lists have little but literals, which need no look for operators.</summary>
+    /// <summary>Parses an item of VALUES. Long lists consist mostly of literals, which skip the operator loop.</summary>
     public Expression ParseValue() =>
         _tokens.Current.Kind is TokenKind.Integer or TokenKind.Decimal or TokenKind.String
         && _tokens.Peek() is { Kind: TokenKind.Symbol, Text: [',' or ')'] } ? ParsePrimary() : Parse();
@@ -45,7 +48,7 @@ internal sealed class ExpressionParser(Grammar grammar)
     {
         int neighbours = _grammar.Height.Open(_tokens.Position);
         Expression left = ParsePrefix(isRestricted);
-        // Of an operator that does not chain, as in a = b = c, and that ended what is left of here.
+        // The precedence of the previous operator if it is non-associative, so that a = b = c is rejected.
         Precedence unchained = Precedence.None;
         while (true)
         {
@@ -101,7 +104,7 @@ internal sealed class ExpressionParser(Grammar grammar)
 
     private bool IsDistinctAhead() => _tokens.Peek().Is("distinct") || (_tokens.Peek().Is("not") && _tokens.Peek(2).Is("distinct"));
 
-    // ---- before an operand
+    // ---- prefix operators
 
     private Expression ParsePrefix(bool isRestricted)
     {
@@ -112,7 +115,7 @@ internal sealed class ExpressionParser(Grammar grammar)
             return new NotExpression(token.Position, Parse(Precedence.Not, isRestricted: false));
         }
 
-        // Allowed here and refused later, since only the binder knows whose value it is.
+        // DEFAULT is accepted anywhere here, because only the binder knows whether the context allows it.
         if (token.Is("default") && !isRestricted)
         {
             _tokens.Take();
@@ -138,9 +141,9 @@ internal sealed class ExpressionParser(Grammar grammar)
         return ParsePrimary();
     }
 
-    // ---- behind an operand
+    // ---- infix and postfix operators
 
-    /// <returns>The second: the operator's precedence if it must not follow itself.</returns>
+    /// <summary>Parses an operator and its right side. Also returns the operator's precedence if it is non-associative.</summary>
     private (Expression Result, Precedence Unchained) ParseOperator(Expression left, Precedence precedence, bool isRestricted)
     {
         int position = _tokens.Position;
@@ -181,7 +184,7 @@ internal sealed class ExpressionParser(Grammar grammar)
         return operands;
     }
 
-    /// <summary><c>+</c>, <c>operator(pg_catalog.+)</c>.</summary>
+    /// <summary>Parses an operator name, such as <c>+</c> or <c>operator(pg_catalog.+)</c>.</summary>
     public OperatorName ParseOperatorName()
     {
         int position = _tokens.Position;
@@ -205,7 +208,7 @@ internal sealed class ExpressionParser(Grammar grammar)
         ? _tokens.Take().Text
         : throw _tokens.Unexpected();
 
-    /// <summary>IS … in all its forms.</summary>
+    /// <summary>Parses all forms of IS, and ISNULL and NOTNULL.</summary>
     private (Expression Result, Precedence Unchained) ParseTest(Expression left, bool isRestricted)
     {
         Token word = _tokens.Take();
@@ -240,7 +243,7 @@ internal sealed class ExpressionParser(Grammar grammar)
         Expression Negate(Expression test) => isNegated ? new NotExpression(word.Position, test) : test;
     }
 
-    /// <summary>BETWEEN, IN, LIKE, ILIKE and SIMILAR TO, each with NOT before it or without.</summary>
+    /// <summary>Parses [NOT] BETWEEN, IN, LIKE, ILIKE and SIMILAR TO.</summary>
     private (Expression Result, Precedence Unchained) ParseMatch(Expression left)
     {
         int position = _tokens.Position;
@@ -364,7 +367,7 @@ internal sealed class ExpressionParser(Grammar grammar)
     {
         while (_tokens.Accept("("))
         {
-            // The first word that begins no query is what is wrong.
+            // Skip the parentheses, so that the error points to the first word that cannot start a query.
         }
 
         return _tokens.Unexpected();
@@ -383,7 +386,7 @@ internal sealed class ExpressionParser(Grammar grammar)
         return ParseOverlaps(ParseRow(position, [first]));
     }
 
-    /// <summary>Fields up to the closing bracket.</summary>
+    /// <summary>Parses a row's remaining fields and its closing parenthesis.</summary>
     private RowConstructor ParseRow(int position, List<Expression> fields)
     {
         if (fields.Count > 0 || !_tokens.Is(")"))
@@ -392,7 +395,7 @@ internal sealed class ExpressionParser(Grammar grammar)
         return new RowConstructor(position, fields);
     }
 
-    /// <summary><c>(a, b) overlaps (c, d)</c> is a function of four arguments.</summary>
+    /// <summary>Parses <c>(a, b) overlaps (c, d)</c> as a call with four arguments.</summary>
     private Expression ParseOverlaps(RowConstructor left)
     {
         if (!_tokens.Is("overlaps"))
@@ -408,7 +411,7 @@ internal sealed class ExpressionParser(Grammar grammar)
         return CallParser.BuiltIn(position, "overlaps", left.Fields[0], left.Fields[1], right.Fields[0], right.Fields[1]);
     }
 
-    /// <summary><c>[1]</c>, <c>[1:2]</c>, <c>.field</c> and <c>.*</c> behind a value.</summary>
+    /// <summary>Parses the subscripts and field selections after a value: <c>[1]</c>, <c>[1:2]</c>, <c>.field</c> and <c>.*</c>.</summary>
     public Expression ParseParts(Expression value)
     {
         while (true)
@@ -473,7 +476,7 @@ internal sealed class ExpressionParser(Grammar grammar)
         return _tokens.IsQueryInBrackets() ? new ArrayQuery(position, _grammar.Queries.ParseInBrackets()) : throw UnexpectedInBrackets();
     }
 
-    /// <summary>An array of arrays may leave out the inner ARRAY: <c>array[[1, 2], [3, 4]]</c>.</summary>
+    /// <summary>Parses an array's elements. Nested arrays may omit the keyword, as in <c>array[[1, 2], [3, 4]]</c>.</summary>
     private ArrayConstructor ParseElements(int position)
     {
         int neighbours = _grammar.Height.Open(position);

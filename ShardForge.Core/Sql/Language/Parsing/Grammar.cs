@@ -1,9 +1,9 @@
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>The parsers of one text. Each knows a part of the language and reaches the others through here, since SQL nests
-/// everywhere.</summary>
-/// <remarks>Recursive descent over all tokens of the text, without going back: the first token that no rule allows is the one that the
-/// error names, as in PostgreSQL.</remarks>
+/// <summary>Holds the parsers for one SQL text. Each handles a part of the language, and reaches the others through this object.</summary>
+/// <remarks>
+/// Parsing is recursive descent without backtracking. As in PostgreSQL, a syntax error names the first token that no rule allows.
+/// </remarks>
 internal sealed class Grammar
 {
     public Grammar(string text, IReadOnlySet<string>? parameterNames)
@@ -25,7 +25,7 @@ internal sealed class Grammar
 
     public TokenReader Tokens { get; }
 
-    /// <summary>The text is an expression that the catalog keeps.</summary>
+    /// <summary>Whether the text is an expression stored in the catalog.</summary>
     public bool IsStored { get; init; }
 
     public ObjectParser Objects => field ??= new ObjectParser(this);

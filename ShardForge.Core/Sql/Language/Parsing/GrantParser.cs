@@ -2,12 +2,15 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>GRANT, REVOKE, and the other statements about who owns and may use objects.</summary>
+/// <summary>Parses GRANT, REVOKE, ALTER DEFAULT PRIVILEGES, DROP OWNED and REASSIGN OWNED.</summary>
 internal sealed class GrantParser(Grammar grammar)
 {
     private readonly TokenReader _tokens = grammar.Tokens;
 
-    /// <summary><paramref name="isOfDefaults"/>: a kind of objects stands in the place of their names.</summary>
+    /// <summary>
+    /// Parses GRANT or REVOKE. In ALTER DEFAULT PRIVILEGES (<paramref name="isOfDefaults"/>), an object type such as TABLES replaces the
+    /// object names.
+    /// </summary>
     public Grant Parse(bool isOfDefaults = false)
     {
         int position = _tokens.Position;
@@ -88,7 +91,7 @@ internal sealed class GrantParser(Grammar grammar)
         }
     }
 
-    /// <summary>DROP OWNED or REASSIGN OWNED.</summary>
+    /// <summary>Parses DROP OWNED or REASSIGN OWNED.</summary>
     public Statement ParseOwned()
     {
         Token verb = _tokens.Take();

@@ -2,8 +2,10 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>Statements about domains, composite types and routines. What ALTER does to them is expressed by the actions of ALTER
-/// TABLE.</summary>
+/// <summary>
+/// Parses statements about domains, composite types, routines and materialized views. Their ALTER forms reuse the action nodes of ALTER
+/// TABLE.
+/// </summary>
 internal sealed class ObjectParser(Grammar grammar)
 {
     private const string Value = "value";
@@ -22,7 +24,10 @@ internal sealed class ObjectParser(Grammar grammar)
 
     private ColumnDefinition ParseField() => new(_tokens.Position, _tokens.Name(), grammar.Types.Parse(), []);
 
-    /// <returns>Null, and nothing is taken, for the actions that objects of all kinds have.</returns>
+    /// <summary>
+    /// Parses the ALTER actions that are specific to an object type. Returns null and consumes nothing for RENAME TO, OWNER TO and SET
+    /// SCHEMA.
+    /// </summary>
     public List<AlterAction>? TryParseActions(ObjectKind kind)
     {
         if (_tokens.Is("rename", "to") || _tokens.Is("owner", "to") || _tokens.Is("set", "schema"))

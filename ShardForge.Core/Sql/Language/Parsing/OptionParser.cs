@@ -2,12 +2,12 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>Lists of names with values, whose meaning is known only to who asked for them.</summary>
+/// <summary>Parses option lists as names and values, and leaves their meaning to the statement that uses them.</summary>
 internal sealed class OptionParser(TokenReader tokens)
 {
     private readonly TokenReader _tokens = tokens;
 
-    /// <summary><c>(fillfactor = 100, autovacuum_enabled = off)</c>.</summary>
+    /// <summary>Parses options with equals signs, as in <c>(fillfactor = 100, autovacuum_enabled = off)</c>.</summary>
     public List<OptionItem> ParseAssigned() => _tokens.ListInBrackets(() =>
     {
         int position = _tokens.Position;
@@ -17,7 +17,10 @@ internal sealed class OptionParser(TokenReader tokens)
         return new OptionItem(position, name, _tokens.Accept("=") ? ParseValue() : null);
     });
 
-    /// <summary><c>(format csv, header, force_quote (a, b))</c>. COPY has options named by reserved words.</summary>
+    /// <summary>
+    /// Parses options without equals signs, as in <c>(format csv, header, force_quote (a, b))</c>. COPY also allows reserved words as
+    /// names.
+    /// </summary>
     public List<OptionItem> ParseListed(bool takesAnyWord = false) => _tokens.ListInBrackets(() =>
     {
         int position = _tokens.Position;
@@ -29,7 +32,7 @@ internal sealed class OptionParser(TokenReader tokens)
         return new OptionItem(position, name, _tokens.Is(",") || _tokens.Is(")") ? null : ParseValue());
     });
 
-    /// <summary>A word, a string or a number, as text.</summary>
+    /// <summary>Parses a word, a string or a number, and returns it as text.</summary>
     public string ParseValue()
     {
         if (_tokens.Current.Kind == TokenKind.String)

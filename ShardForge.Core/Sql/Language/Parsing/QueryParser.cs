@@ -2,7 +2,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>SELECT, VALUES and TABLE, joined by set operations, with everything around them.</summary>
+/// <summary>Parses queries: SELECT, VALUES and TABLE, set operations, and their WITH, ORDER BY, LIMIT and locking clauses.</summary>
 internal sealed class QueryParser(Grammar grammar)
 {
     private readonly Grammar _grammar = grammar;
@@ -19,7 +19,9 @@ internal sealed class QueryParser(Grammar grammar)
         return query;
     }
 
-    /// <summary><paramref name="with"/>: read already: what follows it tells a query from a change.</summary>
+    /// <summary>
+    /// Parses a query whose WITH clause the caller has already read, to see whether a query or a data-modifying statement follows.
+    /// </summary>
     public Query Parse(int position, WithClause? with)
     {
         int neighbours = _grammar.Height.Open(position);
@@ -38,8 +40,10 @@ internal sealed class QueryParser(Grammar grammar)
         return query;
     }
 
-    /// <summary>What stands behind a query in brackets belongs to the same query: <c>(select … limit 5) order by a</c> sorts first, as in
-    /// PostgreSQL.</summary>
+    /// <summary>
+    /// Merges the clauses around a parenthesized query into that query. As in PostgreSQL, <c>(select … limit 5) order by a</c> sorts before
+    /// it limits.
+    /// </summary>
     private static Query Merge(Query outer, Query inner)
     {
         if (outer.With is not null && inner.With is not null)
@@ -170,12 +174,12 @@ internal sealed class QueryParser(Grammar grammar)
         };
     }
 
-    /// <summary>A SELECT may give rows without columns.</summary>
+    /// <summary>Returns whether the select list ends here. The list may be empty.</summary>
     private bool IsEndOfItems() => _tokens.Current.Kind == TokenKind.End || _tokens.IsAny(
         ";", ")", "into", "from", "where", "group", "having", "window",
         "union", "intersect", "except", "order", "limit", "offset", "fetch", "for", "with");
 
-    /// <summary>Of SELECT and of RETURNING.</summary>
+    /// <summary>Parses a select list or a RETURNING list.</summary>
     public List<SelectItem> ParseItems() => _tokens.List(() =>
     {
         int position = _tokens.Position;
@@ -224,7 +228,7 @@ internal sealed class QueryParser(Grammar grammar)
         return new NamedWindow(position, name, _grammar.Calls.ParseWindow());
     }
 
-    // ---- behind the body
+    // ---- ORDER BY, LIMIT and locking clauses
 
     public List<SortItem> ParseOrderBy()
     {
@@ -264,7 +268,7 @@ internal sealed class QueryParser(Grammar grammar)
         return query with { Locks = locks };
     }
 
-    /// <summary>LIMIT and OFFSET in either order.</summary>
+    /// <summary>Parses LIMIT (or FETCH) and OFFSET, in either order.</summary>
     private Query ParseWindow(Query query)
     {
         while (true)
@@ -327,7 +331,7 @@ internal sealed class QueryParser(Grammar grammar)
         return locks;
     }
 
-    /// <returns>Null: FOR READ ONLY, which says nothing.</returns>
+    /// <summary>Parses a locking clause. Returns null for FOR READ ONLY, which has no effect.</summary>
     private RowLock? ParseLock()
     {
         int position = _tokens.Take().Position;

@@ -2,7 +2,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>Functions and procedures: their definitions, their signatures in other statements, and CALL.</summary>
+/// <summary>Parses CREATE FUNCTION, CREATE PROCEDURE, CALL, and routine signatures in other statements.</summary>
 internal sealed class RoutineParser(Grammar grammar)
 {
     private readonly TokenReader _tokens = grammar.Tokens;
@@ -63,7 +63,7 @@ internal sealed class RoutineParser(Grammar grammar)
     private ObjectName ParseName() =>
         _tokens.QualifiedName(_tokens.Position, _tokens.Peek().Is("(") ? _tokens.FunctionName() : _tokens.Name());
 
-    /// <summary>The name of an object of any kind. That of a routine may have its parameters behind it.</summary>
+    /// <summary>Parses an object's name. A routine's name may be followed by its parameter list.</summary>
     public ObjectName ParseNameOf(ObjectKind kind) => kind is ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine
         ? ParseName() with { Parameters = _tokens.Is("(") ? ParseParameters() : null }
         : _tokens.ObjectName();
@@ -75,7 +75,7 @@ internal sealed class RoutineParser(Grammar grammar)
         int position = _tokens.Position;
         ParameterMode? mode = ParseMode();
 
-        // Of two words in a row the first is the name, unless both belong to the type.
+        // If there are two words, the first is the parameter's name, unless both belong to the type, as in double precision.
         Token next = _tokens.Peek();
         bool hasName = TokenReader.IsFunctionName(_tokens.Current) && next.Kind != TokenKind.Symbol && !next.Is("default")
             && !next.Is("array") && !_tokens.Is("double", "precision");
@@ -91,7 +91,7 @@ internal sealed class RoutineParser(Grammar grammar)
         : _tokens.Accept("variadic") ? ParameterMode.Variadic
         : null;
 
-    /// <summary>A type, or <c>users.id%type</c>.</summary>
+    /// <summary>Parses a type name, or a column's type as in <c>users.id%type</c>.</summary>
     public TypeReference ParseType() => grammar.Types.Parse() with { IsOfColumn = _tokens.Accept("%", "type") };
 
     public List<OptionItem> ParseOptions()
@@ -140,7 +140,7 @@ internal sealed class RoutineParser(Grammar grammar)
             };
     }
 
-    /// <summary>CALL is planned as a query that has the procedure behind FROM.</summary>
+    /// <summary>Parses CALL as a query that has the procedure in its FROM clause.</summary>
     public Query ParseCall()
     {
         int position = _tokens.Expect("call");

@@ -2,7 +2,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>Transactions, settings, prepared statements, cursors, roles: what concerns a session more than its data.</summary>
+/// <summary>Parses statements about transactions, settings, prepared statements, cursors, notifications and roles.</summary>
 internal sealed class SessionParser(Grammar grammar)
 {
     private readonly Grammar _grammar = grammar;
@@ -120,7 +120,7 @@ internal sealed class SessionParser(Grammar grammar)
         return new ReleaseSavepoint(position, _tokens.Name());
     }
 
-    /// <summary>A word that says nothing, unless it is the name itself.</summary>
+    /// <summary>Skips an optional noise word such as SAVEPOINT, unless that word is itself the name.</summary>
     private void AcceptWord(string word)
     {
         if (TokenReader.IsName(_tokens.Peek()) || _tokens.Peek().Is("all"))
@@ -211,7 +211,7 @@ internal sealed class SessionParser(Grammar grammar)
 
     private string ParseRoleOrString() => _tokens.Current.Kind == TokenKind.String ? _tokens.String() : _tokens.Name();
 
-    /// <summary>A name, an offset in hours, or <c>interval '-08:00' hour to minute</c>.</summary>
+    /// <summary>Parses a time zone: a name, an offset in hours, or <c>interval '-08:00' hour to minute</c>.</summary>
     private string ParseTimeZone()
     {
         if (!_tokens.Accept("interval"))
@@ -359,7 +359,9 @@ internal sealed class SessionParser(Grammar grammar)
         return new Fetch(word.Position, _tokens.Name(), direction, count, IsMove: word.Text == "move");
     }
 
-    /// <summary>A cursor may be called <c>next</c>; then nothing follows it.</summary>
+    /// <summary>
+    /// Returns whether the keyword here is not a direction. A cursor may be called <c>next</c>, in which case the statement ends after it.
+    /// </summary>
     private bool IsCursorName() => _tokens.IsAny("from", "in") || _tokens.Peek().Kind == TokenKind.End || _tokens.Peek().Is(";");
 
     private long? ParseCount()

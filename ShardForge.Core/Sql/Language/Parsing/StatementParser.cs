@@ -2,7 +2,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>Whole statements: the first word says who reads the rest.</summary>
+/// <summary>Parses whole statements, dispatching on the first keyword.</summary>
 internal sealed class StatementParser(Grammar grammar)
 {
     private readonly Grammar _grammar = grammar;
@@ -12,7 +12,7 @@ internal sealed class StatementParser(Grammar grammar)
 
     public bool IsAtAsOf => _tokens.Is("as", "of") && _tokens.Peek(2).Is("system");
 
-    /// <summary>All of them, up to the end of the text. Empty ones between semicolons count for nothing.</summary>
+    /// <summary>Parses all statements in the text, skipping empty statements.</summary>
     public List<ParsedStatement> ParseAll()
     {
         List<ParsedStatement> statements = [];
@@ -35,7 +35,7 @@ internal sealed class StatementParser(Grammar grammar)
         }
     }
 
-    /// <summary>Wherever the clause stands, it is for the whole statement.</summary>
+    /// <summary>Parses AS OF SYSTEM TIME if it comes next. The clause applies to the whole statement, wherever it appears.</summary>
     public bool AcceptAsOf()
     {
         if (!IsAtAsOf)
@@ -95,7 +95,7 @@ internal sealed class StatementParser(Grammar grammar)
         };
     }
 
-    /// <summary>What PREPARE, EXPLAIN and WITH accept: everything that gives or changes rows.</summary>
+    /// <summary>Parses a query, INSERT, UPDATE, DELETE or MERGE, which are the statements that PREPARE, EXPLAIN and WITH accept.</summary>
     public Statement ParsePreparable()
     {
         int position = _tokens.Position;

@@ -2,7 +2,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>What stands behind FROM: tables, queries, functions, and joins of them.</summary>
+/// <summary>Parses FROM items: tables, subqueries, functions and joins.</summary>
 internal sealed class TableSourceParser(Grammar grammar)
 {
     private readonly Grammar _grammar = grammar;
@@ -35,7 +35,7 @@ internal sealed class TableSourceParser(Grammar grammar)
         if (isNatural)
             return new Join(position, kind, left, ParseOne()) { IsNatural = true };
 
-        // In a join b join c on … on … the first condition belongs to b and c.
+        // Joins can nest without parentheses: in "a join b join c on … on …" the first ON belongs to b and c.
         TableSource right = ParseOne();
         if (IsJoin())
             right = ParseNestedJoins(right);
@@ -81,7 +81,7 @@ internal sealed class TableSourceParser(Grammar grammar)
         return kind;
     }
 
-    // ---- one source
+    // ---- single FROM items
 
     private TableSource ParseOne()
     {
@@ -97,7 +97,7 @@ internal sealed class TableSourceParser(Grammar grammar)
         {
             _tokens.Take();
             TableSource joined = Parse();
-            // Brackets are for joins only: (a) is no table.
+            // Only a join may be parenthesized, so "from (a)" is a syntax error.
             if (joined is not Join)
                 throw _tokens.Unexpected();
             _tokens.Expect(")");
@@ -108,7 +108,7 @@ internal sealed class TableSourceParser(Grammar grammar)
         return _tokens.Is("tablesample") ? table with { Sample = ParseSample() } : table;
     }
 
-    /// <summary><c>only t</c>, <c>only (t)</c>, <c>t *</c> or <c>t</c>, without an alias.</summary>
+    /// <summary>Parses a table name without an alias: <c>t</c>, <c>only t</c>, <c>only (t)</c> or <c>t *</c>.</summary>
     public NamedTable ParseRelation()
     {
         int position = _tokens.Position;
@@ -194,7 +194,9 @@ internal sealed class TableSourceParser(Grammar grammar)
         return new TableFunction(position, _grammar.Calls.ParseNameOrCall(), []);
     }
 
-    /// <summary>With types, the names in its brackets say what a function that returns <c>record</c> gives.</summary>
+    /// <summary>
+    /// Parses a function's alias. If the columns have types, they are the column definition list of a function that returns <c>record</c>.
+    /// </summary>
     private TableAlias? ParseFunctionAlias(List<TableFunction> functions)
     {
         bool isMarked = !_grammar.Statements.IsAtAsOf && _tokens.Accept("as");

@@ -2,13 +2,13 @@ using System.Globalization;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>The parser's place in the text: what comes next, and names, whose key words depend on where they stand.</summary>
+/// <summary>The parser's cursor over the tokens, with lookahead and helpers for lists, names and constants.</summary>
 internal sealed class TokenReader
 {
     private readonly List<Token> _tokens;
     private readonly SqlException? _lexicalError;
     private readonly Queue<LiteralRows> _longLists = new();
-    private int[]? _closings;                        // index of the bracket that closes the one at this index; made when first asked for
+    private int[]? _closings;                        // the index of each opening parenthesis's match; built on first use
     private int _index;
 
     public TokenReader(string text, IReadOnlySet<string>? parameterNames)
@@ -24,10 +24,10 @@ internal sealed class TokenReader
 
     public int Position => _tokens[_index].Position;
 
-    /// <summary>Behind the last token taken.</summary>
+    /// <summary>The text index after the last consumed token.</summary>
     public int EndOfPrevious => _index == 0 ? 0 : _tokens[_index - 1].End;
 
-    /// <summary>Nothing is read from now on.</summary>
+    /// <summary>Releases the token list for reuse. The reader must not be used afterwards.</summary>
     public void Close() => Lexer.Return(_tokens);
 
     public Token Peek(int distance = 1) => _tokens[Math.Min(_index + distance, _tokens.Count - 1)];
@@ -43,7 +43,9 @@ internal sealed class TokenReader
         return taken;
     }
 
-    /// <summary>Behind the first row of a long list of literals: takes the others, and gives all of them. Else null.</summary>
+    /// <summary>
+    /// After the first row of a long literal VALUES list, consumes the other rows and returns the whole list. Returns null anywhere else.
+    /// </summary>
     public LiteralRows? AcceptMoreRows()
     {
         if (Current.Kind != TokenKind.MoreRows)
@@ -51,7 +53,7 @@ internal sealed class TokenReader
         int comma = Take().Start;
         Take();
 
-        // Earlier lists may have been passed over without being parsed.
+        // Earlier lists may have been skipped without being parsed.
         while (_longLists.Peek().FirstComma != comma)
             _longLists.Dequeue();
         return _longLists.Dequeue();
@@ -80,7 +82,7 @@ internal sealed class TokenReader
         return true;
     }
 
-    /// <summary>Takes both or none.</summary>
+    /// <summary>Consumes both words if they come next, and otherwise nothing.</summary>
     public bool Accept(string first, string second)
     {
         if (!Is(first, second))
@@ -90,7 +92,7 @@ internal sealed class TokenReader
         return true;
     }
 
-    /// <summary>For a phrase whose first word allows no other second one.</summary>
+    /// <summary>Consumes a two-word phrase. If the first word is present, the second is required.</summary>
     public bool AcceptPhrase(string first, string second)
     {
         if (!Accept(first))
@@ -113,7 +115,7 @@ internal sealed class TokenReader
         Expect(second);
     }
 
-    /// <summary>What PostgreSQL says of every text that its grammar has no rule for.</summary>
+    /// <summary>Creates PostgreSQL's "syntax error at or near" error for the current token.</summary>
     public SqlException Unexpected() => Unexpected(Current);
 
     public SqlException Unexpected(Token token) => token.Kind == TokenKind.End
@@ -144,17 +146,17 @@ internal sealed class TokenReader
 
     // ---- names
 
-    /// <summary>Whether it can be the name of a column, a table or anything else that is no function.</summary>
+    /// <summary>Returns whether a token can be the name of a column, a table or any other object except a function or a type.</summary>
     public static bool IsName(Token token) => token.Kind is TokenKind.Identifier or TokenKind.QuotedIdentifier
         || (token.Kind == TokenKind.Keyword && KindOf(token) is KeywordKind.Unreserved or KeywordKind.ColumnName);
 
-    /// <summary>Whether it can be the name of a function or a type without a schema.</summary>
+    /// <summary>Returns whether a token can be an unqualified function or type name.</summary>
     public static bool IsFunctionName(Token token) => token.Kind is TokenKind.Identifier or TokenKind.QuotedIdentifier
         || (token.Kind == TokenKind.Keyword && KindOf(token) is KeywordKind.Unreserved or KeywordKind.FunctionName);
 
     private static bool IsLabel(Token token) => token.Kind is TokenKind.Identifier or TokenKind.QuotedIdentifier or TokenKind.Keyword;
 
-    /// <summary>Whether it names a column of the result without AS before it.</summary>
+    /// <summary>Returns whether a token can be a column alias without AS.</summary>
     public static bool IsBareLabel(Token token) => token.Kind is TokenKind.Identifier or TokenKind.QuotedIdentifier
         || (token.Kind == TokenKind.Keyword && Keywords.TryGet(token.Text, out Keyword? keyword) && keyword.IsBareLabel);
 
@@ -162,14 +164,14 @@ internal sealed class TokenReader
 
     public string FunctionName() => IsFunctionName(Current) ? Take().Text : throw Unexpected();
 
-    /// <summary>Behind AS or a dot, where no key word is special.</summary>
+    /// <summary>Reads a name after AS or a dot, where every keyword is allowed.</summary>
     public string Label() => IsLabel(Current) ? Take().Text : throw Unexpected();
 
-    /// <summary>Of an option: any word that is not reserved, and ANALYZE.</summary>
+    /// <summary>Reads an option name: any non-reserved word, or ANALYZE.</summary>
     public string OptionName() =>
         IsName(Current) || IsFunctionName(Current) || IsAny("analyze", "analyse") ? Take().Text : throw Unexpected();
 
-    /// <summary>Of a role: a name, or a word that stands for one.</summary>
+    /// <summary>Reads a role name, or CURRENT_USER, SESSION_USER or CURRENT_ROLE.</summary>
     public string RoleName() => IsAny("current_user", "session_user", "current_role") ? Take().Text : Name();
 
     public Syntax.ObjectName ObjectName()
@@ -178,7 +180,7 @@ internal sealed class TokenReader
         return QualifiedName(position, Name());
     }
 
-    /// <summary><paramref name="first"/>: taken already.</summary>
+    /// <summary>Reads the rest of a qualified name whose <paramref name="first"/> part has been consumed.</summary>
     public Syntax.ObjectName QualifiedName(int position, string first)
     {
         if (!Accept("."))
@@ -199,13 +201,13 @@ internal sealed class TokenReader
 
     public string String() => Current.Kind == TokenKind.String ? Take().Text : throw Unexpected();
 
-    /// <summary>Without a sign, and small enough for an int4.</summary>
+    /// <summary>Reads an unsigned integer that fits in an int4.</summary>
     public int Integer() =>
         Current.Kind == TokenKind.Integer && int.TryParse(Current.Text, NumberStyles.None, CultureInfo.InvariantCulture, out int value)
         ? Skip(value)
         : throw Unexpected();
 
-    /// <summary>With a sign, for sequences and cursors.</summary>
+    /// <summary>Reads a 64-bit integer with an optional sign.</summary>
     public long SignedInteger()
     {
         bool isNegative = Accept("-");
@@ -225,10 +227,12 @@ internal sealed class TokenReader
         return value;
     }
 
-    // ---- brackets
+    // ---- parentheses
 
-    /// <summary>Whether the bracket here holds a query. <c>((select 1) union select 2)</c> does, <c>((select 1) + 2)</c> does
-    /// not.</summary>
+    /// <summary>
+    /// Returns whether the parenthesis here encloses a query. <c>((select 1) union select 2)</c> is a query, and <c>((select 1) + 2)</c> is
+    /// not.
+    /// </summary>
     public bool IsQueryInBrackets(int distance = 0)
     {
         int outermost = Math.Min(_index + distance, _tokens.Count - 1);
@@ -238,7 +242,8 @@ internal sealed class TokenReader
         if (at == outermost || !IsBeginOfQuery(_tokens[at]))
             return false;
 
-        // Outwards from the innermost bracket: behind a query in brackets, the enclosing one goes on as a query or as something else.
+        // Work outwards from the innermost parenthesis. The token after each closing parenthesis tells whether the enclosing level is still
+        // a query.
         for (int open = at - 1; open > outermost; open--)
         {
             Token next = _tokens[Math.Min(Closing(open) + 1, _tokens.Count - 1)];

@@ -2,22 +2,25 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>Measures the syntax tree while it grows, so that no later walk over it can exhaust the stack.</summary>
+/// <summary>
+/// Limits the height of the syntax tree while it is built, so that no later recursion over the tree can overflow the stack.
+/// </summary>
 /// <remarks><code>
-/// ((((1))))      grows by recursion: Open and Close around each level
-/// 1 + 1 + 1 + 1  grows in a loop: each operator puts its node above all that was read before; Raise
+/// ((((1))))      grows by recursion: call Open and Close around each level
+/// 1 + 1 + 1 + 1  grows in a loop, each operator above everything parsed so far: call Raise
 /// </code>
-/// Invariant: open levels + height of what is finished in the innermost one &lt;= the limit.</remarks>
+/// Invariant: the number of open levels plus the height of the innermost level's finished subtrees is at most the limit.
+/// </remarks>
 internal sealed class TreeHeight(int heightMax)
 {
     private readonly int _heightMax = heightMax;
     private int _openLevels;
     private int _height;
 
-    /// <returns>For <see cref="Close"/>: how high the neighbours are that were read before.</returns>
+    /// <summary>Enters a level. Returns the height of the siblings parsed so far, which must be passed to <see cref="Close"/>.</summary>
     public int Open(int position)
     {
-        // The limit suits a thread of the usual size; a caller that is deep in its own stack already is warned by the runtime.
+        // The limit assumes a stack of the usual size. The runtime's check covers a caller that has already used much of its stack.
         if (++_openLevels > _heightMax || !RuntimeHelpers.TryEnsureSufficientExecutionStack())
             throw TooComplex(position);
         int neighbours = _height;

@@ -2,12 +2,12 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Language.Parsing;
 
-/// <summary>Names of types, several of which have a grammar of their own.</summary>
+/// <summary>Parses type names, including those with special syntax such as <c>double precision</c>.</summary>
 internal sealed class TypeParser(Grammar grammar)
 {
     private readonly TokenReader _tokens = grammar.Tokens;
 
-    /// <summary>With its brackets: <c>int[]</c>, <c>text array</c>.</summary>
+    /// <summary>Parses a type name with its array suffix, as in <c>int[]</c> or <c>text array</c>.</summary>
     public TypeReference Parse()
     {
         int position = _tokens.Position;
@@ -37,8 +37,8 @@ internal sealed class TypeParser(Grammar grammar)
         return dimensions == 0 && !isSetOf ? type : type with { ArrayDimensions = dimensions, IsSetOf = isSetOf };
     }
 
-    /// <summary>Whether a constant with its type in front begins here: <c>timestamp '2026-01-01'</c>.</summary>
-    /// <remarks>These words are names of columns too, so what follows decides.</remarks>
+    /// <summary>Returns whether a typed literal such as <c>timestamp '2026-01-01'</c> starts here.</summary>
+    /// <remarks>These keywords can also be column names, so the next token decides.</remarks>
     public bool IsTypedLiteral()
     {
         if (_tokens.Current.Kind != TokenKind.Keyword)
@@ -57,13 +57,13 @@ internal sealed class TypeParser(Grammar grammar)
         };
     }
 
-    /// <summary>Without brackets behind it.</summary>
+    /// <summary>Parses a type name without an array suffix.</summary>
     public TypeReference ParseElement(int position)
     {
         if (_tokens.Current.Kind == TokenKind.Keyword && ParseBuiltIn(position) is { } builtIn)
             return builtIn;
 
-        // A type's name cannot be a word that begins an expression of its own, unless a schema stands before it.
+        // A keyword that starts a special expression cannot be a type name unless it is schema-qualified.
         string first = TokenReader.IsFunctionName(_tokens.Current) ? _tokens.Take().Text : throw _tokens.Unexpected();
         ObjectName name = _tokens.QualifiedName(position, first);
         return new TypeReference(position, name, ParseModifiers(), 0);
@@ -131,7 +131,7 @@ internal sealed class TypeParser(Grammar grammar)
         });
     }
 
-    /// <summary>The precision counts bits: up to 24 a float4 holds them.</summary>
+    /// <summary>Parses <c>float(p)</c>. The precision is in bits: up to 24 means float4, and up to 53 means float8.</summary>
     private TypeReference ParseFloat(int position)
     {
         if (!_tokens.Accept("("))
@@ -180,7 +180,7 @@ internal sealed class TypeParser(Grammar grammar)
         return precision is { } digits ? TypeReference.BuiltIn(position, name, digits) : TypeReference.BuiltIn(position, name);
     }
 
-    /// <summary><c>(3)</c>, which counts digits of the seconds.</summary>
+    /// <summary>Parses an optional precision such as <c>(3)</c>, which is the number of fractional digits of seconds.</summary>
     public int? ParsePrecision()
     {
         if (!_tokens.Accept("("))
@@ -190,7 +190,9 @@ internal sealed class TypeParser(Grammar grammar)
         return precision;
     }
 
-    /// <summary>Its fields stand behind it, also in <c>interval '1' day</c>: there the caller reads them.</summary>
+    /// <summary>
+    /// Parses INTERVAL and its fields. In a literal such as <c>interval '1' day</c> the fields follow the value, and the caller reads them.
+    /// </summary>
     private TypeReference ParseInterval(int position)
     {
         _tokens.Take();
@@ -213,7 +215,7 @@ internal sealed class TypeParser(Grammar grammar)
         {
             _tokens.Take();
             last = FieldOf(_tokens.Current);
-            // From a year only to a month, from the others to something smaller down to seconds.
+            // YEAR can only be followed by TO MONTH. DAY, HOUR and MINUTE can be followed by any smaller field.
             bool isAllowed = first == IntervalFields.Year ? last == IntervalFields.Month : first != IntervalFields.Month && last > first;
             if (!isAllowed)
                 throw _tokens.Unexpected();

@@ -1,14 +1,13 @@
 namespace ShardForge.Sql.Language.Syntax;
 
-/// <summary>ALTER TABLE and what shares its actions: ALTER INDEX, VIEW, SEQUENCE, TYPE, SCHEMA, as far as names, schemas and owners
-/// go.</summary>
+/// <summary>ALTER TABLE, and the ALTER statements for other objects that use the same actions.</summary>
 internal sealed record Alter(int Position, ObjectKind Kind, ObjectName Name, bool IfExists, IReadOnlyList<AlterAction> Actions)
     : Statement(Position)
 {
     public bool IsOnly { get; init; }
 }
 
-/// <summary><paramref name="Name"/>: null: of the database.</summary>
+/// <summary>REINDEX. <paramref name="Name"/> is null for REINDEX DATABASE without a name.</summary>
 internal sealed record Reindex(int Position, ObjectKind Kind, ObjectName? Name, bool IsConcurrent) : Statement(Position);
 
 internal abstract record AlterAction(int Position) : SyntaxNode(Position);
@@ -17,11 +16,13 @@ internal sealed record AddColumn(int Position, ColumnDefinition Column, bool IfN
 
 internal sealed record DropColumn(int Position, string Column, bool IfExists, bool IsCascade) : AlterAction(Position);
 
-/// <summary><paramref name="Using"/>: how the new value follows from the old one; null: by an assignment cast.</summary>
+/// <summary>
+/// ALTER COLUMN … TYPE. <paramref name="Using"/> computes the new value from the old row. If it is null, an assignment cast is used.
+/// </summary>
 internal sealed record SetColumnType(int Position, string Column, TypeReference Type, ObjectName? Collation, Expression? Using)
     : AlterAction(Position);
 
-/// <summary><paramref name="Value"/>: null: DROP DEFAULT.</summary>
+/// <summary>SET DEFAULT, or DROP DEFAULT if <paramref name="Value"/> is null.</summary>
 internal sealed record SetColumnDefault(int Position, string Column, Expression? Value) : AlterAction(Position);
 
 internal sealed record SetColumnNullable(int Position, string Column, bool IsNullable) : AlterAction(Position);
@@ -29,16 +30,18 @@ internal sealed record SetColumnNullable(int Position, string Column, bool IsNul
 /// <summary>ADD GENERATED … AS IDENTITY.</summary>
 internal sealed record AddIdentity(int Position, string Column, IdentityConstraint Identity) : AlterAction(Position);
 
-/// <summary><paramref name="IsAlways"/>: null: stays.</summary>
+/// <summary>Changes an identity column's options. <paramref name="IsAlways"/> is null if ALWAYS or BY DEFAULT stays unchanged.</summary>
 internal sealed record SetIdentity(int Position, string Column, bool? IsAlways, IReadOnlyList<SequenceOption> Options)
     : AlterAction(Position);
 
 internal sealed record DropIdentity(int Position, string Column, bool IfExists) : AlterAction(Position);
 
-/// <summary>A generated column becomes a plain one.</summary>
+/// <summary>DROP EXPRESSION, which turns a generated column into an ordinary column.</summary>
 internal sealed record DropExpression(int Position, string Column, bool IfExists) : AlterAction(Position);
 
-/// <summary>SET STATISTICS, STORAGE or (options) of a column: hints for PostgreSQL's own storage.</summary>
+/// <summary>
+/// SET STATISTICS, SET STORAGE or SET (options) of a column. These are hints that matter only to PostgreSQL's own storage.
+/// </summary>
 internal sealed record SetColumnOption(int Position, string Column, IReadOnlyList<OptionItem> Options) : AlterAction(Position);
 
 internal sealed record AddConstraint(int Position, Constraint Constraint) : AlterAction(Position);
@@ -60,7 +63,7 @@ internal sealed record SetSchema(int Position, string Schema) : AlterAction(Posi
 
 internal sealed record SetOwner(int Position, string Owner) : AlterAction(Position);
 
-/// <summary>SET (…) or RESET (…); an option without a value goes back to its default.</summary>
+/// <summary>SET (…) or RESET (…). An option without a value is reset to its default.</summary>
 internal sealed record SetOptions(int Position, IReadOnlyList<OptionItem> Options) : AlterAction(Position);
 
 internal sealed record SetPersistence(int Position, TablePersistence Persistence) : AlterAction(Position);

@@ -35,7 +35,7 @@ internal sealed record CreateTable(int Position, ObjectName Name, TablePersisten
 
     public IReadOnlyList<LikeTable> Likes { get; init; } = [];
 
-    /// <summary>Behind WITH: <c>fillfactor = 100</c>, <c>placed_by = 'tenant_id'</c>.</summary>
+    /// <summary>The options of the WITH clause, such as <c>fillfactor = 100</c> or <c>placed_by = 'tenant_id'</c>.</summary>
     public IReadOnlyList<OptionItem> Options { get; init; } = [];
 
     public OnCommitAction OnCommit { get; init; }
@@ -51,16 +51,16 @@ internal sealed record CreateTableAs(int Position, ObjectName Name, TablePersist
 
     public OnCommitAction OnCommit { get; init; }
 
-    /// <summary>False: WITH NO DATA.</summary>
+    /// <summary>False for WITH NO DATA.</summary>
     public bool WithData { get; init; } = true;
 
     public bool IsMaterializedView { get; init; }
 
-    /// <summary>The query as it was written, which a materialized view keeps.</summary>
+    /// <summary>The query's source text, which a materialized view stores.</summary>
     internal string SourceText { get; init; } = "";
 }
 
-/// <summary>What becomes of a temporary table's rows, or of the table.</summary>
+/// <summary>The ON COMMIT clause of a temporary table.</summary>
 internal enum OnCommitAction
 {
     PreserveRows,
@@ -68,8 +68,10 @@ internal enum OnCommitAction
     Drop,
 }
 
-/// <summary><paramref name="Including"/>: words behind INCLUDING, less those behind EXCLUDING: <c>defaults</c>, <c>indexes</c> …;
-/// <c>all</c> is written out.</summary>
+/// <summary>
+/// A LIKE clause. <paramref name="Including"/> has the INCLUDING options minus the EXCLUDING options, such as <c>defaults</c> and
+/// <c>indexes</c>, with <c>all</c> expanded.
+/// </summary>
 internal sealed record LikeTable(int Position, ObjectName Name, IReadOnlyList<string> Including) : SyntaxNode(Position);
 
 internal sealed record ColumnDefinition(int Position, string Name, TypeReference Type, IReadOnlyList<Constraint> Constraints)
@@ -78,19 +80,21 @@ internal sealed record ColumnDefinition(int Position, string Name, TypeReference
     public ObjectName? Collation { get; init; }
 }
 
-/// <summary>Of a column or of a table; where both can have it, a column's one names no columns.</summary>
-/// <remarks><paramref name="Name"/>: null: one is made up.</remarks>
+/// <summary>A column constraint or a table constraint. A column constraint has an empty column list.</summary>
+/// <remarks>If <paramref name="Name"/> is null, a name is generated.</remarks>
 internal abstract record Constraint(int Position, string? Name) : SyntaxNode(Position)
 {
     public bool IsDeferrable { get; init; }
 
     public bool IsInitiallyDeferred { get; init; }
 
-    /// <summary>Existing rows are not looked at.</summary>
+    /// <summary>Whether the constraint is NOT VALID, so that existing rows are not checked.</summary>
     public bool IsNotValid { get; init; }
 }
 
-/// <summary><paramref name="IsNullable"/>: the word NULL alone: says what is so anyway, and contradicts a NOT NULL beside it.</summary>
+/// <summary>
+/// NOT NULL, or a bare NULL if <paramref name="IsNullable"/> is true. A bare NULL only states the default, and conflicts with NOT NULL.
+/// </summary>
 internal sealed record NullConstraint(int Position, string? Name, bool IsNullable) : Constraint(Position, Name);
 
 internal sealed record DefaultConstraint(int Position, string? Name, Expression Value) : Constraint(Position, Name);
@@ -109,23 +113,23 @@ internal sealed record KeyConstraint(int Position, string? Name, bool IsPrimary,
 
     public IReadOnlyList<OptionItem> Options { get; init; } = [];
 
-    /// <summary>An existing unique index that becomes the constraint's own.</summary>
+    /// <summary>The existing unique index that the constraint takes over (USING INDEX), or null.</summary>
     public string? UsingIndex { get; init; }
 }
 
-/// <summary><paramref name="ReferencedColumns"/>: empty: the primary key.</summary>
+/// <summary>FOREIGN KEY or REFERENCES. An empty <paramref name="ReferencedColumns"/> means the referenced table's primary key.</summary>
 internal sealed record ForeignKeyConstraint(
     int Position, string? Name, IReadOnlyList<string> Columns, ObjectName ReferencedTable, IReadOnlyList<string> ReferencedColumns)
     : Constraint(Position, Name)
 {
-    /// <summary>MATCH FULL: all columns are null, or none.</summary>
+    /// <summary>Whether the constraint is MATCH FULL, so that either all columns are NULL or none is.</summary>
     public bool IsMatchFull { get; init; }
 
     public ReferentialAction OnUpdate { get; init; }
 
     public ReferentialAction OnDelete { get; init; }
 
-    /// <summary>Which columns SET NULL and SET DEFAULT change; empty: all.</summary>
+    /// <summary>The columns that ON DELETE SET NULL or SET DEFAULT changes. An empty list means all referencing columns.</summary>
     public IReadOnlyList<string> OnDeleteColumns { get; init; } = [];
 }
 
@@ -153,7 +157,7 @@ internal sealed record CreateIndex(int Position, string? Name, ObjectName Table,
 
     public bool IfNotExists { get; init; }
 
-    /// <summary>Behind USING; null: btree.</summary>
+    /// <summary>The index method after USING, or null for the default, btree.</summary>
     public string? Method { get; init; }
 
     public IReadOnlyList<string> Include { get; init; } = [];
@@ -165,7 +169,7 @@ internal sealed record CreateIndex(int Position, string? Name, ObjectName Table,
     public Expression? Where { get; init; }
 }
 
-/// <summary><paramref name="Value"/>: a column, a call or an expression in brackets.</summary>
+/// <summary>A key column of an index. <paramref name="Value"/> is a column, a function call or a parenthesized expression.</summary>
 internal sealed record IndexItem(int Position, Expression Value, bool IsDescending, bool? IsNullsFirst) : SyntaxNode(Position)
 {
     public ObjectName? Collation { get; init; }
@@ -173,8 +177,10 @@ internal sealed record IndexItem(int Position, Expression Value, bool IsDescendi
     public ObjectName? OperatorClass { get; init; }
 }
 
-/// <summary><paramref name="Name"/>: null: that of <paramref name="Owner"/>.
-/// <paramref name="Elements"/>: tables, views, indexes and sequences that are made in it at once.</summary>
+/// <summary>
+/// CREATE SCHEMA. If <paramref name="Name"/> is null, the schema is named after <paramref name="Owner"/>. <paramref name="Elements"/> are
+/// the embedded CREATE and GRANT statements.
+/// </summary>
 internal sealed record CreateSchema(int Position, string? Name, string? Owner, bool IfNotExists, IReadOnlyList<Statement> Elements)
     : Statement(Position);
 
@@ -185,14 +191,15 @@ internal sealed record CreateSequence(int Position, ObjectName Name, TablePersis
 internal sealed record AlterSequence(int Position, ObjectName Name, bool IfExists, IReadOnlyList<SequenceOption> Options)
     : Statement(Position);
 
-/// <summary><paramref name="Value"/>: null where the kind needs none, and for <c>no minvalue</c>, <c>no maxvalue</c>,
-/// <c>restart</c>.</summary>
+/// <summary>
+/// A sequence option. <paramref name="Value"/> is null if the option takes no number, and for NO MINVALUE, NO MAXVALUE and a bare RESTART.
+/// </summary>
 internal sealed record SequenceOption(int Position, SequenceOptionKind Kind, long? Value) : SyntaxNode(Position)
 {
-    /// <summary>Of AS.</summary>
+    /// <summary>The data type of the AS option.</summary>
     public TypeReference? Type { get; init; }
 
-    /// <summary>Of OWNED BY: table and column; null: NONE. Of SEQUENCE NAME: the sequence.</summary>
+    /// <summary>The table and column of OWNED BY, which is null for NONE, or the name in SEQUENCE NAME.</summary>
     public ObjectName? Object { get; init; }
 }
 
@@ -211,7 +218,7 @@ internal enum SequenceOptionKind
     SequenceName,
 }
 
-/// <summary><paramref name="QueryText"/>: as it was written: the catalog keeps it.</summary>
+/// <summary>CREATE VIEW. <paramref name="QueryText"/> is the query's source text, which the catalog stores.</summary>
 internal sealed record CreateView(int Position, ObjectName Name, IReadOnlyList<string> Columns, Query Query, string QueryText)
     : Statement(Position)
 {
@@ -223,14 +230,14 @@ internal sealed record CreateView(int Position, ObjectName Name, IReadOnlyList<s
 
     public IReadOnlyList<OptionItem> Options { get; init; } = [];
 
-    /// <summary>WITH CHECK OPTION: <c>cascaded</c> or <c>local</c>.</summary>
+    /// <summary>The WITH CHECK OPTION: <c>cascaded</c>, <c>local</c>, or null for none.</summary>
     public string? CheckOption { get; init; }
 }
 
 internal sealed record CreateEnum(int Position, ObjectName Name, IReadOnlyList<string> Labels) : Statement(Position);
 
 /// <summary>ALTER TYPE … ADD VALUE.</summary>
-/// <remarks><paramref name="Neighbour"/>: the new label goes beside it; null: behind all.</remarks>
+/// <remarks>The new label goes before or after <paramref name="Neighbour"/>, or last if that is null.</remarks>
 internal sealed record AddEnumLabel(int Position, ObjectName Type, string Label, bool IfNotExists, string? Neighbour, bool IsBefore)
     : Statement(Position);
 
@@ -241,20 +248,24 @@ internal sealed record CreateDatabase(int Position, string Name, IReadOnlyList<O
 internal sealed record CreateExtension(int Position, string Name, bool IfNotExists, string? Schema = null, string? Version = null)
     : Statement(Position);
 
-/// <summary>CREATE ROLE, USER or GROUP, and ALTER of them.</summary>
-/// <remarks><paramref name="Options"/>: as words: <c>login</c>, <c>nosuperuser</c>, <c>password</c> with its value.</remarks>
+/// <summary>CREATE or ALTER of a ROLE, USER or GROUP.</summary>
+/// <remarks>
+/// <paramref name="Options"/> are named by their keywords, such as <c>login</c>, <c>nosuperuser</c>, or <c>password</c> with a value.
+/// </remarks>
 internal sealed record DefineRole(int Position, string Name, bool IsNew, IReadOnlyList<OptionItem> Options) : Statement(Position);
 
 internal sealed record Drop(int Position, ObjectKind Kind, IReadOnlyList<ObjectName> Names, bool IfExists, bool IsCascade)
     : Statement(Position)
 {
-    /// <summary>Of an index.</summary>
+    /// <summary>Whether this is DROP INDEX CONCURRENTLY.</summary>
     public bool IsConcurrent { get; init; }
 
-    /// <summary>Of a database: its clients are disconnected.</summary>
+    /// <summary>Whether this is DROP DATABASE … WITH (FORCE), which disconnects the database's clients.</summary>
     public bool IsForced { get; init; }
 }
 
-/// <summary><paramref name="Column"/>: of a comment on a column; <paramref name="Name"/> is its table then, as for a constraint.
-/// <paramref name="Text"/>: null: the comment goes.</summary>
+/// <summary>COMMENT ON. A null <paramref name="Text"/> removes the comment.</summary>
+/// <remarks>
+/// For a column or a constraint, <paramref name="Column"/> is its name and <paramref name="Name"/> is its table or domain.
+/// </remarks>
 internal sealed record Comment(int Position, ObjectKind Kind, ObjectName Name, string? Column, string? Text) : Statement(Position);

@@ -1,7 +1,9 @@
 namespace ShardForge.Sql.Language.Syntax;
 
-/// <summary>Anything that gives a value. What is only another notation for an operator or a function is written as that: <c>a like b</c> is
-/// <c>a ~~ b</c>, <c>extract(day from d)</c> is <c>pg_catalog.extract('day', d)</c>.</summary>
+/// <summary>
+/// The base class of expression nodes. Syntax that is only another notation for an operator or function is desugared: <c>a like b</c>
+/// becomes <c>a ~~ b</c>, and <c>extract(day from d)</c> becomes <c>pg_catalog.extract('day', d)</c>.
+/// </summary>
 internal abstract record Expression(int Position) : SyntaxNode(Position);
 
 // ---- values
@@ -10,26 +12,28 @@ internal sealed record NullLiteral(int Position) : Expression(Position);
 
 internal sealed record BooleanLiteral(int Position, bool Value) : Expression(Position);
 
-/// <summary><paramref name="Text"/>: with a minus where one stood before it. Without point and exponent it is an int4, int8 or numeric,
-/// the first that holds it.</summary>
+/// <summary>
+/// A numeric literal. <paramref name="Text"/> includes a leading minus sign. An integer gets the first of int4, int8 and numeric that can
+/// hold it.
+/// </summary>
 internal sealed record NumberLiteral(int Position, string Text) : Expression(Position);
 
-/// <summary>A string: of type <c>unknown</c> until its surroundings say more.</summary>
+/// <summary>A string literal. Its type is <c>unknown</c> until the context determines it.</summary>
 internal sealed record StringLiteral(int Position, string Value) : Expression(Position);
 
 internal sealed record BitStringLiteral(int Position, string Digits, bool IsHexadecimal) : Expression(Position);
 
-/// <summary><c>$1</c>.</summary>
+/// <summary>A positional parameter such as <c>$1</c>.</summary>
 internal sealed record ParameterReference(int Position, int Number) : Expression(Position);
 
-/// <summary><c>@name</c> or <c>:name</c>.</summary>
+/// <summary>A named parameter, written <c>@name</c> or <c>:name</c>.</summary>
 internal sealed record NamedParameter(int Position, string Name) : Expression(Position);
 
 /// <summary>DEFAULT as a value of INSERT or UPDATE.</summary>
 internal sealed record DefaultValue(int Position) : Expression(Position);
 
-/// <summary><c>current_timestamp</c> and the other values that are called without brackets.</summary>
-/// <remarks><paramref name="Precision"/>: digits of the seconds; null: all.</remarks>
+/// <summary>A SQL value function, which is written without parentheses, such as <c>current_timestamp</c>.</summary>
+/// <remarks><paramref name="Precision"/> is the number of fractional digits of seconds, or null for full precision.</remarks>
 internal sealed record SessionValue(int Position, SessionValueKind Kind, int? Precision) : Expression(Position);
 
 internal enum SessionValueKind
@@ -49,18 +53,22 @@ internal enum SessionValueKind
 
 // ---- columns and parts of values
 
-/// <summary><paramref name="Parts"/>: the column last; before it the table's name, the schema's, the database's. Which is which, the
-/// binder finds out.</summary>
+/// <summary>
+/// A possibly qualified column name. The last of the <paramref name="Parts"/> is the column, after the database, schema and table. The
+/// binder resolves them.
+/// </summary>
 internal sealed record ColumnReference(int Position, IReadOnlyList<string> Parts) : Expression(Position)
 {
     public string Name => Parts[^1];
 
-    /// <summary>It stands in an expression of the catalog, such as a check, which may read the column whoever the user is.</summary>
+    /// <summary>
+    /// Whether the reference is in a stored expression such as a CHECK, which may read the column regardless of the user's privileges.
+    /// </summary>
     internal bool IsStored { get; init; }
 }
 
-/// <summary><c>*</c> or <c>t.*</c>.</summary>
-/// <remarks><paramref name="Qualifier"/>: empty: of all tables.</remarks>
+/// <summary>A star: <c>*</c> or <c>t.*</c>.</summary>
+/// <remarks><paramref name="Qualifier"/> is empty for a bare star.</remarks>
 internal sealed record AllColumns(int Position, IReadOnlyList<string> Qualifier) : Expression(Position);
 
 /// <summary><c>(value).field</c>.</summary>
@@ -71,7 +79,7 @@ internal sealed record AllFields(int Position, Expression Operand) : Expression(
 
 internal sealed record ArrayElement(int Position, Expression Operand, Expression Index) : Expression(Position);
 
-/// <summary><c>a[2:3]</c>; a bound that is missing is the array's own.</summary>
+/// <summary>An array slice such as <c>a[2:3]</c>. An omitted bound defaults to the array's own bound.</summary>
 internal sealed record ArraySlice(int Position, Expression Operand, Expression? Lower, Expression? Upper) : Expression(Position);
 
 // ---- operators
@@ -82,7 +90,9 @@ internal sealed record UnaryOperation(int Position, OperatorName Operator, Expre
 
 internal sealed record BinaryOperation(int Position, OperatorName Operator, Expression Left, Expression Right) : Expression(Position);
 
-/// <summary><c>a and b and c</c> is one node with three operands, so that long conditions make no high tree.</summary>
+/// <summary>
+/// A chain of ANDs. <c>a and b and c</c> is one node with three operands, so that a long condition does not make a deep tree.
+/// </summary>
 internal sealed record AndExpression(int Position, IReadOnlyList<Expression> Operands) : Expression(Position);
 
 internal sealed record OrExpression(int Position, IReadOnlyList<Expression> Operands) : Expression(Position);
@@ -91,8 +101,8 @@ internal sealed record NotExpression(int Position, Expression Operand) : Express
 
 internal sealed record NullTest(int Position, Expression Operand, bool IsNegated) : Expression(Position);
 
-/// <summary><c>a is true</c>.</summary>
-/// <remarks><paramref name="Value"/>: null: <c>is unknown</c>.</remarks>
+/// <summary>IS [NOT] TRUE, FALSE or UNKNOWN.</summary>
+/// <remarks><paramref name="Value"/> is null for UNKNOWN.</remarks>
 internal sealed record BooleanTest(int Position, Expression Operand, bool? Value, bool IsNegated) : Expression(Position);
 
 internal sealed record DistinctTest(int Position, Expression Left, Expression Right, bool IsNegated) : Expression(Position);
@@ -100,7 +110,7 @@ internal sealed record DistinctTest(int Position, Expression Left, Expression Ri
 internal sealed record BetweenExpression(int Position, Expression Operand, Expression Low, Expression High, bool IsNegated)
     : Expression(Position)
 {
-    /// <summary>The bounds may be given in either order.</summary>
+    /// <summary>Whether this is BETWEEN SYMMETRIC, whose bounds may be in either order.</summary>
     public bool IsSymmetric { get; init; }
 }
 
@@ -108,16 +118,16 @@ internal sealed record InList(int Position, Expression Operand, IReadOnlyList<Ex
 
 internal sealed record InQuery(int Position, Expression Operand, Query Query, bool IsNegated) : Expression(Position);
 
-/// <summary><c>a = any (array)</c>.</summary>
-/// <remarks><paramref name="IsAll"/>: ALL; else ANY or SOME.</remarks>
+/// <summary>A comparison with the elements of an array, as in <c>a = any (array)</c>.</summary>
+/// <remarks><paramref name="IsAll"/> is true for ALL, and false for ANY or SOME.</remarks>
 internal sealed record ArrayComparison(int Position, Expression Left, OperatorName Operator, bool IsAll, Expression Array)
     : Expression(Position);
 
-/// <summary><c>a = any (select …)</c>.</summary>
+/// <summary>A comparison with the rows of a subquery, as in <c>a = any (select …)</c>.</summary>
 internal sealed record QueryComparison(int Position, Expression Left, OperatorName Operator, bool IsAll, Query Query)
     : Expression(Position);
 
-// ---- with a grammar of their own
+// ---- special syntax
 
 internal sealed record CaseExpression(int Position, Expression? Operand, IReadOnlyList<CaseBranch> Branches, Expression? Else)
     : Expression(Position);
@@ -140,7 +150,7 @@ internal sealed record ArrayConstructor(int Position, IReadOnlyList<Expression> 
 
 internal sealed record RowConstructor(int Position, IReadOnlyList<Expression> Fields) : Expression(Position)
 {
-    /// <summary>With the word ROW; without it there are at least two fields.</summary>
+    /// <summary>Whether the keyword ROW was written. Without it, a row has at least two fields.</summary>
     public bool IsExplicit { get; init; }
 }
 
@@ -160,18 +170,20 @@ internal sealed record CurrentRowOf(int Position, string Cursor) : Expression(Po
 
 internal sealed record FunctionCall(int Position, ObjectName Name, IReadOnlyList<FunctionArgument> Arguments) : Expression(Position)
 {
-    /// <summary><c>count(*)</c>: no argument, and not the same as <c>count()</c>.</summary>
+    /// <summary>
+    /// Whether the argument list is a star, as in <c>count(*)</c>. The call has no arguments, but differs from <c>count()</c>.
+    /// </summary>
     public bool IsStar { get; init; }
 
     public bool IsDistinct { get; init; }
 
-    /// <summary>The last argument is an array that stands for the rest of them.</summary>
+    /// <summary>Whether the last argument is marked VARIADIC, so that its array elements supply the remaining arguments.</summary>
     public bool IsVariadic { get; init; }
 
-    /// <summary>In the brackets, of an aggregate.</summary>
+    /// <summary>The ORDER BY inside an aggregate's argument list.</summary>
     public IReadOnlyList<SortItem> OrderBy { get; init; } = [];
 
-    /// <summary>Of an ordered-set aggregate; excludes <see cref="OrderBy"/>.</summary>
+    /// <summary>The WITHIN GROUP order of an ordered-set aggregate, which cannot be combined with <see cref="OrderBy"/>.</summary>
     public IReadOnlyList<SortItem> WithinGroup { get; init; } = [];
 
     public Expression? Filter { get; init; }
@@ -180,17 +192,19 @@ internal sealed record FunctionCall(int Position, ObjectName Name, IReadOnlyList
 
     public bool IsProcedure { get; init; }
 
-    /// <summary>It stands in an expression of the catalog, where no function that is defined later may replace a built-in one.</summary>
+    /// <summary>Whether the call is in a stored expression, where a function defined later must not shadow a built-in function.</summary>
     internal bool IsStored { get; init; }
 }
 
-/// <summary><paramref name="Name"/>: of <c>days => 3</c>; null: by its place.</summary>
+/// <summary>
+/// A function argument. <paramref name="Name"/> is set for a named argument such as <c>days => 3</c>, and null for a positional argument.
+/// </summary>
 internal sealed record FunctionArgument(int Position, string? Name, Expression Value) : SyntaxNode(Position);
 
-/// <summary>Behind OVER: exactly one of the two.</summary>
+/// <summary>The window after OVER. Exactly one of the name and the definition is set.</summary>
 internal sealed record WindowReference(int Position, string? Name, WindowDefinition? Definition) : SyntaxNode(Position);
 
-/// <summary><paramref name="BaseName"/>: an earlier window that this one goes on from.</summary>
+/// <summary>A window definition. <paramref name="BaseName"/> names an existing window that this definition extends.</summary>
 internal sealed record WindowDefinition(int Position, string? BaseName, IReadOnlyList<Expression> PartitionBy,
     IReadOnlyList<SortItem> OrderBy, WindowFrame? Frame)
     : SyntaxNode(Position);
@@ -198,7 +212,9 @@ internal sealed record WindowDefinition(int Position, string? BaseName, IReadOnl
 internal sealed record WindowFrame(int Position, FrameUnit Unit, FrameBound Start, FrameBound End, FrameExclusion Exclusion)
     : SyntaxNode(Position);
 
-/// <summary><paramref name="Offset"/>: of the two kinds that have one.</summary>
+/// <summary>
+/// The start or end of a window frame. <paramref name="Offset"/> is set only for <c>n preceding</c> and <c>n following</c>.
+/// </summary>
 internal sealed record FrameBound(int Position, FrameBoundKind Kind, Expression? Offset) : SyntaxNode(Position);
 
 internal enum FrameUnit
@@ -208,7 +224,7 @@ internal enum FrameUnit
     Groups,
 }
 
-/// <summary>In the order in which they may follow each other.</summary>
+/// <summary>The kinds of frame bound, in the order in which they lie in a partition.</summary>
 internal enum FrameBoundKind
 {
     UnboundedPreceding,

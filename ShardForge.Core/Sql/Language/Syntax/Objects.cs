@@ -1,11 +1,11 @@
 namespace ShardForge.Sql.Language.Syntax;
 
-/// <summary>A statement that defines or changes a type, a routine or rights.</summary>
+/// <summary>The base class of statements that define or change types, routines or privileges.</summary>
 internal abstract record ObjectStatement(int Position) : Statement(Position);
 
 internal sealed record CreateComposite(int Position, ObjectName Name, IReadOnlyList<ColumnDefinition> Fields) : ObjectStatement(Position);
 
-/// <summary><paramref name="Value"/> has the base type and the constraints, which are written as those of a column.</summary>
+/// <summary>CREATE DOMAIN. <paramref name="Value"/> holds the base type and the constraints, in the form of a column definition.</summary>
 internal sealed record CreateDomain(int Position, ObjectName Name, ColumnDefinition Value) : ObjectStatement(Position);
 
 /// <summary>The values are the letters of <c>pg_proc.proargmodes</c>.</summary>
@@ -20,13 +20,15 @@ internal enum ParameterMode
 
 internal enum RoutineBodyKind
 {
-    /// <summary>A string, whose names are looked up at each call.</summary>
+    /// <summary>A string body, whose names are resolved when the routine is called.</summary>
     Text,
 
-    /// <summary>RETURN with an expression. Its names are looked up once, and the routine depends on what they mean.</summary>
+    /// <summary>
+    /// RETURN with an expression. Its names are resolved at creation, and the routine depends on the objects that they refer to.
+    /// </summary>
     Return,
 
-    /// <summary>BEGIN ATOMIC, with names as for RETURN.</summary>
+    /// <summary>BEGIN ATOMIC … END, whose names are resolved as for RETURN.</summary>
     Atomic,
 }
 
@@ -40,7 +42,9 @@ internal sealed record CreateRoutine(int Position, ObjectName Name, bool IsProce
 {
     public TypeReference? Result { get; init; }
 
-    /// <summary>Each kind once: <c>language</c>, <c>as</c>, <c>volatility</c>, <c>strict</c>, <c>security</c> and so on.</summary>
+    /// <summary>
+    /// The options, each at most once: <c>language</c>, <c>as</c>, <c>volatility</c>, <c>strict</c>, <c>security</c> and so on.
+    /// </summary>
     public IReadOnlyList<OptionItem> Options { get; init; } = [];
 
     public RoutineBodyKind BodyKind { get; init; }
@@ -50,7 +54,10 @@ internal sealed record CreateRoutine(int Position, ObjectName Name, bool IsProce
 
 internal sealed record RefreshView(int Position, ObjectName Name, bool IsConcurrent, bool WithData) : ObjectStatement(Position);
 
-/// <summary><paramref name="Owners"/> and <paramref name="Schemas"/> are empty for the current user and for all schemas.</summary>
+/// <summary>
+/// ALTER DEFAULT PRIVILEGES. Empty <paramref name="Owners"/> means the current user, and empty <paramref name="Schemas"/> means all
+/// schemas.
+/// </summary>
 internal sealed record AlterDefaultPrivileges(int Position, IReadOnlyList<string> Owners, IReadOnlyList<string> Schemas, Grant Grant)
     : ObjectStatement(Position);
 

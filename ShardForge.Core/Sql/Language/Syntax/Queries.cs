@@ -1,6 +1,6 @@
 namespace ShardForge.Sql.Language.Syntax;
 
-/// <summary>Everything that gives rows, with what applies to its result as a whole.</summary>
+/// <summary>A complete query: a body, and the clauses that apply to its whole result.</summary>
 /// <remarks><code>
 /// with …  (select … union select …)  order by …  limit …  offset …  for update
 /// With     Body                       OrderBy     Limit    Offset    Locks
@@ -11,47 +11,47 @@ internal sealed record Query(int Position, QueryBody Body) : Statement(Position)
 
     public IReadOnlyList<SortItem> OrderBy { get; init; } = [];
 
-    /// <summary>Null: all rows, as with LIMIT ALL.</summary>
+    /// <summary>The LIMIT or FETCH count, or null if there is none or it is ALL.</summary>
     public Expression? Limit { get; init; }
 
-    /// <summary>FETCH FIRST … WITH TIES: also those that sort like the last one.</summary>
+    /// <summary>Whether FETCH FIRST … WITH TIES also returns the rows that tie with the last row.</summary>
     public bool WithTies { get; init; }
 
     public Expression? Offset { get; init; }
 
     public IReadOnlyList<RowLock> Locks { get; init; } = [];
 
-    /// <summary>The text between its brackets, or empty if it had none.</summary>
+    /// <summary>The source text of a parenthesized query, or empty if the query was not in parentheses.</summary>
     public ReadOnlyMemory<char> Text { get; init; }
 
-    /// <summary>It was written as CALL.</summary>
+    /// <summary>Whether the statement was written as CALL.</summary>
     public bool IsCall { get; init; }
 
-    /// <summary>Nothing in its WITH changes rows, and none is locked.</summary>
+    /// <summary>Returns whether the query has no locking clause and no data-modifying CTE.</summary>
     public bool OnlyReads() => Locks.Count == 0 && (With is null || With.Tables.All(static table => table.Body is Query));
 }
 
 internal abstract record QueryBody(int Position) : SyntaxNode(Position);
 
-/// <summary><c>table t</c> is <c>select * from t</c>.</summary>
+/// <summary>A SELECT without its ORDER BY and LIMIT. <c>table t</c> is parsed as <c>select * from t</c>.</summary>
 internal sealed record SelectBody(int Position, IReadOnlyList<SelectItem> Items) : QueryBody(Position)
 {
     public bool IsDistinct { get; init; }
 
-    /// <summary>Of DISTINCT ON.</summary>
+    /// <summary>The expressions of DISTINCT ON.</summary>
     public IReadOnlyList<Expression> DistinctOn { get; init; } = [];
 
-    /// <summary>SELECT INTO: the table to make of the result.</summary>
+    /// <summary>The table that SELECT INTO creates, or null.</summary>
     public IntoTable? Into { get; init; }
 
-    /// <summary>Joined with each other by commas.</summary>
+    /// <summary>The comma-separated FROM items.</summary>
     public IReadOnlyList<TableSource> From { get; init; } = [];
 
     public Expression? Where { get; init; }
 
     public IReadOnlyList<GroupingItem> GroupBy { get; init; } = [];
 
-    /// <summary>GROUP BY DISTINCT: equal grouping sets count once.</summary>
+    /// <summary>Whether this is GROUP BY DISTINCT, which removes duplicate grouping sets.</summary>
     public bool IsGroupingDistinct { get; init; }
 
     public Expression? Having { get; init; }
@@ -63,7 +63,7 @@ internal sealed record ValuesBody(int Position, IReadOnlyList<IReadOnlyList<Expr
 
 internal sealed record SetOperation(int Position, SetOperationKind Kind, bool IsAll, QueryBody Left, QueryBody Right) : QueryBody(Position);
 
-/// <summary>In brackets, with an order, a limit or a WITH of its own.</summary>
+/// <summary>A parenthesized query that has its own WITH, ORDER BY, LIMIT or locking clause.</summary>
 internal sealed record NestedQuery(int Position, Query Query) : QueryBody(Position);
 
 internal enum SetOperationKind
@@ -73,15 +73,17 @@ internal enum SetOperationKind
     Except,
 }
 
-/// <summary><paramref name="Alias"/>: null: the name follows from the expression, see <see cref="ColumnNames"/>.</summary>
+/// <summary>
+/// An item of a select list. If <paramref name="Alias"/> is null, <see cref="ColumnNames"/> derives the name from the expression.
+/// </summary>
 internal sealed record SelectItem(int Position, Expression Value, string? Alias) : SyntaxNode(Position);
 
 internal sealed record IntoTable(int Position, ObjectName Name, TablePersistence Persistence) : SyntaxNode(Position);
 
-/// <summary><paramref name="IsNullsFirst"/>: null: as the direction has it, last for ASC and first for DESC.</summary>
+/// <summary>An ORDER BY item. If <paramref name="IsNullsFirst"/> is null, NULLs come last for ASC and first for DESC.</summary>
 internal sealed record SortItem(int Position, Expression Value, bool IsDescending, bool? IsNullsFirst) : SyntaxNode(Position)
 {
-    /// <summary>Of <c>using &lt;</c>; then the direction is the operator's.</summary>
+    /// <summary>The operator of <c>using &lt;</c>, which determines the direction, or null.</summary>
     public OperatorName? Using { get; init; }
 }
 
@@ -91,8 +93,10 @@ internal abstract record GroupingItem(int Position) : SyntaxNode(Position);
 
 internal sealed record GroupingExpression(int Position, Expression Value) : GroupingItem(Position);
 
-/// <summary><c>()</c>, <c>rollup (…)</c>, <c>cube (…)</c> or <c>grouping sets (…)</c>. A row <c>(a, b)</c> among the items counts as
-/// one.</summary>
+/// <summary>
+/// A grouping set construct: <c>()</c>, <c>rollup (…)</c>, <c>cube (…)</c> or <c>grouping sets (…)</c>. A list such as <c>(a, b)</c> is one
+/// item.
+/// </summary>
 internal sealed record GroupingSet(int Position, GroupingSetKind Kind, IReadOnlyList<GroupingItem> Items) : GroupingItem(Position);
 
 internal enum GroupingSetKind
@@ -103,11 +107,13 @@ internal enum GroupingSetKind
     Sets,
 }
 
-/// <summary><paramref name="Tables"/>: by the names they have in the query; empty: all.</summary>
+/// <summary>
+/// A locking clause such as FOR UPDATE. <paramref name="Tables"/> has the names or aliases after OF, and is empty for all tables.
+/// </summary>
 internal sealed record RowLock(int Position, RowLockStrength Strength, IReadOnlyList<ObjectName> Tables, LockWait Wait)
     : SyntaxNode(Position);
 
-/// <summary>From weak to strong.</summary>
+/// <summary>The row lock modes, from weakest to strongest.</summary>
 internal enum RowLockStrength
 {
     KeyShare,
@@ -125,8 +131,10 @@ internal enum LockWait
 
 internal sealed record WithClause(int Position, bool IsRecursive, IReadOnlyList<CommonTable> Tables) : SyntaxNode(Position);
 
-/// <summary><paramref name="Body"/>: a query, or a statement with RETURNING.
-/// <paramref name="IsMaterialized"/>: null: the planner decides.</summary>
+/// <summary>A common table expression (CTE).</summary>
+/// <remarks>
+/// <paramref name="Body"/> is a query or a data-modifying statement. <paramref name="IsMaterialized"/> is null if the planner may decide.
+/// </remarks>
 internal sealed record CommonTable(int Position, string Name, IReadOnlyList<string> Columns, bool? IsMaterialized, Statement Body)
     : SyntaxNode(Position)
 {
@@ -135,16 +143,16 @@ internal sealed record CommonTable(int Position, string Name, IReadOnlyList<stri
     public CycleClause? Cycle { get; init; }
 }
 
-/// <summary><c>search depth first by a set b</c>.</summary>
+/// <summary>The SEARCH clause of a recursive CTE, as in <c>search depth first by a set b</c>.</summary>
 internal sealed record SearchClause(int Position, bool IsBreadthFirst, IReadOnlyList<string> Columns, string SequenceColumn)
     : SyntaxNode(Position);
 
-/// <summary><c>cycle a set is_cycle to true default false using path</c>.</summary>
+/// <summary>The CYCLE clause of a recursive CTE, as in <c>cycle a set is_cycle to true default false using path</c>.</summary>
 internal sealed record CycleClause(
     int Position, IReadOnlyList<string> Columns, string MarkColumn, Expression? MarkValue, Expression? MarkDefault, string PathColumn)
     : SyntaxNode(Position);
 
-// ---- behind FROM
+// ---- FROM items
 
 internal abstract record TableSource(int Position) : SyntaxNode(Position)
 {
@@ -153,10 +161,10 @@ internal abstract record TableSource(int Position) : SyntaxNode(Position)
 
 internal sealed record TableAlias(int Position, string Name, IReadOnlyList<string> Columns) : SyntaxNode(Position);
 
-/// <summary>A table, a view or a name from WITH.</summary>
+/// <summary>A reference to a table, a view or a CTE.</summary>
 internal sealed record NamedTable(int Position, ObjectName Name) : TableSource(Position)
 {
-    /// <summary>Without the tables that inherit from it.</summary>
+    /// <summary>Whether ONLY was written, which in PostgreSQL excludes inheriting tables.</summary>
     public bool IsOnly { get; init; }
 
     public TableSample? Sample { get; init; }
@@ -167,14 +175,17 @@ internal sealed record TableSample(int Position, ObjectName Method, IReadOnlyLis
 
 internal sealed record QueryTable(int Position, Query Query, bool IsLateral) : TableSource(Position);
 
-/// <summary>A function that gives rows, or several of them side by side (ROWS FROM).</summary>
+/// <summary>A function in FROM, or several functions with ROWS FROM.</summary>
 internal sealed record FunctionTable(int Position, IReadOnlyList<TableFunction> Functions, bool IsLateral) : TableSource(Position)
 {
     public bool WithOrdinality { get; init; }
 }
 
-/// <summary><paramref name="Call"/>: a function, or what is written like one, as <c>current_date</c>.
-/// <paramref name="Columns"/>: of a function that returns <c>record</c>: <c>as t(a int, b text)</c>.</summary>
+/// <summary>One function call in FROM.</summary>
+/// <remarks>
+/// <paramref name="Call"/> may also be a value function such as <c>current_date</c>. <paramref name="Columns"/> is the column definition
+/// list of a function that returns <c>record</c>, as in <c>as t(a int, b text)</c>.
+/// </remarks>
 internal sealed record TableFunction(int Position, Expression Call, IReadOnlyList<TypedColumn> Columns) : SyntaxNode(Position);
 
 internal sealed record TypedColumn(int Position, string Name, TypeReference Type, ObjectName? Collation) : SyntaxNode(Position);
@@ -185,10 +196,10 @@ internal sealed record Join(int Position, JoinKind Kind, TableSource Left, Table
 
     public IReadOnlyList<string> Using { get; init; } = [];
 
-    /// <summary>Names the columns of USING as a table.</summary>
+    /// <summary>The alias in <c>using (a) as j</c>, which names the join columns as a table.</summary>
     public string? UsingAlias { get; init; }
 
-    /// <summary>Null for CROSS, NATURAL and USING.</summary>
+    /// <summary>The ON condition, or null for CROSS, NATURAL and USING joins.</summary>
     public Expression? On { get; init; }
 }
 

@@ -10,17 +10,17 @@ internal enum SqlIsolationLevel
     Serializable,
 }
 
-/// <summary>What BEGIN, SET TRANSACTION and their kin say; null: not a word about it.</summary>
+/// <summary>The transaction modes of BEGIN or SET TRANSACTION. Each is null if it was not specified.</summary>
 internal sealed record TransactionModes(int Position, SqlIsolationLevel? Isolation, bool? IsReadOnly, bool? IsDeferrable)
     : SyntaxNode(Position);
 
 internal sealed record BeginTransaction(int Position, TransactionModes Modes) : Statement(Position)
 {
-    /// <summary>Written START TRANSACTION, which is then its tag.</summary>
+    /// <summary>Whether the statement was written as START TRANSACTION, which is then its command tag.</summary>
     public bool IsStart { get; init; }
 }
 
-/// <summary><paramref name="Chains"/>: AND CHAIN: the next transaction begins at once, with the same modes.</summary>
+/// <summary>COMMIT. With AND CHAIN (<paramref name="Chains"/>), a new transaction with the same modes starts immediately.</summary>
 internal sealed record Commit(int Position, bool Chains) : Statement(Position);
 
 internal sealed record Rollback(int Position, bool Chains) : Statement(Position);
@@ -31,25 +31,29 @@ internal sealed record ReleaseSavepoint(int Position, string Name) : Statement(P
 
 internal sealed record RollbackToSavepoint(int Position, string Name) : Statement(Position);
 
-/// <summary><paramref name="OfSession"/>: SET SESSION CHARACTERISTICS: for the transactions to come.</summary>
+/// <summary>
+/// SET TRANSACTION, or SET SESSION CHARACTERISTICS if <paramref name="OfSession"/> is true, which sets the defaults for later transactions.
+/// </summary>
 internal sealed record SetTransaction(int Position, TransactionModes Modes, bool OfSession) : Statement(Position);
 
-/// <summary><paramref name="Names"/>: empty: ALL.</summary>
+/// <summary>SET CONSTRAINTS. Empty <paramref name="Names"/> means ALL.</summary>
 internal sealed record SetConstraints(int Position, IReadOnlyList<ObjectName> Names, bool AreDeferred) : Statement(Position);
 
-/// <summary><paramref name="Mode"/>: in lower case: <c>access exclusive</c>.</summary>
+/// <summary>LOCK TABLE. <paramref name="Mode"/> is in lower case, such as <c>access exclusive</c>.</summary>
 internal sealed record LockTable(int Position, IReadOnlyList<NamedTable> Tables, string Mode, bool IsNoWait) : Statement(Position);
 
 // ---- settings
 
-/// <summary><paramref name="Name"/>: with dots where it has some. SET TIME ZONE, NAMES, ROLE and SESSION AUTHORIZATION are settings too.
-/// <paramref name="Values"/>: as text, in their order; empty: DEFAULT.</summary>
+/// <summary>SET. The forms SET TIME ZONE, NAMES, ROLE and SESSION AUTHORIZATION are parsed as ordinary settings.</summary>
+/// <remarks>
+/// <paramref name="Name"/> may contain dots. <paramref name="Values"/> is the list of values as text, and is empty for DEFAULT.
+/// </remarks>
 internal sealed record SetVariable(int Position, string Name, IReadOnlyList<string> Values, bool IsLocal) : Statement(Position);
 
-/// <summary><paramref name="Name"/>: null: ALL.</summary>
+/// <summary>RESET. A null <paramref name="Name"/> means ALL.</summary>
 internal sealed record ResetVariable(int Position, string? Name) : Statement(Position);
 
-/// <summary><paramref name="Name"/>: null: ALL.</summary>
+/// <summary>SHOW. A null <paramref name="Name"/> means ALL.</summary>
 internal sealed record ShowVariable(int Position, string? Name) : Statement(Position);
 
 internal enum DiscardTarget
@@ -69,23 +73,25 @@ internal sealed record Prepare(int Position, string Name, IReadOnlyList<TypeRefe
 
 internal sealed record Execute(int Position, string Name, IReadOnlyList<Expression> Arguments) : Statement(Position);
 
-/// <summary><paramref name="Name"/>: null: ALL.</summary>
+/// <summary>DEALLOCATE. A null <paramref name="Name"/> means ALL.</summary>
 internal sealed record Deallocate(int Position, string? Name) : Statement(Position);
 
 internal sealed record DeclareCursor(int Position, string Name, Query Query) : Statement(Position)
 {
     public bool IsBinary { get; init; }
 
-    /// <summary>Null: whether it may go back depends on the plan.</summary>
+    /// <summary>True for SCROLL and false for NO SCROLL. If null, the plan determines whether the cursor can move backwards.</summary>
     public bool? CanScroll { get; init; }
 
-    /// <summary>WITH HOLD: outlives its transaction.</summary>
+    /// <summary>Whether the cursor is WITH HOLD, and so outlives its transaction.</summary>
     public bool IsHeld { get; init; }
 }
 
-/// <summary>FETCH and MOVE.</summary>
-/// <remarks><paramref name="Count"/>: null: ALL. Negative: backward. Of <see cref="FetchDirection.Absolute"/> and
-/// <see cref="FetchDirection.Relative"/>: the row.</remarks>
+/// <summary>FETCH or MOVE.</summary>
+/// <remarks>
+/// <paramref name="Count"/> is null for ALL, and negative to reverse the direction. For <see cref="FetchDirection.Absolute"/> and
+/// <see cref="FetchDirection.Relative"/> it is the row's position.
+/// </remarks>
 internal sealed record Fetch(int Position, string Cursor, FetchDirection Direction, long? Count, bool IsMove) : Statement(Position);
 
 internal enum FetchDirection
@@ -96,46 +102,50 @@ internal enum FetchDirection
     Relative,
 }
 
-/// <summary><paramref name="Cursor"/>: null: ALL.</summary>
+/// <summary>CLOSE. A null <paramref name="Cursor"/> means ALL.</summary>
 internal sealed record CloseCursor(int Position, string? Cursor) : Statement(Position);
 
 // ---- others
 
 internal sealed record Explain(int Position, IReadOnlyList<OptionItem> Options, Statement Statement) : Statement(Position);
 
-/// <summary>ANALYZE, and VACUUM, which means the same here apart from its name.</summary>
-/// <remarks><paramref name="Tables"/>: empty: all.</remarks>
+/// <summary>ANALYZE or VACUUM. Both only update statistics.</summary>
+/// <remarks>Empty <paramref name="Tables"/> means all tables.</remarks>
 internal sealed record Analyze(int Position, bool IsVacuum, IReadOnlyList<OptionItem> Options, IReadOnlyList<AnalyzedTable> Tables)
     : Statement(Position);
 
 internal sealed record AnalyzedTable(int Position, ObjectName Name, IReadOnlyList<string> Columns) : SyntaxNode(Position);
 
-/// <summary>A block of code that runs once.</summary>
+/// <summary>DO, which runs an anonymous code block.</summary>
 internal sealed record Do(int Position, string Language, string Code) : Statement(Position);
 
-/// <summary><paramref name="Payload"/>: null: the empty one.</summary>
+/// <summary>NOTIFY. A null <paramref name="Payload"/> means the empty string.</summary>
 internal sealed record Notify(int Position, string Channel, string? Payload) : Statement(Position);
 
 internal sealed record Listen(int Position, string Channel) : Statement(Position);
 
-/// <summary><paramref name="Channel"/>: null: all.</summary>
+/// <summary>UNLISTEN. A null <paramref name="Channel"/> means all channels.</summary>
 internal sealed record Unlisten(int Position, string? Channel) : Statement(Position);
 
 internal sealed record ColumnPrivilege(int Position, string Privilege, string Column) : SyntaxNode(Position);
 
-/// <summary>GRANT or REVOKE, of privileges on objects or of roles.</summary>
-/// <remarks><paramref name="Privileges"/>: in lower case, empty: ALL; of roles: their names.
-/// <paramref name="Kind"/>: null: roles are granted.</remarks>
+/// <summary>GRANT or REVOKE, of privileges on objects or of role membership.</summary>
+/// <remarks>
+/// <paramref name="Privileges"/> has the privileges in lower case, and is empty for ALL. If <paramref name="Kind"/> is null, roles are
+/// granted, and that list has their names.
+/// </remarks>
 internal sealed record Grant(int Position, bool IsRevoke, IReadOnlyList<string> Privileges, ObjectKind? Kind,
     IReadOnlyList<ObjectName> Objects, IReadOnlyList<string> Roles)
     : Statement(Position)
 {
-    /// <summary>Of REVOKE: only the option goes.</summary>
+    /// <summary>Whether WITH GRANT OPTION was given. In REVOKE, this means that only the grant option is revoked.</summary>
     public bool WithGrantOption { get; init; }
 
     public bool IsCascade { get; init; }
 
-    /// <summary>Privileges on single columns. If there are some, empty <see cref="Privileges"/> mean none.</summary>
+    /// <summary>
+    /// The column privileges. If there are any, an empty <see cref="Privileges"/> means no table privileges instead of ALL.
+    /// </summary>
     public IReadOnlyList<ColumnPrivilege> Columns { get; init; } = [];
 
     /// <summary>ADMIN, INHERIT and SET in a grant of roles, each with the value <c>option</c>, <c>true</c> or <c>false</c>.</summary>
@@ -144,6 +154,6 @@ internal sealed record Grant(int Position, bool IsRevoke, IReadOnlyList<string> 
     /// <summary>GRANTED BY, in a grant of roles.</summary>
     public string? Grantor { get; init; }
 
-    /// <summary>ON ALL TABLES IN SCHEMA and its kin: <see cref="Objects"/> are schemas.</summary>
+    /// <summary>Whether this is ON ALL TABLES IN SCHEMA or a similar form, in which <see cref="Objects"/> are schemas.</summary>
     public bool IsAllInSchema { get; init; }
 }

@@ -1,12 +1,14 @@
 namespace ShardForge.Sql.Language.Syntax;
 
-/// <summary>What can be sent on its own. Changes of rows, definitions and everything about the session are in files of their own.</summary>
+/// <summary>The base class of the syntax nodes for complete statements.</summary>
 internal abstract record Statement(int Position) : SyntaxNode(Position);
 
-/// <summary><paramref name="Text"/>: of this statement alone, without what surrounds it; positions count from the begin of the whole
-/// text.</summary>
+/// <summary>
+/// A statement with its own source text. Positions in the tree still count from the start of the whole text, which may hold several
+/// statements.
+/// </summary>
 internal sealed record ParsedStatement(Statement Statement, string Text)
 {
-    /// <summary>The literal behind AS OF SYSTEM TIME; null: the statement reads the present.</summary>
+    /// <summary>The literal after AS OF SYSTEM TIME, or null if the statement reads current data.</summary>
     public string? AsOf { get; init; }
 }
