@@ -6,8 +6,7 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Cluster;
 
 /// <summary>
-/// What is ambient in a caller (the request in its <see cref="AsyncLocal{T}"/>s, its activity) ends with the caller: a node, which lives
-/// for months, does not keep it.
+/// A long-lived node must not keep its caller's ambient state alive, such as <see cref="AsyncLocal{T}"/> values or the current activity.
 /// </summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class AmbientContextTests
@@ -94,7 +93,7 @@ public sealed class AmbientContextTests
             await UntilForgottenAsync(request);
     }
 
-    // In a method of its own: nothing of the request stays on this thread's stack.
+    // This is a separate method so that no reference to the request stays on this thread's stack.
     [MethodImpl(MethodImplOptions.NoInlining)]
     private static Task<WeakReference> InRequestAsync(Func<Task> work) => Task.Run(async () =>
     {

@@ -4,11 +4,11 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Buffers belong to their caller again once the call's task has ended, whatever still goes on behind it.</summary>
+/// <summary>A caller may reuse its buffers once the call's task has completed, even if the operation continues in the background.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class BufferReuseTests
 {
-    // Held back on its way into the engine: the first is in the log by then, the others may wait for a place in it.
+    // The writes are blocked before the engine. The first is in the log by then, and the others may still be queued.
     [Test]
     public async Task R09_A_write_abandoned_by_its_caller_keeps_its_own_copy_of_key_and_value()
     {

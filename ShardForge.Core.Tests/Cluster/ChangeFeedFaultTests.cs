@@ -5,7 +5,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>The change feed while nodes die, leaders change, and consumers stop in the middle.</summary>
+/// <summary>Tests the change feed while nodes die, leaders change and consumers crash.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class ChangeFeedFaultTests
 {
@@ -30,8 +30,8 @@ public sealed class ChangeFeedFaultTests
 
         ChangeSet[] sets = await feed.ReachAsync(await cluster[2].GetFeedPositionAsync());
 
-        // Two puts in a row, in two shards, may get the same timestamp (R06: M passes the oracle's last by one at most). They come in one
-        // set then, in the order of their keys.
+        // Two consecutive puts in different shards may get the same timestamp (R06: a minimum commit timestamp exceeds the oracle's last by
+        // at most one). They then arrive in one change set, in key order.
         Assert.That(sets.SelectMany(static set =>
             set.Changes.Select(static change => int.Parse(Text(change.Value)!, CultureInfo.InvariantCulture)).Order()),
             Is.EqualTo(Enumerable.Range(0, written)));
@@ -52,7 +52,7 @@ public sealed class ChangeFeedFaultTests
         await cluster[2].PutAsync(Bytes("k1"), Bytes("2"));
         ChangeSet[] sets = await feed.ReachAsync(await cluster[2].GetFeedPositionAsync());
 
-        // Two puts in a row may share a timestamp, and then a set, as above.
+        // Two consecutive puts may share a timestamp, and therefore a change set.
         Assert.That(
             sets.SelectMany(static set => set.Changes).Skip(20).Select(static change => $"{Text(change.Key)}={Text(change.Value)}"),
             Is.EqualTo(new[] { "k0=2", "k1=2" }));
@@ -148,7 +148,7 @@ public sealed class ChangeFeedFaultTests
                 locked.Add((key, shard.Shard.Value));
         }
 
-        // One of two locks: its transaction can only be rolled back, by whoever finds that the other never came.
+        // Only one of two locks is written. Whoever finds that the other is missing must roll the transaction back.
         (ReadOnlyMemory<byte> primary, ReadOnlyMemory<byte> other) = (locked[0].Key, locked[1].Key);
         ShardReplica leader = Leader(cluster, primary);
         Timestamp age = await cluster[0].Node.Timestamps.NextAsync(CancellationToken.None);
@@ -168,8 +168,8 @@ public sealed class ChangeFeedFaultTests
         Assert.That(FeedReader.Show(sets), Is.EqualTo($"{Text(other.ToArray())}=behind it"));
     }
 
-    // A consumer counts what it sees, in the cluster itself, and is thrown away in the middle again and again, with its commits in doubt:
-    // each change counts once.
+    // A consumer stores its count in the cluster together with its position. It is repeatedly abandoned with commits in doubt, and each
+    // change must still count once.
     [Test]
     public async Task An_effect_committed_together_with_the_position_happens_exactly_once()
     {
@@ -191,7 +191,7 @@ public sealed class ChangeFeedFaultTests
                 catch (Exception error) when (error
                     is ShardForgeException or InvalidOperationException or ObjectDisposedException or OperationCanceledException)
                 {
-                    // Crashed, or told that it is not known whether the commit happened: the stored position knows.
+                    // The consumer crashed or its commit had an unknown outcome. The stored position tells whether it committed.
                 }
             }
         });
@@ -219,7 +219,7 @@ public sealed class ChangeFeedFaultTests
         Assert.That(count, Is.EqualTo($"{2 * Writes}"));
     }
 
-    // An election may take longer than a call where the machine is busy: again, unless it happened after all.
+    // On a busy machine an election may outlast a call. Retry the write unless it turns out to have happened.
     private static async Task WriteOnceAsync(ShardForgeCluster node, WriteBatch batch)
     {
         bool isWritten = false;
@@ -262,7 +262,7 @@ public sealed class ChangeFeedFaultTests
             FeedPosition before = from;
             await node.RunInTransactionAsync(async (transaction, token) =>
             {
-                // Another one of us may still be at work.
+                // An abandoned consumer may still be running.
                 if (FeedPosition.Parse(await transaction.GetAsync(Bytes("consumer/position"), null, token)) != before)
                     throw new InvalidOperationException("overtaken");
                 int count = int.Parse(

@@ -4,7 +4,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>The change feed through the public surface.</summary>
+/// <summary>Tests the change feed (CDC) through the public API.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class ChangeFeedTests
 {
@@ -177,7 +177,7 @@ public sealed class ChangeFeedTests
         }
     }
 
-    // Each has its first page and looks at it while the others come.
+    // Each consumer holds on to its first page while the others start.
     [Test]
     public async Task Dozens_of_slow_consumers_at_old_positions_are_all_served([Values] bool wantTheSame)
     {

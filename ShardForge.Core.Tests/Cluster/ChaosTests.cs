@@ -4,11 +4,13 @@ using ShardForge.Tests.Cluster.Chaos;
 namespace ShardForge.Tests.Cluster;
 
 /// <summary>
-/// Clients on all nodes, faults by seed, and a check of everything that they were told: single keys, snapshots, serializable transactions,
-/// the feed.
+/// Runs clients on all nodes under seeded faults, and checks their histories for single keys, snapshots, serializable transactions and the
+/// change feed.
 /// </summary>
-/// <remarks>SHARDFORGE_SEEDS=n runs n seeds instead of a few; SHARDFORGE_SEED=n only that one;
-/// SHARDFORGE_WORKLOADS=register,list,account,skew,pair,count,bulk only those.</remarks>
+/// <remarks>
+/// SHARDFORGE_SEEDS=n runs n seeds instead of a few, and SHARDFORGE_SEED=n runs only that seed.
+/// SHARDFORGE_WORKLOADS=register,list,account,skew,pair,count,bulk selects workloads.
+/// </remarks>
 [Category("Slow")]
 [Parallelizable(ParallelScope.All)]
 public sealed class ChaosTests
@@ -59,7 +61,7 @@ public sealed class ChaosTests
     public Task R57_Histories_hold_on_a_single_node_that_fails_while_its_shards_are_split([ValueSource(nameof(SplitSeeds))] int seed) =>
         RunAsync(seed, new() { Faults = FaultKinds.Ends | FaultKinds.Clocks, Nodes = 1, Shards = 2, Splits = 4 });
 
-    // Most of all that is done to the cluster comes in the middle of a commit over all shards.
+    // Most faults hit the middle of a commit that spans all shards.
     [Test]
     public Task R15_Every_key_of_large_commits_survives_splits_moves_and_node_kills([ValueSource(nameof(SplitSeeds))] int seed) =>
         RunAsync(seed, new()

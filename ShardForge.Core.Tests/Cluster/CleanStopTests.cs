@@ -6,7 +6,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>What a clean stop leaves for the next start to read.</summary>
+/// <summary>Tests how much of the log a node has to read after a clean shutdown.</summary>
 public sealed class CleanStopTests
 {
     [Test]

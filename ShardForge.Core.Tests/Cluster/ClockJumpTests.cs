@@ -4,7 +4,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Clocks of nodes that somebody sets, while leaders change.</summary>
+/// <summary>Tests timestamps while the clocks of nodes jump and leaders change.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class ClockJumpTests
 {
@@ -15,7 +15,7 @@ public sealed class ClockJumpTests
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
             new() { ShardCount = 1, TimeProviderOf = node => clocks[node] });
 
-        // The first leader of a cluster follows its clock for some minutes, so there is another one before the clocks jump.
+        // A cluster's first leader follows its wall clock for some minutes, so change the leader before the clocks jump.
         string first = cluster[0].GetStatus().Metadata!.LeaderNodeId!;
         for (int node = 0; node < 3; node++)
         {
@@ -40,7 +40,7 @@ public sealed class ClockJumpTests
             }
         }
 
-        // What was written just now is not days old, nor of a day to come: history ages with the time that passes.
+        // A new commit has a timestamp near the real time, because history ages with elapsed time and not with clock jumps.
         DateTimeOffset end = DateTimeOffset.FromUnixTimeMilliseconds(last.Timestamp.Milliseconds);
         Assert.That(end, Is.InRange(begun - TimeSpan.FromMinutes(1), DateTimeOffset.UtcNow + TimeSpan.FromMinutes(3)));
         Assert.That(Text(await cluster[0].GetAsync(Bytes("k"))), Is.EqualTo($"{jumps.Length - 1}/2"));
@@ -116,7 +116,7 @@ public sealed class ClockJumpTests
             await cluster[0].PutAsync(Bytes($"k{key}"), Bytes("before"));
         await cluster.KillAsync(2);
 
-        // No time of a call ends by this clock: the limit is the test's.
+        // No call can time out on this frozen clock, so the test sets its own timeout.
         Task writing = Task.WhenAll(
             Enumerable.Range(0, 20).Select(key => cluster[key % 2].PutAsync(Bytes($"k{key}"), Bytes("after")).AsTask()));
         await writing.WaitAsync(TimeSpan.FromMinutes(1));
@@ -131,7 +131,7 @@ public sealed class ClockJumpTests
         return position;
     }
 
-    /// <summary>As a test's clock is that nobody moves: no timer fires.</summary>
+    /// <summary>A frozen clock whose timers never fire, like a fake clock that a test never advances.</summary>
     private sealed class StoppedTime : TimeProvider
     {
         private readonly DateTimeOffset _now = DateTimeOffset.UtcNow;

@@ -5,7 +5,7 @@ using ShardForge.Hosting;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>A secret keeps strangers out of a cluster without TLS, and a running cluster can take one on.</summary>
+/// <summary>A shared secret keeps unknown nodes out of a cluster without TLS, and a running cluster can adopt one.</summary>
 public sealed class ClusterSecretTests
 {
     private const string Secret = "the secret of the cluster";
@@ -51,7 +51,7 @@ public sealed class ClusterSecretTests
                 {
                     await nodes[index].DisposeAsync();
 
-                    // With one node down, a write needs the other two to talk, whatever their settings are by now.
+                    // With one node down, a write succeeds only if the other two can communicate under their current settings.
                     await TestData.UntilServedAsync(() => nodes[(index + 1) % 3].PutAsync("key", $"{allows} {index}").AsTask());
                     nodes[index] = await OpenAsync(index, Secret, allows);
                 }

@@ -3,7 +3,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Transactions and batches whose keys lie in several shards, through the public surface of one node.</summary>
+/// <summary>Tests transactions and batches that span several shards, through the public API of one node.</summary>
 [Parallelizable(ParallelScope.All)]
 [TestFixture(false), TestFixture(true)]
 public sealed class CrossShardTransactionTests(bool takesLocks)
@@ -81,7 +81,7 @@ public sealed class CrossShardTransactionTests(bool takesLocks)
                     Assert.That(Text(await transaction.GetAsync(Bytes($"k{i:00}"))), Is.EqualTo(first));
                 await transaction.CommitAsync();
 
-                // Reads that are answered at once would keep a thread of the pool for good, and it may have only two.
+                // Reads that complete synchronously would occupy a pool thread forever, and the pool may have only two.
                 await Task.Yield();
             }
         });

@@ -3,7 +3,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Deletes of whole ranges.</summary>
+/// <summary>Tests the deletion of key ranges.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class DeleteRangeTests
 {
@@ -64,7 +64,7 @@ public sealed class DeleteRangeTests
         }
         catch (OperationCanceledException)
         {
-            // Or it was done before.
+            // The delete may also finish before the cancellation.
         }
 
         await node.DeleteRangeAsync(KeyRange.All);

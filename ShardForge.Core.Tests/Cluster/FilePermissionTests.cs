@@ -71,7 +71,7 @@ public sealed class FilePermissionTests
 
     private static string[] EntriesOf(string root) => [root, .. Directory.GetFileSystemEntries(root, "*", SearchOption.AllDirectories)];
 
-    /// <summary>The modes that occur. A file that the node removes meanwhile is left out.</summary>
+    /// <summary>Returns the distinct permission modes under a directory. Files that the node deletes meanwhile are skipped.</summary>
     private static string ModesIn(string root) => string.Join(' ', EntriesOf(root)
         .Select(static path => Directory.Exists(path) ? (FileSystemInfo)new DirectoryInfo(path) : new FileInfo(path))
         .Where(static entry => entry.Exists)

@@ -7,7 +7,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Nodes that are opened one by one, as three processes would, over TCP.</summary>
+/// <summary>Tests cluster formation over TCP, with nodes that are opened one by one as separate processes would be.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class FormationTests
 {
@@ -150,8 +150,8 @@ public sealed class FormationTests
         await nodes.WaitUntilReadyAsync();
         await nodes.StopAsync(1);
         await nodes.StopAsync(2);
-        // A new run of the third, and a write in each shard: the second lacks the latest of all groups, so only the first can lead, which
-        // knows where the second was.
+        // Restart the third node and write to each shard. The second node then lags in every group, so only the first can lead, and it
+        // knows the second's old address.
         await using (ShardForgeCluster third = await ShardForgeCluster.OpenAsync(configs[2]).WaitAsync(s_limit))
         {
             await UntilAsync(() => nodes[0].Node.ClusterState.FindNode("n3")!.OpenCounter == 2, "the new run to be known");
@@ -176,7 +176,7 @@ public sealed class FormationTests
             ShardForgeConfig[] configs = Configs(folder, 3);
             if (hasJoined)
             {
-                // Formed by one, joined by the others: each knows no more than where the first one is.
+                // One node forms the cluster and the others join it, so each is configured only with the first node's address.
                 EndPoint first = configs[0].Members["n1"];
                 Dictionary<string, EndPoint> alone = new() { ["n1"] = first }, none = [];
                 configs = [.. configs.Select(
@@ -271,7 +271,7 @@ public sealed class FormationTests
         await nodes.StopAsync(2);
         string copy = configs[2].DataDirectory! + ".copy";
         CopyFolder(configs[2].DataDirectory!, copy);
-        // Two more runs that the copy does not know of; the cluster does.
+        // Run the node twice more. The cluster knows about these runs, and the copy does not.
         for (int run = 0; run < 2; run++)
         {
             await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(configs[2]).WaitAsync(s_limit);
@@ -296,14 +296,15 @@ public sealed class FormationTests
         string directory = configs[2].DataDirectory!, copy = directory + ".copy";
         if (whileRunning)
         {
-            // Of this run: opened again, its counter is higher than any that was seen, and only its log ends too early.
+            // This copy is from the current run. When opened, its open count is higher than any seen before, and only its log ends too
+            // early.
             CopyFolder(directory, copy);
             await nodes[2].PutAsync(Bytes("k"), Bytes("v"));
             await nodes.StopAsync(2);
         }
         else
         {
-            // Of before a run: opened again, it is in a run of the same number.
+            // This copy is from before a run. When opened, it repeats that run's number.
             await nodes.StopAsync(2);
             CopyFolder(directory, copy);
             await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(configs[2]).WaitAsync(s_limit);
@@ -329,7 +330,7 @@ public sealed class FormationTests
             await nodes.StopAsync(2);
             CopyFolder(configs[2].DataDirectory!, configs[2].DataDirectory! + ".copy");
             await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(configs[2]).WaitAsync(s_limit);
-            // Enough for a new segment of the log, since one begins with 1 MiB.
+            // Write enough to start a new log segment. The first has 1 MiB.
             for (int i = 0; i < 40; i++)
                 await node.PutAsync(Bytes($"{i}"), new byte[64 * 1024]);
             await UntilAsync(() => nodes[0].Node.ClusterState.FindNode("n3")!.LogEnd > 512 * 1024, "the end of the log to be known");
@@ -366,7 +367,7 @@ public sealed class FormationTests
 
     private static async Task OpenAndWaitForRejectionAsync(ShardForgeConfig config)
     {
-        // The open itself throws where a peer answered that soon; else the node may even have seemed ready before the others were asked.
+        // Open throws if a peer answers early enough. Otherwise the node may even appear ready before it has asked the others.
         using ShardForgeCluster node = ShardForgeCluster.Open(config);
         await UntilAsync(
             () => node.GetStatus().Problems.Any(static problem => problem.Contains("older copy", StringComparison.Ordinal)),

@@ -8,7 +8,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>R34 through the public surface: a disk fills up, and there is room again.</summary>
+/// <summary>Tests R34 through the public API: the disk fills up, and later space is freed.</summary>
 public sealed class FullDiskTests
 {
     private const int ValueBytes = 16 * 1024;
@@ -49,7 +49,7 @@ public sealed class FullDiskTests
             await VerifyAsync(cluster[node], expected);
     }
 
-    // Fills the disk to the last byte, looks at what is refused and what is not, makes room.
+    // Fills the disk completely, checks which operations are refused, and frees space again.
     private static async Task<Dictionary<string, string?>> FillAndRecoverAsync(
         ShardForgeCluster node, FaultyFileSystem[] files, Func<Task>? whileFull = null)
     {

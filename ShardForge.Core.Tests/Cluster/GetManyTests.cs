@@ -3,7 +3,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Reads of many keys at once, over shards and in transactions.</summary>
+/// <summary>Tests multi-key reads, across shards and in transactions.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class GetManyTests
 {
@@ -87,7 +87,7 @@ public sealed class GetManyTests
         Timestamp? held = null;
         WatchedKey keys = new(Key(0), look =>
         {
-            // The first look checks the key, before the moment is known; from then on the read has to hold it by itself.
+            // The first access only validates the key, before the timestamp is known. After that the read must retain the history itself.
             if (look == 1)
                 return;
             holder.RollbackAsync().AsTask().Wait();

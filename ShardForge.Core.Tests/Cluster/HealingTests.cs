@@ -7,11 +7,11 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>
-/// What fails for a moment costs the calls of that moment: afterwards the node serves again by itself, with every acknowledged key.
-/// </summary>
-/// <remarks><c>SHARDFORGE_LONG=1 dotnet test --filter FullyQualifiedName~HealingTests</c> fails each file operation in turn; by default
-/// some of them, drawn anew each time.</remarks>
+/// <summary>A transient fault fails only the calls in progress. The node then recovers by itself, with every acknowledged key.</summary>
+/// <remarks>
+/// <c>SHARDFORGE_LONG=1 dotnet test --filter FullyQualifiedName~HealingTests</c> fails each file operation in turn. By default a new random
+/// sample is used in each run.
+/// </remarks>
 public sealed class HealingTests
 {
     private const int KeyCount = 40, ValueBytes = 12 * 1024;
@@ -37,7 +37,7 @@ public sealed class HealingTests
         }
     }
 
-    /// <summary>False: there are fewer operations than that.</summary>
+    /// <summary>Fails the given file operation. Returns false if the run has fewer operations.</summary>
     private static async Task<bool> RunAsync(long failAt, Fault fault)
     {
         FaultyFileSystem files = new();
@@ -148,7 +148,7 @@ public sealed class HealingTests
             await node.WaitUntilReadyAsync();
             await node.PutAsync(Bytes("before"), Bytes("1"));
 
-            // The flush of this put, known by its size. After one of the node's own the put would be refused, and rightly so.
+            // Fail the fsync of this put, which is recognised by its size. If an earlier fsync failed, the put would rightly be refused.
             bool isWritten = false;
             files.FailWhen(operation => operation.Path.EndsWith(".seg", StringComparison.Ordinal)
                 && (isWritten |= operation is { Kind: FileOperationKind.Write, Bytes: > 40_000 and < 50_000 })
@@ -199,7 +199,7 @@ public sealed class HealingTests
                 }
                 catch (OutOfMemoryException)
                 {
-                    // The read's own: the next one has memory.
+                    // The fault hit this read itself. The next read has memory again.
                     found = await node.GetAsync(Bytes(key));
                 }
             });

@@ -10,7 +10,9 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>R57: a node that has the only replicas of its shards commits in all of them with one flush, and without locks.</summary>
+/// <summary>
+/// Tests the one-phase commit (R57): a node with the only replicas of its shards commits in all of them with one fsync and no locks.
+/// </summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class JointCommitTests
 {

@@ -6,7 +6,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Pessimistic locks are in the leader's memory; those who hold one must not notice that another leads on purpose.</summary>
+/// <summary>Pessimistic locks live in the leader's memory, but their holders must not notice a planned leadership transfer.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class LocksAtHandOverTests
 {
@@ -37,7 +37,7 @@ public sealed class LocksAtHandOverTests
         Assert.That(int.Parse(Text(await cluster[0].GetAsync(s_key))!, CultureInfo.InvariantCulture), Is.EqualTo(counts.Sum()));
     }
 
-    // An attempt whose outcome nobody knows would make the sum unsure: here nobody dies, so there is none.
+    // An unknown outcome would make the total uncertain. None occurs here, because no node dies.
     private static async Task<int> CountAsync(ShardForgeCluster node, CancellationToken stop)
     {
         int count = 0;

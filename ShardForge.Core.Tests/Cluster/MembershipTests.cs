@@ -3,7 +3,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Nodes that come, go and come back empty while clients write.</summary>
+/// <summary>Tests nodes that join, leave and return with an empty disk while clients write.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class MembershipTests
 {
@@ -19,7 +19,7 @@ public sealed class MembershipTests
         await UntilPlacedAsync(cluster, 0, replicas: 3, metadataReplicas: 3);
         await writer.AdvanceAsync(20);
 
-        // What one node held alone survives the loss of that node.
+        // The data that only the first node had now survives the loss of that node.
         await cluster.KillAsync(0);
         await writer.AdvanceAsync(20);
         await writer.CheckAsync(1);
@@ -81,7 +81,7 @@ public sealed class MembershipTests
         await writer.AdvanceAsync(20);
         Assert.That(cluster[1].GetStatus().Health, Is.EqualTo(ClusterHealth.Healthy), string.Join(' ', cluster[1].GetStatus().Problems));
 
-        // What it had is of no use any more, and it says so when it comes back.
+        // The removed node's data is obsolete, and the node refuses to start with it.
         Assert.That(async () => await cluster.RestartAsync(2), Throws.InstanceOf<ConfigurationException>());
         await cluster.KillAsync(2);
         await writer.CheckAsync(1);
@@ -122,7 +122,7 @@ public sealed class MembershipTests
             "other replicas in the place of those that are lost");
         await UntilPlacedAsync(cluster, 1, replicas: 3, metadataReplicas: 3);
 
-        // It counts again: another one may go.
+        // The wiped node counts towards the majority again, so another node may fail.
         await cluster.KillAsync(1);
         await writer.AdvanceAsync(20);
         await writer.CheckAsync(victim);

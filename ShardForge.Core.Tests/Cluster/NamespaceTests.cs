@@ -9,7 +9,7 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Cluster;
 
 /// <summary>
-/// Rows of tables beside the user's keys: one transaction writes both, one shard holds both, and neither meets the other.
+/// Table rows and user keys share transactions and shards, but live in separate namespaces and never show up in each other's reads.
 /// </summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class NamespaceTests
@@ -30,7 +30,7 @@ public sealed class NamespaceTests
             for (int i = 0; i < 8; i++)
                 transaction.Inner.Put(Row(i), Bytes("row"));
 
-            // Before the commit as after it.
+            // The transaction sees the same before the commit as others see after it.
             Assert.That(await CountAsync(transaction), Is.EqualTo(4));
             Assert.That(await RowsAsync(transaction, AllRows, s_forward), Is.EqualTo(Enumerable.Range(0, 8)));
             await transaction.CommitAsync();
@@ -68,7 +68,7 @@ public sealed class NamespaceTests
         first.Inner.Put(Row(1), Bytes("first"));
         await first.CommitAsync();
 
-        // What a serializable transaction has scanned must not have changed: rows by rows, keys by keys, and only where it looked.
+        // A serializable scan conflicts only with writes in the same namespace and within the scanned range.
         await using ShardForgeTransaction scans = await node.BeginTransactionAsync(options);
         PlacedRange looked = RowsOf(SlotOf(2), SlotOf(2));
         Assert.That(await RowsAsync(scans, looked, s_forward), Is.EqualTo(new[] { 2 }));
@@ -96,7 +96,7 @@ public sealed class NamespaceTests
         int[] leaders = [.. rows.Select(row => cluster.LeaderOf(row))];
         Assert.That(leaders.Distinct().Count(), Is.EqualTo(3), "a shard on each node");
 
-        // Of the third shard nobody is left.
+        // Kill the only replica of the third shard.
         await cluster.KillAsync(leaders[2]);
         await using ShardForgeTransaction reader = await cluster[leaders[0]].BeginTransactionAsync();
         foreach (ScanOptions options in (ScanOptions[])[s_forward, s_reverse])
@@ -107,7 +107,7 @@ public sealed class NamespaceTests
 
         Assert.ThrowsAsync<ShardUnavailableException>(async () => await RowsAsync(reader, AllRows, s_forward));
 
-        // Outside of a transaction too.
+        // The same holds outside a transaction.
         List<byte[]> outside = [];
         await foreach (KeyValuePair<byte[], byte[]> entry in cluster[leaders[0]].Node.Client.ScanAsync(RowsOf(11, 11), s_forward, default))
             outside.Add(entry.Key);
@@ -203,7 +203,7 @@ public sealed class NamespaceTests
             await transaction.CommitAsync();
         }
 
-        // The last keys of one name space, and the first of the next, lie side by side in the engine.
+        // The last keys of one namespace and the first keys of the next are adjacent in the engine.
         ShardReplica replica = node.Node.Replicas.Single();
         await UntilAsync(() => replica.VacantRangeCount >= 2, "what was deleted is known");
         for (int i = 0; i < 2; i++)
@@ -226,7 +226,7 @@ public sealed class NamespaceTests
         await Task.WhenAll(Enumerable.Range(0, 3).Select(node => cluster.RestartAsync(node)));
         await UntilServedAsync(() => WriteRowsAsync(cluster[1], Row(50)));
 
-        // The kill came before the locks of the first commit were resolved: whoever meets them does it.
+        // The kill came before the locks of the first commit were resolved, so the reader resolves them.
         await UntilServedAsync(async () =>
         {
             await using ShardForgeTransaction reader = await cluster[0].BeginTransactionAsync();
@@ -234,7 +234,7 @@ public sealed class NamespaceTests
         });
         await UntilAsync(() => Enumerable.Range(0, 3).All(node => CountRowsIn(cluster[node]) == 51), "all rows are versions");
 
-        // A log that does not begin with the rows: they come as a snapshot.
+        // Release the log, so that the new replica gets the rows from a snapshot.
         foreach (ShardReplica replica in Enumerable.Range(0, 3).SelectMany(node => cluster[node].Node.Replicas))
             await replica.ReleaseLogAsync(CancellationToken.None);
         await cluster.KillAsync(2);
@@ -362,7 +362,7 @@ public sealed class NamespaceTests
         return rows;
     }
 
-    // From both ends.
+    // Counts the keys in both scan directions.
     private static async Task<int> CountAsync(IKeyValueStore store, KeyRange range = default)
     {
         int count = (await ScanAsync(store, range)).Count;
@@ -372,7 +372,7 @@ public sealed class NamespaceTests
 
     private static int CountRowsIn(ShardForgeCluster node) => node.Node.Replicas.Sum(static replica => RowsIn(replica).Count);
 
-    // All versions, as the engine has them.
+    // Returns all row versions in the replica's engine.
     private static List<byte[]> RowsIn(ShardReplica replica)
     {
         using IStorageIterator versions = replica.Engine.Scan(MvccKey.VersionRange(AllRows.Keys));

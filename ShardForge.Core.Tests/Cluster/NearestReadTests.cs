@@ -5,7 +5,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Reads that may be a little old, answered by the node's own replicas.</summary>
+/// <summary>Tests bounded-staleness reads, which a node serves from its own replicas.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class NearestReadTests
 {
@@ -35,8 +35,8 @@ public sealed class NearestReadTests
         Assert.ThrowsAsync<ShardUnavailableException>(async () => await cluster[node].GetAsync(Key(0)), "never by default");
     }
 
-    // Counted on the same clock: whatever was acknowledged longer ago than the bound before a read began is in it; batches over shards are
-    // whole.
+    // A read must see every write that was acknowledged more than the bound before it began, measured on one clock. Cross-shard batches
+    // must be atomic.
     [Test]
     public async Task No_read_exceeds_its_staleness_bound_or_sees_half_of_a_batch()
     {
@@ -60,10 +60,10 @@ public sealed class NearestReadTests
         int old = 0, newest = 0;
         using CancellationTokenSource limit = new(TimeSpan.FromSeconds(30));
 
-        // Where a read takes longer than the bound, no follower can answer: on until one did.
+        // A follower cannot serve a read that takes longer than the bound, so continue until one has.
         for (int i = 0; newest < 80 || (old == 0 && !limit.IsCancellationRequested); i++)
         {
-            // Its round trip lets the writer on.
+            // This round trip gives the writer time to make progress.
             await cluster[(i + 1) % 3].GetAsync(keys[0]);
             long now = Stopwatch.GetTimestamp();
             int expected;
@@ -132,7 +132,7 @@ public sealed class NearestReadTests
             "the leader itself answers now");
     }
 
-    // Until the replica there has closed a timestamp above the write, so that what it says alone is that.
+    // Waits until the node's replica has closed a timestamp above the write, so that a local read returns it.
     private static async Task WarmAsync(ShardForgeCluster node, string expected)
     {
         using CancellationTokenSource limit = new(TimeSpan.FromSeconds(30));

@@ -8,7 +8,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>A data directory of a newer build is refused, and not a byte in it is another one afterwards.</summary>
+/// <summary>A data directory of a newer build is refused, and not a byte of it changes.</summary>
 public sealed class NewerFormatTests
 {
     private const string Root = "/data";

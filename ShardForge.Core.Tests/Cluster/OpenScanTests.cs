@@ -5,7 +5,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>What a scan keeps of history, and for how long.</summary>
+/// <summary>Tests how long an open scan retains history.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class OpenScanTests
 {

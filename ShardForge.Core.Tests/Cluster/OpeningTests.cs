@@ -5,7 +5,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Settings and directories that cannot be used: a typed error that names the setting, and nothing on disk changed.</summary>
+/// <summary>Invalid settings and unusable directories cause a typed error that names the setting, and nothing on disk changes.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class OpeningTests
 {

@@ -6,7 +6,8 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Cluster;
 
 /// <summary>
-/// R20: locks on request. Who holds a key, who waits and in which order, what is shown, how circles and the end of an owner are noticed.
+/// Tests pessimistic locks (R20): exclusion, queue order, the value that a locking read returns, deadlock detection and the expiry of a
+/// dead owner's locks.
 /// </summary>
 [Parallelizable(ParallelScope.All)]
 [TestFixture(false), TestFixture(true)]
@@ -34,7 +35,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         Task put = node.PutAsync(Bytes("k"), Number(100)).AsTask();
         await UntilAsync(() => Claims(node) == 4, "the put waits");
 
-        // Reads do not wait, and who has not locked the key fails at once.
+        // Reads do not wait, and a writer that has not locked the key fails immediately.
         Assert.That(await node.GetAsync(Bytes("k")), Is.EqualTo(Number(1)));
         Assert.That(await optimist.GetAsync(Bytes("k")), Is.EqualTo(Number(1)));
         Assert.That(await ScanAsync(node, KeyRange.All), Has.Count.EqualTo(1));
@@ -101,7 +102,8 @@ public sealed class PessimisticLockTests(bool takesLocks)
         Assert.That(Text(await transaction.GetAsync(Bytes("a"))), Is.EqualTo("2"));
         Assert.That(Text(await transaction.GetAsync(Bytes("c"))), Is.EqualTo("1"));
 
-        // It has read at its snapshot, so that stays where it is: a lock on what has changed since would not show the same moment.
+        // The transaction has read at its snapshot, so the snapshot cannot advance. Locking a key that has changed since would be
+        // inconsistent with it.
         await node.PutAsync(Bytes("d"), Bytes("2"));
         Assert.ThrowsAsync<TransactionConflictException>(async () => await transaction.GetForUpdateAsync(Bytes("d")));
         Assert.That(Text(await transaction.GetForUpdateAsync(Bytes("c"))), Is.EqualTo("1"));
@@ -154,7 +156,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         await holder.RollbackAsync();
         await waiter.GetForUpdateAsync(Bytes("k"));
 
-        // The only time that passes: what does not wait is not hurried, however slow the machine is.
+        // The clock advances only here, so operations that do not wait never time out, however slow the machine is.
         async Task PassTimeAsync(Task waiting)
         {
             await UntilAsync(() =>

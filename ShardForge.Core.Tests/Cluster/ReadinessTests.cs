@@ -5,7 +5,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>What a node that is not ready says.</summary>
+/// <summary>Tests the reason that a node reports when it is not ready.</summary>
 public sealed class ReadinessTests
 {
     [Test]

@@ -2,7 +2,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>The check itself: what is wrong is found, what is right passes.</summary>
+/// <summary>Tests the linearizability checker itself: it must reject incorrect histories and accept correct ones.</summary>
 public sealed class RegisterHistoryTests
 {
     [Test]

@@ -3,7 +3,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Nodes come and go while another one is down: no shard loses its majority by that.</summary>
+/// <summary>Adding and removing nodes while another node is down must never cost a shard its majority.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class RemovalTests
 {
@@ -31,7 +31,7 @@ public sealed class RemovalTests
         Assert.That(Placement(cluster), Is.EqualTo(before));
         await writer.AdvanceAsync(10);
 
-        // As the message advises: first the one that is gone for good.
+        // Follow the advice in the message, and remove the dead node first.
         await cluster[0].RemoveNodeAsync("node-3").WaitAsync(s_limit);
         await cluster[0].RemoveNodeAsync("node-2").WaitAsync(s_limit);
         await cluster.KillAsync(1);
@@ -47,7 +47,8 @@ public sealed class RemovalTests
         await using SteadyWriter writer = new(cluster);
         await writer.AdvanceAsync(10);
 
-        // The second node reaches both others, which do not reach each other: it lets the removal begin, and they cannot go on without it.
+        // The second node reaches both others, which cannot reach each other. So the removal can begin, but they cannot continue without
+        // it.
         cluster.BlockLink(0, 2);
         cluster.BlockLink(2, 0);
         await UntilAsync(() => !IsConnected(cluster, 0, "node-3") && !IsConnected(cluster, 2, "node-1"), "the link to be lost");
@@ -99,7 +100,7 @@ public sealed class RemovalTests
     private static bool IsConnected(ShardForgeTestCluster cluster, int node, string other) =>
         cluster[node].GetStatus().Nodes.Single(status => status.NodeId == other).IsConnected;
 
-    /// <summary>Where the replicas are and what is to change about it, as the first node knows it.</summary>
+    /// <summary>Describes the placement of replicas and its pending changes, as the first node knows them.</summary>
     private static string Placement(ShardForgeTestCluster cluster) =>
         string.Join(
             '\n', cluster[0].Node.ClusterState.Shards.Select(static shard => $"{shard.Shard}: {string.Join(", ", shard.Group.Replicas)} "

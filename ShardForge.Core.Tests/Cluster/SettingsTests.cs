@@ -5,7 +5,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Settings of the whole cluster that are changed while it runs.</summary>
+/// <summary>Tests cluster-wide settings that are changed at run time.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class SettingsTests
 {

@@ -5,7 +5,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>One node alone is a complete database.</summary>
+/// <summary>Tests the key-value API on a single node.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class SingleNodeTests
 {
@@ -35,7 +35,7 @@ public sealed class SingleNodeTests
             TaskScheduler.UnobservedTaskException -= Keep;
         }
 
-        // Of the consensus library only: other tests run beside this one.
+        // Consider only exceptions of the consensus library, because other tests run in parallel.
         Assert.That(unobserved.SelectMany(static error => ((AggregateException)error).Flatten().InnerExceptions)
             .Where(static error => error is DotNext.Net.Cluster.Consensus.Raft.LeaderOperationException), Is.Empty);
 
@@ -117,7 +117,7 @@ public sealed class SingleNodeTests
             node.Node.Replicas.Single().EngineStatistics!.DiskBytes, Is.LessThan(2 * 1024 * 1024), "ten values of 64 KiB, of two hundred");
         Assert.That(await node.GetAsync(Bytes("9")), Is.EqualTo(value));
 
-        // A little more is not worth another merge of all that there is.
+        // A little more garbage does not justify another full compaction.
         await node.PutAsync(Bytes("0"), value);
         await node.PutAsync(Bytes("0"), new byte[32 * 1024]);
         for (int i = 0; i < 20; i++)
@@ -129,7 +129,7 @@ public sealed class SingleNodeTests
         Assert.That(node.Node.QuietShards.CollectionCount, Is.EqualTo(1));
     }
 
-    // Readers know a new limit a moment before the engine does: a merge in between drops nothing and must not count as one.
+    // Readers learn a new history limit slightly before the engine does. A compaction in between drops nothing and must not count.
     [Test]
     public async Task R28_A_compaction_waits_until_the_engine_has_its_history_limit()
     {
@@ -145,7 +145,7 @@ public sealed class SingleNodeTests
         Assert.That(await shard.CompactAsync(new Timestamp(ulong.MaxValue), default), Is.False);
     }
 
-    // So that what a short window allows is gone soon after it, and a long one costs no more looks than it is worth.
+    // With a short window, old versions go soon after it ends. A long window must not cause needless checks.
     [TestCase(16, 2)]
     [TestCase(4, 1)]
     [TestCase(600, 10)]

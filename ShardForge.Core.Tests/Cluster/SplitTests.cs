@@ -4,13 +4,13 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Shards that are split while clients read and write (R40), through the public surface.</summary>
+/// <summary>Tests shard splits (R40) under concurrent reads and writes, through the public API.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class SplitTests
 {
     private static readonly TimeSpan s_splitLimit = TimeSpan.FromSeconds(30);
 
-    /// <summary>Engines by name, so that a test's name is short.</summary>
+    /// <summary>The engines are given by name, to keep the names of the test cases short.</summary>
     public static IEnumerable<string> Engines => ["lsm", "sqlite", "memory"];
 
     [TestCaseSource(nameof(Engines))]
@@ -80,7 +80,7 @@ public sealed class SplitTests
             seen.Add($"{Text(entry.Key)}={Text(entry.Value)}");
             if (seen.Count is not (100 or 200 or 300))
                 continue;
-            // Written after its moment, on keys before it and behind it.
+            // These writes come after the scan's snapshot, on keys both before and after its position.
             await cluster[0].PutAsync(Bytes($"k{seen.Count:D4}"), Bytes("after"));
             await cluster[0].PutAsync(Bytes("k0450"), Bytes("after"));
             await cluster[2].SplitShardAsync(cluster[2].GetStatus().Shards[0].ShardId).WaitAsync(s_splitLimit);
@@ -144,7 +144,7 @@ public sealed class SplitTests
         Task watching = WatchAsync();
         for (int i = 0; i < 300; i++)
         {
-            // Two shards at least, once there are as many: one element.
+            // After the splits the batch spans several shards, and must still arrive as one change set.
             await cluster[i % 3].WriteAsync(
                 new WriteBatch().Put(Bytes($"a{i % 7}"), BitConverter.GetBytes(i)).Put(Bytes($"b{i % 7}"), BitConverter.GetBytes(i)));
             if (i is 100 or 200)
@@ -193,7 +193,7 @@ public sealed class SplitTests
             await cluster.RestartAsync(2);
             await writer.AdvanceAsync(20);
 
-            // A majority without it: it counts for both parts.
+            // Kill another node. The restarted node must count towards the majority of both halves.
             await UntilAsync(
                 () => cluster[2].Node.Replicas.Count == 2 && cluster[2].Node.Replicas.All(replica => IsLevel(cluster, replica)),
                 "both replicas to be level");
@@ -222,7 +222,7 @@ public sealed class SplitTests
         int child = await cluster[0].SplitShardAsync(1).WaitAsync(s_splitLimit);
         await PassTheTailAsync(cluster, shard: 1);
 
-        // While the parent's state comes as a snapshot, and before the node makes the child: a copy of the parent that has no log.
+        // Plant a copy of the parent without a log, while the parent's snapshot arrives and before the node creates the child.
         string parent = Path.Combine(folder, ReplicaOf(1)), left = Path.Combine(folder, ReplicaOf(child), "1");
         FaultyFileSystem files = cluster.FilesOf(2);
         int copies = 0;
@@ -310,7 +310,7 @@ public sealed class SplitTests
                 }
                 catch (Exception error) when (error is ShardForgeException { IsTransient: true } or ObjectDisposedException)
                 {
-                    // Its node is gone, or it asks for patience; what was recorded goes on.
+                    // The node is gone or the split was refused for now. A split that was already recorded continues.
                 }
 
                 await UntilAsync(
@@ -374,7 +374,7 @@ public sealed class SplitTests
             async () => await cluster[0].SplitShardAsync(1, new CancellationToken(canceled: true)),
             Throws.InstanceOf<OperationCanceledException>());
 
-        // Down to one slot.
+        // Split the shard down to one slot.
         await cluster[0].SplitShardAsync(1, 1).WaitAsync(s_splitLimit);
         Assert.That(async () => await cluster[0].SplitShardAsync(1), Throws.InvalidOperationException);
         Assert.That(cluster[0].GetStatus().Shards, Has.Count.EqualTo(3));
@@ -391,7 +391,7 @@ public sealed class SplitTests
         async () => await ShardForgeCluster.OpenAsync(new() { MaxShardBytes = 1_000 }),
         Throws.InstanceOf<ConfigurationException>().With.Property(nameof(ConfigurationException.Setting)).EqualTo(nameof(ShardForgeConfig.MaxShardBytes)));
 
-    // More entries behind the split than are kept for those who are behind: whoever missed it needs a snapshot.
+    // Writes more entries after the split than the log retains for lagging replicas, so that a node that missed the split needs a snapshot.
     private static async Task PassTheTailAsync(ShardForgeTestCluster cluster, int shard)
     {
         ShardGroupStatus status = cluster[0].GetStatus().Shards.Single(it => it.ShardId == shard);

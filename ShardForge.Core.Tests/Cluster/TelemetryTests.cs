@@ -7,7 +7,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>What a node tells of its callers' calls, and of itself.</summary>
+/// <summary>Tests the traces and metrics of client calls and of the node itself.</summary>
 [TestFixture]
 [NonParallelizable]
 public sealed class TelemetryTests

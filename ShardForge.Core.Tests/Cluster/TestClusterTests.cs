@@ -4,7 +4,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Three nodes in one process, over the public surface.</summary>
+/// <summary>Tests an in-process cluster through the public API.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class TestClusterTests
 {
@@ -138,7 +138,7 @@ public sealed class TestClusterTests
         Assert.That(error, Is.InstanceOf<ShardUnavailableException>().Or.InstanceOf<OutcomeUnknownException>());
         await cluster.RestartAsync(1);
 
-        // An election may take longer than the second that a call has.
+        // An election may take longer than the call's timeout of one second.
         await UntilServedAsync(() => cluster[0].PutAsync(Bytes("k"), Bytes("3")).AsTask());
         string? value = null;
         await UntilServedAsync(async () => value = Text(await cluster[1].GetAsync(Bytes("k"))));

@@ -6,7 +6,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Values that expire, as a user writes and sees them. No test needs one to be there still, unless it lives for an hour.</summary>
+/// <summary>Tests expiry (TTL) through the public API. No test relies on a value still being present unless its TTL is an hour.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class TimeToLiveTests
 {
@@ -124,7 +124,7 @@ public sealed class TimeToLiveTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         byte[] key = Bytes("k");
 
-        // On a busy machine it may have expired before it is read: then again, for longer.
+        // On a busy machine the value may expire before it is read. In that case, retry with a longer TTL.
         for (TimeSpan life = TimeSpan.FromMilliseconds(100); ; life *= 2)
         {
             await node.PutAsync(key, Bytes("1"), new WriteOptions { TimeToLive = life });
@@ -184,7 +184,7 @@ public sealed class TimeToLiveTests
                 }
                 catch (TransactionConflictException)
                 {
-                    // What had expired was deleted meanwhile.
+                    // The expired value has been deleted in the meantime.
                     continue;
                 }
 

@@ -3,7 +3,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Savepoints, atomic changes at the leader, reads at an earlier moment.</summary>
+/// <summary>Tests savepoints, atomic mutations at the leader, and historical reads.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class TransactionFeatureTests
 {
@@ -227,7 +227,7 @@ public sealed class TransactionFeatureTests
         return count;
     }
 
-    // Waits until the cluster's clock has passed a moment, so that what follows is after it.
+    // Waits until the cluster's clock has passed a time, so that later commits come after it.
     private static async Task<DateTimeOffset> LaterAsync(ShardForgeCluster node, DateTimeOffset moment)
     {
         Timestamp first = await node.Node.Timestamps.NextAsync(CancellationToken.None);

@@ -3,7 +3,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Transactions within one shard, over the public surface.</summary>
+/// <summary>Tests transactions within one shard, through the public API.</summary>
 [Parallelizable(ParallelScope.All)]
 [TestFixture(false), TestFixture(true)]
 public sealed class TransactionTests(bool sendsRequests)
@@ -11,7 +11,7 @@ public sealed class TransactionTests(bool sendsRequests)
     private async Task<ShardForgeCluster> OpenAsync() =>
         (await ShardForgeCluster.OpenAsync(new() { ShardCount = 4, PartitionRule = PartitionRule.UpTo((byte)'/') })).WithLocks(sendsRequests);
 
-    // Thousands of transactions side by side would all run out of time together, with outcomes that nobody knows.
+    // Without admission control, thousands of concurrent transactions would time out together with unknown outcomes.
     [Test]
     public async Task Each_transaction_step_passes_admission_control_unless_the_transaction_holds_locks()
     {
@@ -20,7 +20,7 @@ public sealed class TransactionTests(bool sendsRequests)
             new ShardForgeConfig { OperationTimeout = TimeSpan.FromMinutes(1) });
         TransactionOptions options = new() { Timeout = TimeSpan.FromMinutes(1) };
 
-        // A get that is answered on the caller's thread is no call. One of a value that expires always takes a request.
+        // A get that completes synchronously bypasses admission. A get of a value with a TTL always sends a request.
         await node.PutAsync(Bytes("read"), Bytes("1"), new WriteOptions { TimeToLive = TimeSpan.FromHours(1) });
         await using ShardForgeTransaction reading = await node.BeginTransactionAsync(options),
             writing = await node.BeginTransactionAsync(options), locking = await node.BeginTransactionAsync(options);
@@ -32,7 +32,7 @@ public sealed class TransactionTests(bool sendsRequests)
         Task<ShardForgeTransaction> beginning = node.BeginTransactionAsync(options).AsTask();
         Task[] steps = [beginning, reading.GetAsync(Bytes("read")).AsTask(), reading.GetManyAsync([Bytes("read")]).AsTask(), writing.CommitAsync().AsTask()];
 
-        // Others wait for it.
+        // This transaction is not queued, because others may be waiting for its lock.
         await locking.GetAsync(Bytes("read"));
         await locking.PutAsync(Bytes("locked"), Bytes("1"));
         await locking.CommitAsync();
@@ -122,7 +122,7 @@ public sealed class TransactionTests(bool sendsRequests)
         for (int i = 1; i < 10; i += 2)
             await node.PutAsync(Bytes($"a/{i}"), Bytes("x"));
 
-        // Shows 1 and 3, or 9 and 7.
+        // The scan returns keys 1 and 3, or 9 and 7 in reverse.
         foreach ((string written, bool conflicts) in new[] { (reverse ? "a/8" : "a/2", true), (reverse ? "a/7" : "a/3", true),
             (reverse ? "a/6" : "a/4", false), ("a/5", false) })
         {

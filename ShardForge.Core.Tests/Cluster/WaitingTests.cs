@@ -4,7 +4,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>A node that waits for others says for whom: in its status, in the log, and in the error of a wait that was cancelled.</summary>
+/// <summary>A node that waits for other nodes names them in its status, in its log, and in the error of a cancelled wait.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class WaitingTests
 {
@@ -91,8 +91,10 @@ public sealed class WaitingTests
     private static bool Says(ShardForgeCluster node, string words, StringComparison comparison = StringComparison.Ordinal) =>
         node.GetStatus().Problems.Any(problem => problem.Contains(words, comparison));
 
-    /// <summary>Member <c>a</c> of a cluster whose others, <c>b</c> and so on, are not there, or are what listens at those
-    /// addresses.</summary>
+    /// <summary>
+    /// Configures member <c>a</c> of a cluster. The other members, <c>b</c> and so on, are absent or are whatever listens at the given
+    /// addresses.
+    /// </summary>
     private static (ShardForgeConfig Config, IPEndPoint[] Others) Member(int others, params IPEndPoint[] there)
     {
         int[] ports = TestPorts.Free(others + 1);

@@ -6,8 +6,9 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>Nodes that listen on all addresses of their machine, as in containers: the others have to be told one that they can
-/// dial.</summary>
+/// <summary>
+/// Tests nodes that listen on a wildcard address, as in containers. Their peers must learn an address that they can dial.
+/// </summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class WildcardListenerTests
 {
@@ -30,7 +31,7 @@ public sealed class WildcardListenerTests
                 "each machine's own address to be known");
         }
 
-        // And again as members.
+        // The same must work when they restart as members.
         await using ShardForgeCluster again = await OpenAsync(second, 2), back = await OpenAsync(third, 3);
         await UntilWellAsync(one, again, back);
     }
@@ -93,7 +94,7 @@ public sealed class WildcardListenerTests
 
     private static IPAddress Machine(int number) => new([10, 9, 8, (byte)number]);
 
-    /// <summary>TCP over the loopback, as if each node had a machine with an address of its own.</summary>
+    /// <summary>A loopback TCP transport that gives each node its own address, as if it had its own machine.</summary>
     private sealed class MachineTransport(int machine) : ITransport
     {
         private readonly TcpTransport _tcp = new();

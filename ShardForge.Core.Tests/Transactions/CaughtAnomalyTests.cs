@@ -9,13 +9,15 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Transactions;
 
 /// <summary>
-/// The public checker on a store with a deliberate fault: each anomaly is found and named, and the same steps without the fault are not.
+/// Disables one protocol rule at a time. The public history checker must report the resulting anomaly, and must accept the same steps with
+/// the rule enabled.
 /// </summary>
 internal sealed class CaughtAnomalyTests
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(20);
 
-    // C is the primary's M. A reader between the two Ms has seen the one key without the transaction, and sees the other with it.
+    // Without the rule, the commit timestamp is the primary's minimum commit timestamp. A reader between the two shards' minimums sees one
+    // key without the transaction and the other key with it.
     [Test]
     public async Task R14_Half_a_transaction_in_a_snapshot_is_caught([Values] bool keepsTheRule)
     {
@@ -28,7 +30,7 @@ internal sealed class CaughtAnomalyTests
         HistoryTransaction writer = history.Begin();
         writer.Append("x", "a");
         writer.Append("y", "a");
-        // An even id: the first part, in the first shard, is the primary.
+        // With an even id, the first part, in the first shard, is the primary.
         CommitSpec spec = world.Spec(new(100), (world.Key(1), "a"), (world.Key(2), "a")) with { Id = new(9, 2) };
         Task<Timestamp> commit = new ShardCommit(world.Context, spec).RunAsync(s_limit, CancellationToken.None).AsTask();
         await UntilAsync(() => world.Locks(1).Count == 1, "the primary is locked");
@@ -43,7 +45,7 @@ internal sealed class CaughtAnomalyTests
         Check(history, IsolationLevel.Snapshot, keepsTheRule, "G-single");
     }
 
-    // Acknowledged when one of two locks is there. Who begins after that does not see the other.
+    // Without the rule, the commit is acknowledged when only one of two locks is written. A later reader does not see the other key.
     [Test]
     public async Task R15_An_acknowledged_write_that_is_not_visible_is_caught([Values] bool keepsTheRule)
     {
@@ -118,8 +120,8 @@ internal sealed class CaughtAnomalyTests
         Assert.That(history.FindViolation(IsolationLevel.Snapshot), Is.Null, "snapshot isolation allows it");
     }
 
-    // A lock is resolved before the decision is durable, the coordinator dies, and what was resolved is overwritten and collected: recovery
-    // takes it for one that never came.
+    // A lock is resolved before the decision is durable, and the coordinator dies. The resolved key is overwritten and collected, so
+    // recovery concludes that its prewrite never arrived.
     [Test]
     public async Task R15_An_acknowledged_commit_that_is_rolled_back_is_caught([Values] bool keepsTheRule)
     {
@@ -155,7 +157,7 @@ internal sealed class CaughtAnomalyTests
         Check(history, IsolationLevel.Snapshot, keepsTheRule, "Cycle");
     }
 
-    // The decision is made and its answer lost. "Nothing was written" is said by who does not know.
+    // The decision is made and its response is lost. Without the rule, the coordinator reports "nothing was written" without knowing it.
     [Test]
     public async Task R21_A_commit_that_is_reported_as_aborted_is_caught([Values] bool keepsTheRule)
     {
@@ -175,7 +177,7 @@ internal sealed class CaughtAnomalyTests
         writer.Append("y", "a");
         try
         {
-            // Its read makes it one that only its own decision commits.
+            // Because the transaction has a read, only its own decision can commit it.
             await new ShardCommit(world.Context, world.Spec(new(100), (x, "a"), (y, "a")) with { ReadKeys = [world.Key(1, 5)] }).RunAsync(
                 TimeSpan.FromMilliseconds(300), CancellationToken.None);
             writer.Committed();
@@ -192,7 +194,7 @@ internal sealed class CaughtAnomalyTests
         Check(history, IsolationLevel.Snapshot, keepsTheRule, "G1a");
     }
 
-    // Not an anomaly but a standstill: each holds what the other one waits for.
+    // This is a deadlock and not an anomaly: each transaction holds the key that the other waits for.
     [Test]
     public async Task R20_A_deadlock_is_ended_by_transaction_age_or_without_that_rule_by_timeout([Values] bool keepsTheRule)
     {
@@ -200,7 +202,7 @@ internal sealed class CaughtAnomalyTests
         world.Context.Rules = new TransactionRules { R20OldestWaits = keepsTheRule };
         byte[] x = world.Key(1), y = world.Key(2);
         TaskCompletionSource both = new();
-        // The first key of an even id is its primary, the second one of an odd id.
+        // The primary is the first key for an even id, and the second key for an odd id.
         CommitSpec older = world.Spec(new(10), (x, "older"), (y, "older")) with { Id = new(9, 2), Start = null };
         CommitSpec younger = world.Spec(new(20), (x, "younger"), (y, "younger")) with { Id = new(9, 3), Start = null };
         world.OnRequest = request => request.Request is WriteRequest { Step: WriteStep.Prewrite } prewrite
@@ -218,13 +220,13 @@ internal sealed class CaughtAnomalyTests
         }
         else
         {
-            // The one whose time ends first may free the way for the other one at the last moment.
+            // The transaction that times out first may unblock the other at the last moment.
             await Task.WhenAll((Task)first, second).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             Assert.CatchAsync<ShardForgeException>(async () => await (first.IsFaulted ? first : second));
         }
     }
 
-    // A leader that was replaced and does not know it answers from what it has.
+    // A deposed leader that does not know it yet answers from its stale state.
     [Test]
     public async Task R08_A_stale_read_of_a_single_key_is_caught([Values] bool keepsTheRule)
     {
@@ -240,9 +242,9 @@ internal sealed class CaughtAnomalyTests
         Assert.That(history.FindViolation(), keepsTheRule ? Is.Null : Does.StartWith("key k"));
     }
 
-    // The next leader has the entry and has not applied it: what was acknowledged is not there, and comes back later.
+    // The new leader has the entry but has not applied it, so an acknowledged write disappears and returns later.
     [Test]
-    public async Task R10_An_acknowledged_write_that_the_next_leader_loses_is_caught([Values] bool keepsTheRule)
+    public async Task R10_An_acknowledged_write_that_the_new_leader_does_not_yet_show_is_caught([Values] bool keepsTheRule)
     {
         await using Replication.ScriptedShard shard = await Replication.ScriptedShard.OpenAsync(
             configure: options => options with { Rules = new() { R10WaitsForOwnEntry = keepsTheRule } });
@@ -277,7 +279,7 @@ internal sealed class CaughtAnomalyTests
             history.Get("k", Text(response.Value), start);
     }
 
-    // Virtual time passes for the owner's silence.
+    // Advances virtual time so that the lock owner's heartbeat times out.
     private static async Task<string?> PatientlyAsync(TwoShards world, Task<string?> read)
     {
         await UntilAsync(

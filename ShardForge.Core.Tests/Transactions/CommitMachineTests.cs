@@ -2,11 +2,12 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Transactions;
 
-/// <summary>What a commit over several shards may tell its caller, after whatever has happened to its requests.</summary>
+/// <summary>Tests which outcome a cross-shard commit may report to its caller after each sequence of request results.</summary>
 public sealed class CommitMachineTests
 {
     /// <summary>
-    /// A row for each phase, with and without a request in doubt; a column for each event; "-": a bug of ours, which is refused.
+    /// Each row is a phase, with or without a request in doubt, and each column is an event. A "-" marks an invalid transition, which is
+    /// rejected.
     /// </summary>
     private const string Table = """
                               locked      failed      told committed  told aborted  no answer

@@ -9,8 +9,8 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Transactions;
 
 /// <summary>
-/// R21 and R22 where an answer was lost and the world has changed before the next question: "nothing was written" is said only by who
-/// knows.
+/// Tests R21 and R22 when a response is lost and the cluster changes before the retry. "Nothing was written" may be reported only when it
+/// is certain.
 /// </summary>
 internal sealed class DoubtTests
 {
@@ -18,8 +18,8 @@ internal sealed class DoubtTests
     private static readonly ShardId s_parent = new(1), s_child = new(2);
     private static readonly byte[] s_stays = SplitShard.Key(moves: false), s_moves = SplitShard.Key(moves: true);
 
-    // Written in one entry, the answer lost, the shard split: the prewrites find what is there, but one of them is not answered. The
-    // primary tells.
+    // The commit is written in one entry, its response is lost, and the shard splits. The prewrites of the retry find the data, but one
+    // gets no response. The primary then tells the outcome.
     [Test]
     public async Task R21_A_single_entry_commit_whose_response_was_lost_is_found_by_a_rollback_after_a_split([Values] bool isBatch)
     {
@@ -43,7 +43,7 @@ internal sealed class DoubtTests
         Assert.That((await world.GetAsync(s_stays), await world.GetAsync(s_moves)), Is.EqualTo(("mine", "mine")));
     }
 
-    // As before, but no timestamp comes for the prewrites: the batch gives up before it has asked anybody what became of its first attempt.
+    // As above, but the prewrites get no timestamp, so the batch gives up before it has asked about its first attempt.
     [Test]
     public async Task R21_A_batch_whose_response_was_lost_is_not_reported_as_unwritten_after_a_split()
     {
@@ -67,8 +67,8 @@ internal sealed class DoubtTests
     }
 
 #if RULE_SWITCHES
-    // As before, but others have written since, and the versions by which the attempt would be known are collected: nobody can tell, and
-    // nobody writes again.
+    // As above, but later writes have replaced the attempt's versions, and these were collected. The outcome is unknowable, and the write
+    // is not repeated.
     [Test]
     public async Task R21_A_single_entry_commit_that_may_have_been_collected_has_an_unknown_outcome([Values] bool keepsTheRule)
     {
@@ -99,7 +99,7 @@ internal sealed class DoubtTests
         }
     }
 
-    // The same of a write of one key, asked for later.
+    // The same case for a single-key write whose outcome is resolved later.
     [Test]
     public async Task R21_A_write_whose_version_may_have_been_collected_is_never_reported_as_unwritten([Values] bool keepsTheRule)
     {
@@ -126,7 +126,7 @@ internal sealed class DoubtTests
     }
 
 #if RULE_SWITCHES
-    // The first answer is lost; the key goes to the child, and another of its replicas leads when the second attempt comes.
+    // The first response is lost. The key then moves to the child shard, where another replica leads when the second attempt arrives.
     [Test]
     public async Task R22_The_outcome_of_a_request_is_found_after_a_split_and_a_leader_change(
         [Values] WriteKind kind, [Values] bool keepsTheRule)
@@ -164,7 +164,7 @@ internal sealed class DoubtTests
     }
 #endif
 
-    // The second attempt comes after what the first one left may be forgotten.
+    // The second attempt arrives after the records of the first may have been removed.
     [Test]
     public async Task R18_A_retry_from_before_the_horizon_is_an_unknown_outcome_also_after_a_split()
     {
@@ -187,7 +187,7 @@ internal sealed class DoubtTests
     }
 
 #if RULE_SWITCHES
-    // The prewrite of the primary is late: the rollback finds no lock there.
+    // The prewrite of the primary is delayed, so the rollback finds no lock there.
     [Test]
     public async Task R21_A_rollback_that_finds_no_lock_at_the_primary_rejects_a_late_prewrite([Values] bool keepsTheRule)
     {
@@ -212,7 +212,8 @@ internal sealed class DoubtTests
     }
 #endif
 
-    // Its first run is refused: the limit has passed what it knew. It keeps its age, which is below the limit for good.
+    // The first attempt is refused because the history limit has passed its timestamp. The batch keeps its age, which stays below the
+    // limit.
     [Test]
     public async Task R12_A_cross_shard_batch_overtaken_by_the_history_limit_succeeds_on_retry()
     {

@@ -6,12 +6,12 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Transactions;
 
-/// <summary>A commit that was acknowledged is in nobody's way, even while its locks are still there.</summary>
+/// <summary>An acknowledged commit must not block later transactions, even while its locks are unresolved.</summary>
 internal sealed class FinishedCommitTests
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(20);
 
-    // The resolution of the lock in shard 2 is under way all the time. The snapshot of whoever begins now has what the lock holds.
+    // The lock in shard 2 stays unresolved throughout. The snapshot of a new transaction already includes the lock's value.
     [Test]
     public async Task R16_A_lock_committed_below_the_start_timestamp_is_no_read_conflict([Values] bool overShards, [Values] bool scans)
     {
@@ -42,7 +42,7 @@ internal sealed class FinishedCommitTests
         await UntilAsync(() => world.Locks(1).Count + world.Locks(2).Count == 0, "all locks end");
     }
 
-    // Above its start the same lock is one: the reader has not seen what it holds.
+    // If it commits above the reader's start, the same lock is a conflict, because the reader has not seen its value.
     [Test]
     public async Task R16_A_lock_committed_above_the_start_timestamp_is_a_read_conflict()
     {
@@ -58,7 +58,7 @@ internal sealed class FinishedCommitTests
         await UntilAsync(() => world.Locks(1).Count + world.Locks(2).Count == 0, "all locks end");
     }
 
-    // The clock stands still, so no lock ends because its owner is silent.
+    // The clock is frozen, so no lock expires by a heartbeat timeout.
     [Test]
     public async Task R20_Pessimistic_locks_end_with_their_transaction(
         [Values] bool writesFirst, [Values] bool writesSecond, [Values] IsolationLevel isolation)

@@ -6,14 +6,14 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Transactions;
 
 /// <summary>
-/// The end of a committed transaction's locks shares the entry of whatever comes next in its shard, and the rules of the commit hold
-/// meanwhile.
+/// The resolution of a committed transaction's locks is deferred and shares the shard's next log entry. The commit rules must hold in the
+/// meantime.
 /// </summary>
 internal sealed class LingeringEndTests
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(20);
 
-    // Longer than any test: only what is written next, or somebody who waits, ends it.
+    // This is longer than any test, so only the next write or a waiter triggers the deferred step.
     private static readonly TimeSpan s_forEver = TimeSpan.FromHours(1);
 
     [Test]
@@ -24,7 +24,7 @@ internal sealed class LingeringEndTests
         int primary = await FindPrimaryAsync(world);
         long[] before = [.. world.Shards.Select(static shard => shard.Group.CommitIndex.Value)];
 
-        // Something else in both shards, on other keys.
+        // Write other keys in both shards.
         await PutAsync(world, world.Key(primary, 1));
         await UntilAsync(
             () => world.Shards[2 - primary].Leader.LingeringCount == 1, "the decision is durable, and the resolution waits for company");
@@ -49,7 +49,7 @@ internal sealed class LingeringEndTests
         byte[] locked = shard == 1 ? first : second;
         long before = world.Shards[shard - 1].Group.CommitIndex.Value;
 
-        // Its snapshot has what the lock holds.
+        // This snapshot includes the lock's value.
         Timestamp start = world.Oracle.Take();
         Timestamp next = await (overShards ? world.Commit(start, (locked, "c"), (world.Key(3 - shard, 2), "c")) : world
             .Commit(start, (locked, "c"))).RunAsync(s_limit, CancellationToken.None);
@@ -114,14 +114,14 @@ internal sealed class LingeringEndTests
 
     private static Task<TwoShards> OpenAsync() => TwoShards.OpenAsync(configure: static options => options with { Linger = s_forEver });
 
-    // Where the decision waits for company.
+    // Returns the shard in which the deferred decision waits for the next entry.
     private static async Task<int> FindPrimaryAsync(TwoShards world)
     {
         await UntilAsync(() => world.Shards.Any(static shard => shard.Leader.LingeringCount == 1), "the decision is there");
         return world.Shards[0].Leader.LingeringCount == 1 ? 1 : 2;
     }
 
-    // On a thread of the pool: on one with a synchronization context what lingers gets an entry of its own.
+    // Run on a pool thread. Under a synchronization context, the deferred step would get a log entry of its own.
     private static Task PutAsync(TwoShards world, byte[] key) => Task.Run(async () =>
     {
         using Deadline deadline = world.Context.StartBackground();

@@ -4,7 +4,10 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Transactions;
 
-/// <summary>A re-run reads side by side what the run before has read one by one, and shows what it would have shown.</summary>
+/// <summary>
+/// A retried transaction prefetches in parallel the keys that its previous attempt read one by one. The results must be the same as without
+/// prefetching.
+/// </summary>
 internal sealed class ReadAheadTests
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(20);

@@ -7,7 +7,9 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Transactions;
 
-/// <summary>The coordinator's and the resolver's rules, each with what goes wrong without it.</summary>
+/// <summary>
+/// Tests the rules of the commit coordinator and the lock resolver, each with a history that would break without the rule.
+/// </summary>
 internal sealed class ShardCommitTests
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(20);
@@ -56,8 +58,8 @@ internal sealed class ShardCommitTests
         Assert.That(world.Shards.Select(static shard => shard.Group.CommitIndex.Value), Is.EqualTo(before));
     }
 
-    // The decision is durable at the primary, and the other shard has not heard of it. What ends the lock is sent behind the reader, which
-    // waits for nothing.
+    // The decision is durable at the primary, and the other shard does not know it yet. The reader does not wait, and the lock is resolved
+    // in the background.
     [Test]
     public async Task R23_A_read_only_transaction_reads_past_decided_locks_and_proposes_nothing()
     {
@@ -90,7 +92,7 @@ internal sealed class ShardCommitTests
         await UntilAsync(() => world.Locks(2).Count == 0, "the lock ends behind it");
     }
 
-    // The shards that are split are different ones by the id, since that chooses the primary, which is prewritten first.
+    // The id chooses the primary, which is prewritten first, so different ids split different shards.
     [Test]
     public async Task R15_No_write_is_omitted_when_shards_split_while_prewrites_are_sent([Values(0, 1, 2, 3)] int id)
     {
@@ -117,7 +119,7 @@ internal sealed class ShardCommitTests
             "decision and resolutions follow, also where the shards are others by now");
     }
 
-    // Four shards, of which one is split into two.
+    // Builds a map of four shards, of which one may be split in two.
     private static ShardMap Quarters(ulong version, int? splitQuarter)
     {
         List<ShardRoute> routes = [];
@@ -133,7 +135,7 @@ internal sealed class ShardCommitTests
     }
 
 #if RULE_SWITCHES
-    // The coordinator dies after its prewrites: its decision never leaves.
+    // The coordinator dies after its prewrites, so its decision is never sent.
     [Test]
     public async Task R17_A_commit_whose_coordinator_died_is_resolved_by_whoever_meets_its_locks([Values] bool resolvesLargestM)
     {
@@ -160,7 +162,7 @@ internal sealed class ShardCommitTests
     }
 #endif
 
-    // All questions at once would run out of time together, again and again, and the locks would stay.
+    // If all keys were checked at once, the requests would keep timing out together and the locks would stay.
     [Test]
     public async Task R17_A_large_commit_whose_coordinator_died_is_resolved_in_parts()
     {
@@ -219,7 +221,7 @@ internal sealed class ShardCommitTests
         CommitSpec spec = world.Spec(new(100), (world.Key(1), "a"), (world.Key(2), "b")) with { ReadKeys = [world.Key(1, 5)] };
         Task<Timestamp> commit = new ShardCommit(world.Context, spec).RunAsync(s_limit, CancellationToken.None).AsTask();
         await UntilAsync(() => world.Locks(1).Count + world.Locks(2).Count == 2, "both locks are there");
-        // What it read changes before its validation, so it must not commit.
+        // A key that the transaction read changes before validation, so it must not commit.
         await world.Shards[0].Leader.ExecuteAsync(Replication.Requests.Put(Text(world.Key(1, 5))!, "changed"), CancellationToken.None);
         TransactionContext other = world.CreateContext();
         other.Rules = new TransactionRules { R16RollsBackExplicit = keepsTheRule };
@@ -252,7 +254,7 @@ internal sealed class ShardCommitTests
     }
 #endif
 
-    // A bug of ours, say. Heartbeats that went on would keep the other locks for as long as the node lives.
+    // The error stands for a bug. If heartbeats continued, the other locks would stay as long as the node lives.
     [Test]
     public async Task R19_A_coordinator_stops_its_heartbeats_after_any_error()
     {
@@ -283,7 +285,7 @@ internal sealed class ShardCommitTests
             await world.Commit(world.Oracle.Take(), (world.Key(1), "younger"), (world.Key(2, 1), "younger"))
             .RunAsync(s_limit, CancellationToken.None));
 
-        // One that is older still waits until the key is free.
+        // An even older transaction waits until the key is free.
         CommitSpec oldest = world.Spec(world.Oracle.Take(), (world.Key(1), "oldest"), (world.Key(2, 2), "oldest")) with { Age = new(10), Start = null };
         Task<Timestamp> waiting = new ShardCommit(world.Context, oldest).RunAsync(s_limit, CancellationToken.None).AsTask();
         await UntilAsync(() => world.Locks(2).Any(it => it.Lock.Transaction == oldest.Id), "the oldest one has its other key");
@@ -299,7 +301,7 @@ internal sealed class ShardCommitTests
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         using CancellationTokenSource stop = new();
-        // Shard 2 gets every prewrite, and no answer to one comes back.
+        // Shard 2 receives every prewrite, and all its responses are lost.
         world.OnRequest = async request =>
         {
             if (request is { Shard.Value: 2, Request: WriteRequest { Step: WriteStep.Prewrite } })
@@ -363,11 +365,11 @@ internal sealed class ShardCommitTests
         ShardCommit commit = new(context, world.Spec(new(100), (world.Key(1), "a"), (world.Key(2), "b")));
         Assert.ThrowsAsync<OutcomeUnknownException>(async () => await commit.RunAsync(limit, CancellationToken.None));
         Assert.That(limits, Has.Count.EqualTo(3), "the map, the prewrites, the question");
-        // A timer may end the prewrites a tick before their time; that tick is the question's.
+        // A timer may end the prewrites one tick early, and the status request then gets that tick.
         Assert.That(limits[1] + limits[2], Is.LessThanOrEqualTo(limit + TimeSpan.FromMilliseconds(20)));
     }
 
-    // Virtual time passes for the owner's silence until whoever waits is done.
+    // Advances virtual time, so that the lock owner's heartbeat times out, until the waiting task completes.
     private static Task ExpireAsync(TwoShards world, Task until) => UntilAsync(
         () =>
         {

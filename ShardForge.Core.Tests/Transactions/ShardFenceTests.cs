@@ -22,7 +22,7 @@ public sealed class ShardFenceTests
         writer.Fence = static slots => [Key("fence"u8, slots.First)];
         if (isChanged)
         {
-            // A commit of one round has to notice it in any of its shards, not just in the first.
+            // A one-round commit must detect the newer fence in any of its shards, not only in the first.
             ClientTransaction change = await client.BeginTransactionAsync(options: null, CancellationToken.None);
             change.PutOwned(Key("fence"u8, writesBoth && !hasOtherReads ? Upper : Lower), [2]);
             await change.CommitAsync(CancellationToken.None);

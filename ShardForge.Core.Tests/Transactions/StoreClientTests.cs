@@ -5,7 +5,7 @@ using ShardForge.Transactions;
 namespace ShardForge.Tests.Transactions;
 
 /// <summary>
-/// What SQL, backup and administration read and write with: it needs a router, an oracle and a clock, and no node around them.
+/// Tests the client through which SQL, backup and administration read and write. It needs only a router, an oracle and a clock.
 /// </summary>
 internal sealed class StoreClientTests
 {

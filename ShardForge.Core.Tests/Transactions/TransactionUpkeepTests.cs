@@ -9,13 +9,14 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Transactions;
 
-/// <summary>What a node does for transactions in the background: who is silent, what is forgotten, and when.</summary>
+/// <summary>
+/// Tests a node's background work for transactions: heartbeats, the expiry of silent owners, and the removal of old records.
+/// </summary>
 internal sealed class TransactionUpkeepTests
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(20), s_horizon = TimeSpan.FromMinutes(10);
 
-    // A lock of somebody who is gone lies in shard 1, and its primary is out of reach: whoever looks after it waits for that until its time
-    // is over.
+    // Shard 1 has a lock of a dead owner whose primary is unreachable. The resolver waits for that primary until it times out.
     [Test]
     public async Task R19_Heartbeats_continue_while_a_shard_is_unreachable()
     {
@@ -57,14 +58,14 @@ internal sealed class TransactionUpkeepTests
         await upkeep;
     }
 
-    // The decision is needed for as long as a lock is there that it tells of.
+    // The decision is needed as long as any lock of its transaction remains.
     [Test]
     public async Task R18_A_decision_is_kept_beyond_the_horizon_until_every_other_lock_is_resolved()
     {
         await using TwoShards world = await TwoShards.OpenAsync();
         world.Oracle.AdvanceTo(At(TimeSpan.FromMinutes(1)));
         await world.GetAsync(world.Context, world.Key(1));
-        // The other shard takes the lock, and hears no more of the coordinator.
+        // The other shard takes the lock, and then hears nothing more from the coordinator.
         world.OnRequest = static request => request.Shard.Value == 2
             && request.Request is WriteRequest { Step: WriteStep.Resolve } or TransactionRequest { Question: TransactionQuestion.Hint }
             ? Task.FromException(new ShardLinkException("it is cut off", mayHaveLeft: false))
@@ -78,7 +79,7 @@ internal sealed class TransactionUpkeepTests
         int refused = 0;
         world.OnRequest = request =>
         {
-            // Nobody else looks after the lock: only the sweep does.
+            // Only the background sweep may resolve the lock.
             if (request.Request is not (WriteRequest { Step: WriteStep.Resolve } or TransactionRequest { Question: TransactionQuestion.Status }))
                 return Task.CompletedTask;
             if (request.Request is WriteRequest)
@@ -89,7 +90,7 @@ internal sealed class TransactionUpkeepTests
         Assert.That(Expired(world), Has.Count.EqualTo(1), "the decision is still there");
         Assert.That(world.Locks(2), Has.Count.EqualTo(1));
 
-        // Reached again, the lock is resolved by the decision, and only then it goes.
+        // Once the shard is reachable, the lock is resolved from the decision, and only then is the decision removed.
         world.OnRequest = null;
         await AdvanceUntilAsync(world, () => Expired(world).Count == 0, "the decision goes");
         Assert.That(world.Locks(2), Is.Empty);
@@ -98,7 +99,8 @@ internal sealed class TransactionUpkeepTests
         await upkeep;
     }
 
-    // More than one look takes. The clock moves on by one round only: what has to wait for the next one would pile up.
+    // There are more records than one scan returns. The clock advances by only one round, because records left for the next round would
+    // pile up.
     [Test]
     public async Task R18_One_round_removes_all_records_whose_horizon_has_passed()
     {
@@ -164,7 +166,7 @@ internal sealed class TransactionUpkeepTests
     }
 
 #if RULE_SWITCHES
-    // Without the refusal, a prewrite that was under way for longer than the horizon would find its mark gone, and make half a commit.
+    // Without the refusal, a prewrite delayed beyond the horizon would find its abort marker gone and create half a commit.
     [Test]
     public async Task R18_A_prewrite_from_before_the_horizon_is_refused_once_its_abort_marker_is_gone([Values] bool keepsTheRule)
     {
@@ -204,8 +206,8 @@ internal sealed class TransactionUpkeepTests
         }
     }
 
-    // It was asked for before it came: a mark keeps it out, and "it has not happened" was said. It is under way for longer than the mark is
-    // kept.
+    // The outcome is resolved before the write arrives, so an abort marker is set and "not written" is reported. The write is then delayed
+    // until the marker is gone.
     [Test]
     public async Task R18_A_write_reported_as_unwritten_is_not_applied_once_its_abort_marker_is_gone([Values] bool keepsTheRule)
     {
@@ -230,7 +232,7 @@ internal sealed class TransactionUpkeepTests
     }
 #endif
 
-    // It was written, overwritten and collected: a mark would find nothing, and "it has not happened" would be a lie.
+    // The write was applied, overwritten and collected. A lookup would find nothing, and "not written" would be false.
     [Test]
     public async Task R18_The_outcome_of_a_write_is_unknown_once_its_records_may_be_gone()
     {
@@ -300,7 +302,7 @@ internal sealed class TransactionUpkeepTests
             TaskScheduler.Default);
     }
 
-    // B's lock lands, A's prewrite is lost, the coordinator dies: somebody must count.
+    // One lock is written, the primary's prewrite is lost, and the coordinator dies. The primary must still start a timeout.
     [Test]
     public async Task R19_A_transaction_unknown_to_its_primary_times_out_from_the_first_status_request_or_heartbeat()
     {
@@ -315,7 +317,8 @@ internal sealed class TransactionUpkeepTests
         world.Time.Advance(TimeSpan.FromMilliseconds(1));
         Assert.That(await StatusAsync(world, id), Is.EqualTo(ShardStatus.Missing));
 
-        // Whoever met the other lock then marks the primary key, so that the prewrite that was lost is refused when it comes after all.
+        // The reader that met the other lock sets an abort marker at the primary, so that the lost prewrite is refused if it arrives after
+        // all.
         CommitSpec spec = world.Spec(new(100), (world.Key(1), "a"), (world.Key(2), "b")) with { Id = id };
         TaskCompletionSource late = new();
         world.OnRequest = request =>

@@ -4,7 +4,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
-/// <summary>What becomes of row and table locks when a leader moves, a shard is split or a node dies.</summary>
+/// <summary>Tests row and table locks when leadership moves, a shard is split or a node dies.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class LockSurvivalTests
 {

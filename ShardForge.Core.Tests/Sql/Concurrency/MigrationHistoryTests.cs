@@ -121,7 +121,7 @@ public sealed class MigrationHistoryTests
                 continue;
             }
 
-            // Half of the migrations take the way of large tables.
+            // Half of the migrations use the code path for large tables.
             node.Changes().SmallTableRowsMax = random.Next(2) * 1_000;
             int migration = _migrations % LedgerWorkload.MigrationCount;
             string state = await LedgerWorkload.MigrateAsync(node, migration);

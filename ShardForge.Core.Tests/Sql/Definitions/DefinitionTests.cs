@@ -3,7 +3,9 @@ using ShardForge.Tests.Sql.Execution;
 
 namespace ShardForge.Tests.Sql.Definitions;
 
-/// <summary>Definitions with the answers of a real PostgreSQL. Each file is one session, from its first line to its last.</summary>
+/// <summary>
+/// Compares DDL statements with the recorded results of a real PostgreSQL. Each file is one session, from its first line to its last.
+/// </summary>
 /// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
 public sealed class DefinitionTests
 {
@@ -22,7 +24,7 @@ public sealed class DefinitionTests
 
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
 
-        // As large tables are changed; the other files of statements take the way of small ones.
+        // Use the code path for large tables. The other golden files cover the path for small ones.
         node.Node.Sql.SchemaChanges.SmallTableRowsMax = 0;
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         GoldenCases.Check(file, statement => DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());

@@ -4,7 +4,7 @@ using ShardForge.Tests.Sql.Execution;
 
 namespace ShardForge.Tests.Sql.Definitions;
 
-/// <summary>Rows that refer to others come while those go, on three nodes.</summary>
+/// <summary>Races the insertion of referencing rows against the deletion of the referenced rows, on three nodes.</summary>
 public sealed class ReferenceRaceTests
 {
     private const int ParentCount = 6;

@@ -6,7 +6,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Tests.Sql.Encodings;
 
-/// <summary>Keys are on disk for ever: their bytes are golden, and their order is that of the values.</summary>
+/// <summary>The key encoding is a stored format, so its bytes must never change. Encoded keys must sort like their values.</summary>
 public sealed class KeyEncodingTests
 {
     [TestCase("int4", "0", "80")]
@@ -52,7 +52,7 @@ public sealed class KeyEncodingTests
         Assert.That(Encode(new KeyColumn(SqlTypes.Int4, IsDescending: true, IsNullsFirst: false), SqlValue.Null), Is.EqualTo("FF"));
     }
 
-    /// <summary>accounts is table 108, orders 109; both are placed by the customer 42.</summary>
+    /// <summary>Table 108 is accounts and table 109 is orders. Both rows are placed by customer 42.</summary>
     [Test]
     public void Rows_with_the_same_placement_value_share_a_slot()
     {

@@ -3,7 +3,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Sessions that get in each other's way, on several nodes.</summary>
+/// <summary>Tests conflicting sessions on several nodes.</summary>
 public sealed class ConcurrencyTests
 {
     private const int AccountCount = 8;

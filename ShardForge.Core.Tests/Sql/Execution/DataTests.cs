@@ -4,7 +4,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>ADO.NET as its documentation says.</summary>
+/// <summary>Tests commands, readers and transactions of the ADO.NET provider.</summary>
 public sealed class DataTests
 {
     private ShardForgeCluster _node = null!;

@@ -6,8 +6,10 @@ using ShardForge.Tests.Sql.Wire;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Generated statements run here and on a real PostgreSQL, and the answers are compared. What is found becomes a case of
-/// <see cref="StatementTests"/>. Every eighth goes through the listener, the others through ADO.NET in the process.</summary>
+/// <summary>
+/// Generated statements run here and on a real PostgreSQL, and the answers are compared. Each difference found should become a case of
+/// <see cref="StatementTests"/>. Every eighth statement uses the wire protocol, and the others use the in-process provider.
+/// </summary>
 /// <remarks><c>SHARDFORGE_SEED</c> and <c>SHARDFORGE_STATEMENTS</c> repeat a run, or make a long one.</remarks>
 public sealed class DifferentialTests
 {
@@ -141,10 +143,10 @@ public sealed class DifferentialTests
         return StatementGenerator.AreSame(statement, actual.ToString(), expected.ToString()) ? null : new(statement, actual, expected);
     }
 
-    /// <summary>Leaves out runs of words for as long as the answers differ in the same way.</summary>
+    /// <summary>Shrinks a statement by removing sequences of words, as long as the results still differ in the same way.</summary>
     private static async Task<Difference> ShrinkAsync(DbConnection ours, DbConnection theirs, Difference found)
     {
-        // Without its order, a statement may rightly give other rows.
+        // Without its ORDER BY, a statement may legitimately return different rows.
         string[] words = found.Statement.Replace("(", "( ").Replace(")", " )").Split(' ', StringSplitOptions.RemoveEmptyEntries);
         int attempts = words.Contains("order") ? ShrinkAttemptsMax : 0;
         for (int start = 1; start < words.Length; start++)

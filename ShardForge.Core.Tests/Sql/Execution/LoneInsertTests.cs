@@ -6,8 +6,8 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>An INSERT of one row that has run before takes a short way, and must do all that the ordinary way does.</summary>
-/// <param name="keepsCommand">A command that is run again takes a still shorter way than a new one with the same text.</param>
+/// <summary>A repeated single-row INSERT takes a fast path, which must behave exactly like the general path.</summary>
+/// <param name="keepsCommand">Whether the command object is reused, which is faster still than a new command with the same text.</param>
 [Parallelizable(ParallelScope.All)]
 [TestFixture(false), TestFixture(true)]
 public sealed class LoneInsertTests(bool keepsCommand)
@@ -188,8 +188,10 @@ public sealed class LoneInsertTests(bool keepsCommand)
         };
     }
 
-    /// <summary>Does something in the middle of a statement, which with new settings asks for the time after it has looked at the
-    /// catalog.</summary>
+    /// <summary>
+    /// A clock that runs a hook in the middle of a statement. After a settings change, a statement reads the time just after it has read
+    /// the catalog.
+    /// </summary>
     private sealed class InterruptingTime : TimeProvider
     {
         [field: ThreadStatic]

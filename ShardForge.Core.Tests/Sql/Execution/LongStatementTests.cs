@@ -20,7 +20,7 @@ public sealed class LongStatementTests
             await command.ExecuteNonQueryAsync(stop.Token);
         }))];
 
-        // Not on the pool, whose turns are in question.
+        // Use a dedicated thread, because the fairness of the thread pool is under test.
         Task watch = Task.Factory.StartNew(() =>
         {
             try

@@ -3,7 +3,7 @@ using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>A long list of plain literals is read without a syntax tree, and means what it means with one.</summary>
+/// <summary>A long VALUES list of plain literals is parsed without a syntax tree, and must mean the same as with one.</summary>
 public sealed class LongValuesTests
 {
     private static readonly string[] s_literals =

@@ -3,7 +3,7 @@ using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Programs over a large table in which their transaction has written.</summary>
+/// <summary>Tests pushdown over a large table to which the same transaction has written.</summary>
 public sealed class OwnWritesProgramTests
 {
     private static readonly string[] s_queries =

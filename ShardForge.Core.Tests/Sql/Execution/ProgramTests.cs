@@ -13,7 +13,9 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Filters, groups, joins and top rows that are computed at the shards' leaders, those of other nodes too.</summary>
+/// <summary>
+/// Tests the pushdown of filters, aggregates, joins and top-N sorts to the shards' leaders, including those on other nodes.
+/// </summary>
 public sealed class ProgramTests
 {
     private const string Rows = "select i as id, i % 7 as grp, nullif(i % 1500, 3) as many, (i * 1.25)::numeric(12, 2) as price, "
@@ -38,7 +40,7 @@ public sealed class ProgramTests
         "select sum(1 / (id - 9000)) from @",
     ];
 
-    // A program that cannot travel gives the same answers, so those alone do not show that one does.
+    // Query results cannot show that a pushdown is sent, because the fallback returns the same rows.
     [Test]
     public void A_pushdown_is_serialized_with_its_parameters_and_returns_partial_aggregates()
     {
@@ -91,7 +93,7 @@ public sealed class ProgramTests
         Assert.That(counts.Sum(), Is.EqualTo(5_000));
     }
 
-    // No limit of the statement sees what a page holds, and every shard has one.
+    // The statement's memory limit does not cover pages, and every shard holds one.
     [Test]
     public void A_page_of_large_values_ends_early_without_losing_rows([Values] bool isTop)
     {
@@ -130,7 +132,7 @@ public sealed class ProgramTests
         for (int i = 0; !slow.IsCompleted; i++)
             await cluster[0].RunAsync($"update t set a = -a where id in ({1500 + i}, {2500 + i}, {3500 + i})");
 
-        // Another node ends a page by its time.
+        // A remote node also ends a page by elapsed time, so the order may differ.
         Assert.That((await slow).Split(' '), nodes == 1 ? Is.EqualTo(quick) : Is.EquivalentTo(quick));
         Assert.That(quick, Has.Length.EqualTo(3200).And.All.EndWith("|7603050"));
     }

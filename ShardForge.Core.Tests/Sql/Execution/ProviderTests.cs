@@ -4,7 +4,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>What the documentation of System.Data.Common lets a library expect of any provider.</summary>
+/// <summary>Tests the behaviour that the documentation of System.Data.Common lets a library expect of any provider.</summary>
 public sealed class ProviderTests
 {
     private ShardForgeCluster _node = null!;

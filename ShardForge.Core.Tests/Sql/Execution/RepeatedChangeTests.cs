@@ -4,7 +4,7 @@ using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>A change of one row whose text comes again does what a new text does.</summary>
+/// <summary>A repeated single-row DML statement must behave like one that is planned for the first time.</summary>
 public sealed class RepeatedChangeTests
 {
     private const string Tables = """

@@ -4,7 +4,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>A change of one row that has run before takes a shorter way, and does what the ordinary one does.</summary>
+/// <summary>A repeated single-row DML statement takes a fast path, which must behave like the general path.</summary>
 public sealed class RowChangeTests
 {
     private const string Tables = """
@@ -104,7 +104,7 @@ public sealed class RowChangeTests
             Assert.That(await RunAsync(own, Update), Is.Zero);
             Assert.That(await SqlAnswers.AnswerAsync(other, "select n from t where id = 1 for update nowait"), Is.EqualTo("n integer\n5"));
 
-            // Beyond so many, inserts take no locks.
+            // Beyond this many rows, inserts take no locks.
             await RunAsync(own, "insert into t select i, 0 from generate_series(10, 265) i");
             await RunAsync(other, "delete from t where id = 2");
             Assert.That(await RunAsync(own, Insert), Is.EqualTo(1));
@@ -272,7 +272,7 @@ public sealed class RowChangeTests
         await RunAsync(second, "set lock_timeout = '5s'");
         for (int round = 0; round < 18; round++)
         {
-            // Followers are behind for a moment; and over several shards, its locks are still there.
+            // Followers lag for a moment, and a cross-shard commit still has its locks.
             await using ShardForgeConnection first = await cluster[round % 3].Sql.OpenConnectionAsync();
             await RunAsync(second, round % 2 == 0 ? before : $"{before}; update t set n = n + 1 where id > 1");
             await RunAsync(first, "begin");

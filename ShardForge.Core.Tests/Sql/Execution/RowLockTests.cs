@@ -2,7 +2,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>FOR UPDATE with NOWAIT and SKIP LOCKED, where other sessions have locks.</summary>
+/// <summary>Tests FOR UPDATE with NOWAIT and SKIP LOCKED while other sessions hold locks.</summary>
 public sealed class RowLockTests
 {
     [Test]

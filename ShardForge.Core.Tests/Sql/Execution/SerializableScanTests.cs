@@ -3,7 +3,7 @@ using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>What a serializable transaction has read by a program or in place is checked at its commit, and no more.</summary>
+/// <summary>A serializable commit validates exactly what the transaction has read, whether by pushdown or by a local scan.</summary>
 public sealed class SerializableScanTests
 {
     [TestCase("select sum(n) from t", "update t set n = 0 where id = 2900", true)]

@@ -6,7 +6,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Statements that have run before take shorter ways, which must see all that the ordinary one sees.</summary>
+/// <summary>Repeated statements take fast paths, which must see every change that the general path sees.</summary>
 public sealed class ShortWayTests
 {
     [Test]
@@ -137,7 +137,7 @@ public sealed class ShortWayTests
         Assert.That(await SqlAnswers.AnswerAsync(connection, $"explain {query}"), Does.Not.Contain("Sort"));
         IEnumerable<int> all = Enumerable.Range(1_000, 1_000), first = (direction == "asc" ? all : all.Reverse()).Take(20);
 
-        // Until the locks of the insert have ended, the shards are asked by requests.
+        // Until the insert's locks are resolved, the scan sends requests to the shards. Repeat the query to cover the time after that too.
         for (int i = 0; i < 200; i++)
         {
             Assert.That(await SqlAnswers.AnswerAsync(connection, query), Is.EqualTo($"n integer\n{string.Join('\n', first)}"));
@@ -245,7 +245,7 @@ public sealed class ShortWayTests
             await first.LoseLocksAsync();
             await RunAsync(second, $"insert into t values ({start + (start % 10_000 == 0 ? 4_000 : 300)})");
 
-            // Its snapshot moves past the other's commit.
+            // This update advances the snapshot past the other transaction's commit.
             await RunAsync(first, "update other set id = id");
             Assert.That(await SqlAnswers.AnswerAsync(first, "commit"), Is.EqualTo(start % 10_000 == 0 ? "done" : "ERROR 40001"));
         }

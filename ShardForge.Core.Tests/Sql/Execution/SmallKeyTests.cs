@@ -3,7 +3,7 @@ using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Groups, joins and sums that go by the bits of a number give what they give by its text.</summary>
+/// <summary>Grouping, joins and sums that are specialised for integers must return the same results as the general code.</summary>
 public sealed class SmallKeyTests
 {
     private const string Tables = """

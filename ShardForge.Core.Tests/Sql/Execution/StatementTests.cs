@@ -2,7 +2,9 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Statements with the answers of a real PostgreSQL. Each file is one session, from its first line to its last.</summary>
+/// <summary>
+/// Compares statements with the recorded results of a real PostgreSQL. Each file is one session, from its first line to its last.
+/// </summary>
 /// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
 public sealed class StatementTests
 {

@@ -7,7 +7,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>What a scan asks of its store, which its rows do not show.</summary>
+/// <summary>Tests the requests that a table scan makes of its store, which its result does not show.</summary>
 public sealed class TableScanTests
 {
     private const int Rows = 30_000;

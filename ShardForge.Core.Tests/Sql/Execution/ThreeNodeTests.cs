@@ -4,7 +4,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Tables of a cluster: every node answers for all of them.</summary>
+/// <summary>Every node of a cluster can read and write every table.</summary>
 public sealed class ThreeNodeTests
 {
     [Test]
@@ -36,7 +36,7 @@ public sealed class ThreeNodeTests
         await ExecuteAsync(cluster[0], "create table accounts (id int primary key, balance int not null)");
         await ExecuteAsync(cluster[0], "insert into accounts select id, 100 from generate_series(1, 9) id");
 
-        // Each node reads rows that it leads and rows that others lead, and from the second on by a prepared plan.
+        // Each node reads rows of local and of remote leaders, and uses a cached plan from its second statement on.
         for (int id = 1; id <= 9; id++)
         {
             await using ShardForgeConnection connection = await cluster[id % 3].Sql.OpenConnectionAsync();

@@ -3,7 +3,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.Execution;
 
-/// <summary>Aggregates over all rows of a table read the shards side by side, those of other nodes too.</summary>
+/// <summary>Tests aggregates over a whole table, which read local and remote shards in parallel.</summary>
 public sealed class WholeTableTests
 {
     private const int AccountCount = 5_000;
@@ -34,7 +34,7 @@ public sealed class WholeTableTests
         await stop.CancelAsync();
         await Task.WhenAll(movers);
 
-        // What the transaction itself has written is seen, too.
+        // The aggregate also sees the transaction's own writes.
         await SqlAnswers.AnswerAsync(setup, "begin");
         await SqlAnswers.AnswerAsync(setup, "update accounts set balance = balance + 1 where id = 4000");
         Assert.That(await SqlAnswers.AnswerAsync(setup, "select sum(balance) from accounts"),

@@ -14,7 +14,7 @@ public sealed class ParserTests
     public void Operator_precedence_matches_the_recorded_syntax_trees() =>
         GoldenCases.Check("Expressions.txt", text => SyntaxText.Of(SqlParser.ParseExpression(text)));
 
-    /// <summary>Message and place are what PostgreSQL 15 answered.</summary>
+    /// <summary>The expected messages and positions were recorded from PostgreSQL 15.</summary>
     [Test]
     public void Syntax_errors_have_the_message_and_position_of_PostgreSQL() => GoldenCases.Check("Mistakes.txt", text =>
     {
@@ -86,7 +86,7 @@ public sealed class ParserTests
         Assert.That(SqlParser.Parse(text), Has.Count.EqualTo(1));
     }
 
-    /// <summary>Statements of the golden files, cut, doubled and mixed: whatever comes, an answer or a typed error.</summary>
+    /// <summary>Truncates, duplicates and splices the statements of the golden files. Each must parse or raise a typed error.</summary>
     [Test]
     public void Malformed_statements_raise_only_typed_errors()
     {

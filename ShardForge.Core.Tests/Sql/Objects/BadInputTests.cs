@@ -3,14 +3,14 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Sql.Objects;
 
-/// <summary>Whatever the text, a statement ends with a result or an SQLSTATE, and the session goes on.</summary>
+/// <summary>Any text must end with a result or an SQLSTATE, and leave the session usable.</summary>
 public sealed partial class BadInputTests
 {
     private const int Levels = 10_000;
 
     private static readonly string[] s_files = ["Blocks", "Domains", "Enums", "Functions", "Values", "Views"];
 
-    /// <summary>Each file runs in its order, so that the damaged forms of a statement meet the objects that it is about.</summary>
+    /// <summary>Each file runs in its order, so that the mutants of a statement find the objects that it refers to.</summary>
     /// <remarks><c>SHARDFORGE_SEED</c> and <c>SHARDFORGE_STATEMENTS</c> give other and longer runs.</remarks>
     [Category("Slow")]
     [Test]
@@ -44,7 +44,7 @@ public sealed partial class BadInputTests
         Assert.That(faults, Is.Empty, $"SHARDFORGE_SEED={seed}");
     }
 
-    /// <summary>Without loops and recursion, whose damaged forms may rightly run for ever.</summary>
+    /// <summary>Reads a file's statements except loops and recursion, whose mutants may legitimately run forever.</summary>
     private static string[] ReadStatements(string name) =>
     [
         .. File.ReadAllText(Path.Combine(AppContext.BaseDirectory, "Sql", "Objects", name + ".txt")).Split("\n\n")
@@ -75,7 +75,7 @@ public sealed partial class BadInputTests
         };
     }
 
-    /// <summary>What stands between two pairs of bars is repeated. Fewer levels pass the parser and reach what comes behind it.</summary>
+    /// <summary>The text between two <c>‖</c> signs is repeated. Shallower nesting passes the parser and tests the later stages.</summary>
     [TestCase("select ‖(‖1‖)‖")]
     [TestCase("select random()‖ + 1‖")]
     [TestCase("select ‖not ‖random() > 1")]

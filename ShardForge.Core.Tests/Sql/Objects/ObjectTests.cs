@@ -7,7 +7,9 @@ using ShardForge.Tests.Sql.Wire;
 
 namespace ShardForge.Tests.Sql.Objects;
 
-/// <summary>Types, routines, views and rights with the answers of a real PostgreSQL. Each file is one session.</summary>
+/// <summary>
+/// Compares types, routines, views and privileges with the recorded results of a real PostgreSQL. Each file is one session.
+/// </summary>
 /// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
 public sealed class ObjectTests
 {

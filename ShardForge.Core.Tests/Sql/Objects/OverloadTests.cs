@@ -4,7 +4,7 @@ using ShardForge.Tests.Sql.Execution;
 
 namespace ShardForge.Tests.Sql.Objects;
 
-/// <summary>A call in a definition keeps its function when others of the name appear.</summary>
+/// <summary>A call in a view, index or constraint stays bound to its function when overloads are added.</summary>
 public sealed class OverloadTests
 {
     private const string Better = "create function size(int) returns text language sql immutable return 'small'";

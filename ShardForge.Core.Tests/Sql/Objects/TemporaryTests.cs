@@ -4,7 +4,7 @@ using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 
 namespace ShardForge.Tests.Sql.Objects;
 
-/// <summary>Temporary objects belong to one session, and go with it.</summary>
+/// <summary>Temporary objects belong to one session, and are dropped when it ends.</summary>
 public sealed class TemporaryTests
 {
     [Category("Slow")]

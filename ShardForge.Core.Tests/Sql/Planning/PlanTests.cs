@@ -5,7 +5,7 @@ using ShardForge.Tests.Sql.Execution;
 
 namespace ShardForge.Tests.Sql.Planning;
 
-/// <summary>How much work plans do on tables that were never analysed, and what they do when memory is short.</summary>
+/// <summary>Tests how much work plans do on tables without statistics, and how they behave when memory is short.</summary>
 public sealed partial class PlanTests
 {
     private const int Rows = 3_000;
@@ -110,7 +110,7 @@ public sealed partial class PlanTests
             $"select count(distinct (select {call} from b where b.id = v.r)) from (select id % 3 + 1 r from a where id <= 99 offset 0) v"),
         Does.EndWith("\n99"));
 
-    // Each look-up is expected to read one row, and reads hundreds.
+    // The planner estimates one row for each lookup, but each reads hundreds.
     [Test]
     public async Task Repeated_lookup_switches_to_a_table_scan_when_it_costs_more_than_estimated()
     {
@@ -188,7 +188,7 @@ public sealed partial class PlanTests
     [TestCase("alter table a alter s type text using {0}")]
     public async Task Statement_is_cancelled_between_the_function_calls_of_one_row(string statement)
     {
-        // The row that takes long would fail at its end.
+        // The slow row would raise an error if its evaluation finished.
         string slow = string.Join(" || ", Enumerable.Repeat("md5(repeat(s, case id when 5 then 5000000 else 1 end))", 100));
         string text = statement.Replace("{0}", $"({slow} || 1 / (id - 5))", StringComparison.Ordinal);
         Assert.That(await AskAsync("set statement_timeout = 500", text), Is.EqualTo("ERROR 57014"));

@@ -3,7 +3,7 @@ using ShardForge.Tests.Sql.Execution;
 
 namespace ShardForge.Tests.Sql.Planning;
 
-/// <summary>MERGE, ANALYZE and queries that the planner rewrites, with the answers of a real PostgreSQL.</summary>
+/// <summary>Compares MERGE, ANALYZE and queries that the planner rewrites with the recorded results of a real PostgreSQL.</summary>
 public sealed class PlanningGoldenTests
 {
     [Test]

@@ -5,7 +5,7 @@ using static ShardForge.Tests.Sql.Robustness.GeneratedSql;
 
 namespace ShardForge.Tests.Sql.Robustness;
 
-/// <summary>Statements that would take minutes or years to plan or run end with their time limit or a cancel request.</summary>
+/// <summary>Statements that would take minutes or years to plan or run must stop at their timeout or on a cancel request.</summary>
 public sealed class CancellationTests
 {
     private const string Table = "create table t (a int primary key); insert into t values (1), (2)";
@@ -89,7 +89,7 @@ public sealed class CancellationTests
         Assert.That(await planning, Is.EqualTo("57014"));
     }
 
-    /// <summary>Each of these took a time that doubled with each level.</summary>
+    /// <summary>In a naive planner, the time for each of these would double with each level.</summary>
     [TestCase("‖select a + a - a as a from (‖select a from t‖) s where a > 1‖", 40, 2)]
     [TestCase("with c0 as (table t)‖, c# as (table c§ union table c§)‖ select a from c# where a = 2", 40, 2)]
     [TestCase("with c0 as (table t)‖, c# as (select a from c§ x join c§ y using (a))‖ select max(a) from c#", 40, 2)]

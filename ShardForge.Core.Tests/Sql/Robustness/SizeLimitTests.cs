@@ -4,7 +4,7 @@ using static ShardForge.Tests.Sql.Robustness.GeneratedSql;
 
 namespace ShardForge.Tests.Sql.Robustness;
 
-/// <summary>What is too wide or too large is refused before it is stored or allocated.</summary>
+/// <summary>Objects and values that are too wide or too large are rejected before they are stored or allocated.</summary>
 public sealed class SizeLimitTests
 {
     /// <summary>Each pattern has one item and then the repeated ones. The limits and SQLSTATEs are those of PostgreSQL.</summary>

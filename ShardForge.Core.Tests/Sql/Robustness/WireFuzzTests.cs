@@ -10,7 +10,7 @@ public sealed partial class WireFuzzTests
 {
     private static readonly int[] s_numbers = [0, 1, -1, -2, 2, 7, 0x4000, 0xFFFF, 0x10000, 1_000_000, int.MaxValue, int.MinValue];
 
-    /// <summary>Oids with a valid value in binary format.</summary>
+    /// <summary>Type OIDs, each with a valid value in binary format.</summary>
     private static readonly (int Oid, string Bytes)[] s_values =
     [
         (16, "\u0001"), (17, "ab"), (18, "a"), (19, "ab"), (20, Numbers(0, 1)), (21, "\0\u0001"), (23, Numbers(1)), (25, "ab"),

@@ -5,9 +5,7 @@ using ShardForge.Tests.Cluster.Chaos;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
-/// <summary>
-/// Clients use SQL on three nodes, or one, while their tables are changed. The seed chooses the isolation level and all that happens.
-/// </summary>
+/// <summary>Clients use SQL on three nodes, or one, during schema changes. The seed chooses the isolation level and all events.</summary>
 /// <remarks>Long form: <c>SHARDFORGE_SEEDS</c> seeds from <c>SHARDFORGE_FIRST_SEED</c> on.</remarks>
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 [Parallelizable(ParallelScope.All)]
@@ -48,7 +46,7 @@ public sealed class HistoryTests
             Nodes = nodes,
             ShardCount = 2,
 
-            // Without faults there is to be no election on a busy machine either: it would lose the locks of rows.
+            // Without faults, even a busy machine must not cause an election, which would lose row locks.
             ElectionTimeout = TimeSpan.FromMilliseconds(hasFaults ? 200 : 2_000),
         });
         await cluster[0].RunAsync(SqlWorkloads.Tables);

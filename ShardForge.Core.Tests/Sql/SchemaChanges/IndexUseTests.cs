@@ -5,7 +5,9 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
-/// <summary>What PostgreSQL's answers do not show: which index is read, where entries are, and in which order they are written.</summary>
+/// <summary>
+/// Tests what query results do not show: which index is used, where its entries are placed, and in which order they are written.
+/// </summary>
 public sealed class IndexUseTests
 {
     [Test]
@@ -78,7 +80,7 @@ public sealed class IndexUseTests
             """);
         string expected = string.Join(' ', Enumerable.Range(1, 100).Select(static i => $"{251 - i}"));
 
-        // The second time it takes the short way.
+        // From the second run on, the query takes the fast path.
         for (int run = 0; run < 3; run++)
             Assert.That(await session.RunAsync("select rtrim(b, 'x') from t where a >= -250 order by a limit 100"), Is.EqualTo(expected));
     }

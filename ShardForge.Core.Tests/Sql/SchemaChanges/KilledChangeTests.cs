@@ -4,7 +4,10 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
-/// <summary>The node of a change dies in the middle of it. <c>SHARDFORGE_SEEDS</c>, set to anything: each change in each phase.</summary>
+/// <summary>
+/// Kills the node that runs a schema change in the middle of it. Set <c>SHARDFORGE_SEEDS</c> to any value to test every change in every
+/// phase.
+/// </summary>
 public sealed class KilledChangeTests
 {
     private const string Table = "create table t (id int unique, a int); insert into t select i, i from generate_series(1, 20) i";

@@ -3,7 +3,7 @@ using ShardForge.Sql.Session.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
-/// <summary>The rules of docs/internals/protocol.md for SQL, each with the history that breaks without it.</summary>
+/// <summary>Tests the SQL rules of docs/internals/protocol.md, each with a history that would break without the rule.</summary>
 public sealed class RuleTests
 {
     private const string Count = "select count(*) from t";

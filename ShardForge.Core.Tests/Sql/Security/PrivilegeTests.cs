@@ -10,7 +10,7 @@ using ShardForge.Tests.Sql.Wire;
 
 namespace ShardForge.Tests.Sql.Security;
 
-/// <summary>A session is a role and not a name, and its privileges are those of now.</summary>
+/// <summary>A session is bound to a role and not to its name, and always has the role's current privileges.</summary>
 /// <remarks><c>SHARDFORGE_REWRITE=1</c> asks PostgreSQL for the answers in the files again. It must be version 16 or later.</remarks>
 public sealed class PrivilegeTests
 {

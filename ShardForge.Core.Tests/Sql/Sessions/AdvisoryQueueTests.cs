@@ -5,7 +5,9 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Sessions;
 
-/// <summary>Who gets an advisory lock next (R70). Sessions a, b and c are on three nodes; the answers are PostgreSQL's.</summary>
+/// <summary>
+/// Tests the queue order of advisory locks (R70). Sessions a, b and c are on three nodes, and the expected results are PostgreSQL's.
+/// </summary>
 public sealed class AdvisoryQueueTests
 {
     private ShardForgeTestCluster _cluster = null!;

@@ -7,7 +7,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.Sessions;
 
-/// <summary>What becomes of advisory locks and temporary tables when their node dies or is cut off.</summary>
+/// <summary>Tests advisory locks and temporary tables when their node dies or is partitioned.</summary>
 public sealed class LeaseTests
 {
     private const string TemporaryTables = "select count(*) from pg_namespace where nspname like 'pg_temp%'";

@@ -2,7 +2,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Sql.SystemCatalog;
 
-/// <summary>Advisory locks between sessions, of one node and of several.</summary>
+/// <summary>Tests advisory locks between sessions on one node and on several.</summary>
 public sealed class AdvisoryLockTests
 {
     [Test]
@@ -56,7 +56,7 @@ public sealed class AdvisoryLockTests
         Task<string?> right = FailAsync(second, "select pg_advisory_lock(1)");
         Assert.That(await await Task.WhenAny(left, right), Is.EqualTo("40P01"));
 
-        // Whoever gave up has its own lock still, and the other one gets it.
+        // The deadlock victim still holds its own lock. When it unlocks, the other session gets it.
         await RunAsync(left.IsCompleted ? first : second, "select pg_advisory_unlock_all()");
         Assert.That(await (left.IsCompleted && await left is not null ? right : left), Is.Null);
     }
@@ -84,7 +84,7 @@ public sealed class AdvisoryLockTests
         return await command.ExecuteScalarAsync();
     }
 
-    /// <returns>The SQLSTATE; null: the statement did not fail.</returns>
+    /// <returns>The SQLSTATE, or null if the statement succeeded.</returns>
     private static async Task<string?> FailAsync(ShardForgeConnection connection, string text)
     {
         try

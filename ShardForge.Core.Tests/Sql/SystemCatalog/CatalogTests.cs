@@ -3,7 +3,7 @@ using ShardForge.Tests.Sql.Execution;
 
 namespace ShardForge.Tests.Sql.SystemCatalog;
 
-/// <summary>What clients ask the server about itself, with the answers of a real PostgreSQL. Each file is one session.</summary>
+/// <summary>Compares the catalog queries of clients with the recorded results of a real PostgreSQL. Each file is one session.</summary>
 /// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
 public sealed class CatalogTests
 {

@@ -3,7 +3,7 @@ using ShardForge.Sql.Security;
 
 namespace ShardForge.Tests.Sql.SystemCatalog;
 
-/// <summary>What is kept of passwords.</summary>
+/// <summary>Tests the SCRAM verifiers that are stored in place of passwords.</summary>
 public sealed class PasswordTests
 {
     [Test]

@@ -4,7 +4,9 @@ using ShardForge.Tests.Sql.Execution;
 
 namespace ShardForge.Tests.Sql.SystemCatalog;
 
-/// <summary>Tools copy definitions by the text that the catalog shows, so that text has to mean what was defined.</summary>
+/// <summary>
+/// Tools copy schema objects from the text that the catalog shows, so a deparsed expression must mean the same as the original.
+/// </summary>
 public sealed class PrintedExpressionTests
 {
     private static readonly string[] s_expressions =

@@ -3,7 +3,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Sql.SystemCatalog;
 
-/// <summary><c>GetSchema</c>, by which tools look at any database.</summary>
+/// <summary>Tests ADO.NET's <c>GetSchema</c>, which generic tools use to inspect a database.</summary>
 public sealed class SchemaTests
 {
     private ShardForgeCluster _node = null!;

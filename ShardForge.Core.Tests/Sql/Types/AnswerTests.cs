@@ -5,7 +5,7 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Tests.Sql.Types;
 
-/// <summary>What a PostgreSQL answered once, line by line: <c>expression ⇒ value : type</c>.</summary>
+/// <summary>Compares expressions with results recorded from PostgreSQL, one for each line: <c>expression ⇒ value : type</c>.</summary>
 public sealed class AnswerTests
 {
     private const string Arrow = " ⇒ ";
@@ -48,7 +48,7 @@ public sealed class AnswerTests
         Assert.That(wrong, Is.Empty);
     }
 
-    /// <summary>Bytes from a client are as wrong as they like: a typed error, or a value.</summary>
+    /// <summary>Arbitrary bytes from a client must decode to a value or raise a typed error.</summary>
     [Test]
     public void Corrupt_binary_values_raise_only_typed_errors()
     {
@@ -68,7 +68,7 @@ public sealed class AnswerTests
             }
             catch (SqlException)
             {
-                // As it should be.
+                // A typed error is an acceptable result.
             }
         }
     }

@@ -9,7 +9,9 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Types;
 
-/// <summary>Numbers whose digits fit into a long take short ways. Around that limit they are compared with plain big integers.</summary>
+/// <summary>
+/// Numerics whose digits fit into a long take fast paths. Around that limit, they are compared with plain big integer arithmetic.
+/// </summary>
 public sealed class NumericTests
 {
     private static readonly BigInteger[] s_edges =

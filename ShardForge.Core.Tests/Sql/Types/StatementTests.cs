@@ -3,7 +3,7 @@ using ShardForge.Tests.Sql.Execution;
 
 namespace ShardForge.Tests.Sql.Types;
 
-/// <summary>Functions and types as statements use them, with the answers of a real PostgreSQL.</summary>
+/// <summary>Compares functions and types in statements with the recorded results of a real PostgreSQL.</summary>
 /// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
 public sealed class StatementTests
 {

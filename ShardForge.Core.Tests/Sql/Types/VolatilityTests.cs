@@ -5,10 +5,12 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Tests.Sql.Types;
 
-/// <summary>What is called immutable is computed without a session: by the planner, in indexes and on other nodes.</summary>
+/// <summary>
+/// Immutable functions must not depend on the session, because the planner, indexes and other nodes evaluate them without one.
+/// </summary>
 public sealed class VolatilityTests
 {
-    // Around a change of the clocks in the zone below.
+    // These samples lie around a daylight saving change in the time zone used below.
     private static readonly Dictionary<SqlType, string[]> s_samples = new()
     {
         [SqlTypes.Date] = ["2026-03-29", "2026-03-28"],

@@ -5,7 +5,7 @@ using static ShardForge.Tests.Sql.Wire.RawClient;
 
 namespace ShardForge.Tests.Sql.Wire;
 
-/// <summary>Clients that are cut off, damaged, silent or without the password cost little, and others go on working.</summary>
+/// <summary>Clients that disconnect, send corrupt bytes, stay silent or lack the password must cost little and not affect others.</summary>
 public sealed class BrokenClientTests
 {
     private static readonly string s_batch = Message("P", "s\0insert into t values ($1)\0\0\0")

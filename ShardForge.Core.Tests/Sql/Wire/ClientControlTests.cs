@@ -5,7 +5,7 @@ using static ShardForge.Tests.Sql.Wire.RawClient;
 
 namespace ShardForge.Tests.Sql.Wire;
 
-/// <summary>Clients are seen, counted, cancelled and ended, from any node.</summary>
+/// <summary>Client sessions can be listed, counted, cancelled and terminated from any node.</summary>
 public sealed class ClientControlTests
 {
     private const string Sleep = "select pg_sleep(600)";

@@ -8,7 +8,7 @@ using ShardForge.Tests.Network;
 
 namespace ShardForge.Tests.Sql.Wire;
 
-/// <summary>What makes the listener safe to open to other machines.</summary>
+/// <summary>Tests the settings that make the listener safe to expose to other machines.</summary>
 public sealed class ListenerSecurityTests
 {
     [Test]

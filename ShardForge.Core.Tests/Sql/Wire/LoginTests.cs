@@ -9,7 +9,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Tests.Sql.Wire;
 
-/// <summary>Who comes in, how, and what clients that do not keep to the protocol can do: nothing to the others.</summary>
+/// <summary>Tests authentication and TLS, and that clients that violate the protocol do not affect others.</summary>
 public sealed class LoginTests
 {
     private static async Task<object?> AskAsync(NpgsqlConnectionStringBuilder builder, string text = "select 1")
@@ -89,7 +89,7 @@ public sealed class LoginTests
             Assert.That(StateOf(builder), Is.EqualTo("53300"));
         }
 
-        // The server learns of the end of a connection in its own time.
+        // The server notices a closed connection only after a delay.
         using CancellationTokenSource limit = new(TimeSpan.FromMinutes(1));
         object? answer = null;
         while (answer is null)
@@ -171,7 +171,7 @@ public sealed class LoginTests
         return socket;
     }
 
-    /// <summary>Until the server closes the connection.</summary>
+    /// <summary>Reads until the server closes the connection.</summary>
     private static async Task<string> ReadToEndAsync(Socket socket)
     {
         StringBuilder text = new();
@@ -183,7 +183,7 @@ public sealed class LoginTests
         }
         catch (SocketException)
         {
-            // Closed with bytes that nobody has read.
+            // The server reset the connection because it closed with unread bytes.
         }
 
         socket.Dispose();
