@@ -3,7 +3,7 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>The collations that there are. All of them order text by its UTF-8 bytes, which is the order of the code points.</summary>
+/// <summary>The supported collations. All of them order text by its UTF-8 bytes, which is code point order.</summary>
 internal static class Collations
 {
     public static void Require(ObjectName collation, SqlType type)

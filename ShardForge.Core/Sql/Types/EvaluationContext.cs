@@ -5,7 +5,7 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>Which of the two first numbers of 01/02/2026 is the month.</summary>
+/// <summary>The field order of the DateStyle setting, which determines how a date such as 01/02/2026 is read.</summary>
 internal enum DateOrder
 {
     MonthDayYear,
@@ -21,10 +21,12 @@ internal enum IntervalStyle
     Iso8601,
 }
 
-/// <summary>What a value's text and a function's result depend on besides their arguments: settings, and who asks when.</summary>
+/// <summary>
+/// Everything besides their arguments that functions and text conversions depend on: settings, the current user and the current time.
+/// </summary>
 internal sealed record EvaluationContext
 {
-    /// <summary>UTC, everything as a new session has it; for what depends on nothing.</summary>
+    /// <summary>The default settings in UTC, without a session, for values that depend on no setting.</summary>
     public static EvaluationContext Default { get; } = new();
 
     public SqlTimeZone TimeZone { get; init; } = SqlTimeZone.Utc;
@@ -35,7 +37,7 @@ internal sealed record EvaluationContext
 
     public IntervalStyle IntervalStyle { get; init; }
 
-    /// <summary>Microseconds since 2000-01-01 UTC, as all times here: <c>now()</c>.</summary>
+    /// <summary>The value of <c>now()</c>, in microseconds since 2000-01-01 UTC like all times in this context.</summary>
     public long TransactionStart { get; init; }
 
     /// <summary>Called when the text of a value, such as <c>'[now,)'</c>, depends on the clock. A plan must not keep that value.</summary>
@@ -51,29 +53,33 @@ internal sealed record EvaluationContext
 
     public TimeProvider Clock { get; init; } = TimeProvider.System;
 
-    /// <summary>For <c>random()</c>; a seeded source makes a run repeatable.</summary>
+    /// <summary>The source for <c>random()</c>. A seeded source makes a run repeatable.</summary>
     public Random Random { get; init; } = Random.Shared;
 
     /// <summary>The value of <c>current_user</c>. It is set only for index expressions, which are computed without a session.</summary>
     public string UserName { get => Server?.NameOf(Server.User) ?? field; init; } = "shardforge";
 
-    /// <summary>Who has logged in, whatever SET ROLE says.</summary>
+    /// <summary>The value of <c>session_user</c>: the authenticated user, regardless of SET ROLE.</summary>
     public string SessionUserName => Server?.NameOf(Server.SessionUser) ?? UserName;
 
     public string DatabaseName { get; init; } = "shardforge";
 
-    /// <summary>The server that the value is computed on: its objects, and the session. Null: nobody may ask.</summary>
+    /// <summary>Access to the catalog and the session, or null if the value is computed without them.</summary>
     public ServerView? Server { get; init; }
 
-    /// <summary>Schemas in which names without one are looked for.</summary>
+    /// <summary>The schemas that are searched for unqualified names.</summary>
     public IReadOnlyList<string> SearchPath { get; init; } = ["public"];
 
-    /// <summary>Where the session keeps temporary objects; null: it has no such schema.</summary>
+    /// <summary>The session's temporary schema, or null if it has none.</summary>
     public string? TemporarySchema { get; init; }
 
-    /// <summary>The token of the statement that is planned or run. A function looks at it only after some work, so a short call always
-    /// returns.</summary>
-    /// <remarks>Not a property: that would be offered to everything that has a session, whose context outlives the statement.</remarks>
+    /// <summary>
+    /// Returns the cancellation token of the current statement. A function checks it only after some work, so a short call always returns.
+    /// </summary>
+    /// <remarks>
+    /// This is not a property, because analyzers would then ask for it to be passed wherever a session is at hand, and a session's context
+    /// outlives the statement.
+    /// </remarks>
     public CancellationToken GetCancellation() => Cancellation;
 
     public EvaluationContext EndedBy(CancellationToken cancellationToken) =>
@@ -81,39 +87,47 @@ internal sealed record EvaluationContext
 
     private CancellationToken Cancellation { get; init; }
 
-    /// <summary>The routines that are running; null: none.</summary>
+    /// <summary>The call stack of running routines, or null outside any routine.</summary>
     public CallFrame? Frame { get; init; }
 
-    /// <summary>The server works on its own behalf: no right is checked, and no notice is sent.</summary>
+    /// <summary>Whether the server is acting on its own behalf, so that no privileges are checked and no notices are sent.</summary>
     public bool ChecksNothing { get; init; }
 
-    /// <summary>The statement is planned for its description and will not run, so privileges on relations and routines wait.</summary>
+    /// <summary>
+    /// Whether the statement is planned only to describe it, so that privilege checks on relations and routines are postponed.
+    /// </summary>
     public bool OnlyDescribes { get; init; }
 
-    /// <summary>Code runs as its owner and not as the session's user, so it must not change the session's role.</summary>
+    /// <summary>Whether code is running as its owner instead of the session's user, and so must not change the session's role.</summary>
     public bool RunsAsOwner { get; private init; }
 
-    /// <summary>The <c>search_path</c> of the routine that is running, as it was written; null where the session's applies.</summary>
+    /// <summary>The running routine's <c>search_path</c> as written, or null if the session's search path applies.</summary>
     public IReadOnlyList<string>? RoutinePath { get; private init; }
 
-    /// <summary>The first schema of the search path that exists, apart from the temporary one.</summary>
+    /// <summary>
+    /// The value of <c>current_schema</c>: the first existing schema in the search path, other than the temporary schema.
+    /// </summary>
     public string? CurrentSchema =>
         SearchPath.FirstOrDefault(name =>
         name != TemporarySchema && (Server is null || Server.Catalog.HasSchema(name) || name == "pg_catalog"));
 
     public string ResolveSchema(string name) => name == "pg_temp" ? TemporarySchema ?? name : name;
 
-    /// <summary>The same with the privileges of another role. Names go on meaning what they mean to the user.</summary>
+    /// <summary>Returns a context with another role's privileges. Names are still resolved with the user's search path.</summary>
     public EvaluationContext As(Role role) => this with
     {
         Server = Server is null ? null : new ServerView(Server.Catalog, Server.Session) { User = role },
     };
 
-    /// <summary>For code that runs as its owner: a SECURITY DEFINER routine, a foreign key action or a refresh.</summary>
-    /// <remarks>The search path is resolved again, or the schema that is <c>$user</c> to the caller could supply the code.</remarks>
+    /// <summary>
+    /// Returns a context for code that runs as its owner: a SECURITY DEFINER routine, a referential action or a materialized view refresh.
+    /// </summary>
+    /// <remarks>
+    /// The search path is resolved again for the owner. Otherwise the caller's <c>$user</c> schema could supply the code that runs.
+    /// </remarks>
     public EvaluationContext AsOwner(Role owner) => As(owner).WithPath(RoutinePath) with { RunsAsOwner = true };
 
-    /// <summary>The same with the <c>search_path</c> of a routine, or with that of the session for null.</summary>
+    /// <summary>Returns a context with a routine's <c>search_path</c>, or with the session's if <paramref name="names"/> is null.</summary>
     public EvaluationContext WithPath(IReadOnlyList<string>? names) => this with
     {
         RoutinePath = names,

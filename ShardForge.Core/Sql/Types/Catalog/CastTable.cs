@@ -2,29 +2,34 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge.Sql.Types.Catalog;
 
-/// <summary>Where a conversion happens by itself; each one may do what those before it may.</summary>
+/// <summary>The contexts in which a cast is applied. Each context also allows the casts of the contexts before it.</summary>
 internal enum CastContext
 {
-    /// <summary>Everywhere.</summary>
+    /// <summary>Applied automatically in any expression.</summary>
     Implicit,
 
-    /// <summary>When a value is stored in a column.</summary>
+    /// <summary>Applied automatically when a value is stored in a column.</summary>
     Assignment,
 
-    /// <summary>Only where a cast is written.</summary>
+    /// <summary>Applied only by an explicit cast.</summary>
     Explicit,
 }
 
-/// <summary><paramref name="Body"/>: null: the value is the same in both types.</summary>
+/// <summary>A cast between two types. <paramref name="Body"/> is null if the types are binary-coercible.</summary>
 internal sealed record SqlCast(SqlType Source, SqlType Target, CastContext Context, FunctionBody? Body,
     Volatility Volatility = Volatility.Immutable)
 {
-    /// <summary>Of a cast to which the length of the target matters from the begin: 5 as bit(4) is 0101.</summary>
+    /// <summary>
+    /// The conversion for a cast that needs the target's length, as in <c>5::bit(4)</c>, which is 0101. Null for other casts.
+    /// </summary>
     public Func<SqlValue, int, SqlValue>? ConvertToLength { get; init; }
 }
 
-/// <summary>From which type a value becomes one of which other type, and when.</summary>
-/// <remarks>Beyond the table, every type turns into text for an assignment, and text into every type by a written cast.</remarks>
+/// <summary>Finds the cast between two types that is allowed in a context.</summary>
+/// <remarks>
+/// Besides the listed casts there are I/O conversions: every type has an assignment cast to text, and text has an explicit cast to every
+/// type.
+/// </remarks>
 internal static class CastTable
 {
     private static readonly Dictionary<(uint Source, uint Target), SqlCast> s_casts =
@@ -43,11 +48,11 @@ internal static class CastTable
     public static bool CanCast(SqlType source, SqlType target, CastContext context) =>
         PolymorphicTypes.Accepts(target, source) || TryFind(source, target, context, out _);
 
-    /// <summary>A literal whose type was not known is a string still.</summary>
+    /// <summary>Returns the conversion of an untyped literal, which is parsed from its text.</summary>
     private static FunctionBody? BodyFromUnknown(SqlType source, SqlType target) =>
         source == target ? null : (arguments, context) => target.Format.Parse(arguments[0].Text, context);
 
-    /// <summary>An array becomes another one if its elements do.</summary>
+    /// <summary>Returns an array cast if the element types have a cast.</summary>
     private static SqlCast? FindByElements(SqlType source, SqlType target, CastContext context)
     {
         if (source.Element is not { } from || target.Element is not { } to || !TryFind(from, to, context, out SqlCast? cast))

@@ -6,7 +6,7 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Catalog;
 
-/// <summary>The casts that are more than a detour over text, as in <c>pg_cast</c>.</summary>
+/// <summary>The built-in casts, as listed in <c>pg_cast</c>. I/O conversions through text are not included.</summary>
 internal static class Casts
 {
     private const CastContext Implicit = CastContext.Implicit;
@@ -50,7 +50,7 @@ internal static class Casts
         yield return Cast(SqlTypes.Boolean, SqlTypes.Int4, Explicit, null);
     }
 
-    /// <exception cref="SqlException">22003.</exception>
+    /// <exception cref="SqlException">22003: the value is out of range for the integer type.</exception>
     public static SqlValue ToInteger(long value, SqlType target)
     {
         bool fits = target.Length switch
@@ -62,7 +62,7 @@ internal static class Casts
         return fits ? SqlValue.From(value) : throw OutOfRange(target);
     }
 
-    /// <summary>Half to even, as processors round; a numeric rounds half away from zero.</summary>
+    /// <summary>Rounds half to even, as PostgreSQL does for floats. A numeric rounds half away from zero.</summary>
     private static SqlValue ToInteger(double value, SqlType target)
     {
         double rounded = Math.Round(value);

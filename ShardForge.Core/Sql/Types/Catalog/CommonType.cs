@@ -2,11 +2,16 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Catalog;
 
-/// <summary>The type in which several values meet: branches of a CASE, columns of a UNION, elements of an array.</summary>
+/// <summary>
+/// Resolves the common type of several values, such as the branches of CASE, the columns of UNION or the elements of an array.
+/// </summary>
 internal static class CommonType
 {
-    /// <summary>Literals say nothing; of the others the first one decides, unless a later one of the same category takes it in.</summary>
-    /// <returns>Null: there is none.</returns>
+    /// <summary>
+    /// Finds the common type. Untyped literals are ignored. The first type wins, unless it casts implicitly to a later type of the same
+    /// category.
+    /// </summary>
+    /// <returns>The common type, or null if there is none.</returns>
     public static SqlType? Find(IReadOnlyList<SqlType> types) =>
         Choose(types, out _) is { } common && types.All(type => CanBecome(type, common)) ? common : null;
 
@@ -35,9 +40,11 @@ internal static class CommonType
     private static bool CanBecome(SqlType type, SqlType common) =>
         type == SqlTypes.Unknown || type == common || CastTable.CanCast(type, common, CastContext.Implicit);
 
-    /// <summary>For the message <paramref name="construct"/> says where: <c>CASE</c>, <c>UNION</c>, <c>VALUES</c>, <c>ARRAY</c>.</summary>
-    /// <exception cref="SqlException">42804: the types are of different kinds; 42846: one of them does not turn into the common
-    /// one.</exception>
+    /// <summary>
+    /// Returns the common type. <paramref name="construct"/>, such as <c>CASE</c> or <c>UNION</c>, is used in the error message.
+    /// </summary>
+    /// <exception cref="SqlException">42804 if the types are of different categories, or 42846 if one has no implicit cast to the common
+    /// type.</exception>
     public static SqlType Require(string construct, IReadOnlyList<SqlType> types, int position)
     {
         SqlType? common = Choose(types, out SqlType? stranger);

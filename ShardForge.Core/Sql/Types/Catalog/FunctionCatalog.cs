@@ -5,10 +5,11 @@ using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Types.Catalog;
 
-/// <summary>All functions and operators that are built in, by name. Files in <c>Functions</c> put them in, one field of work
-/// each.</summary>
-/// <remarks>Which signatures there are decides what an unknown literal becomes, so none of PostgreSQL's may be missing for the types that
-/// exist here, and none may be added.</remarks>
+/// <summary>All built-in functions and operators, by name. The classes in <c>Functions</c> register them, each for one topic.</summary>
+/// <remarks>
+/// The set of overloads determines how untyped literals are resolved. For the supported types it must therefore match PostgreSQL's exactly,
+/// with none missing and none added.
+/// </remarks>
 internal sealed class FunctionCatalog
 {
     private readonly Dictionary<string, List<SqlFunction>> _functions = new(StringComparer.Ordinal);
@@ -36,14 +37,16 @@ internal sealed class FunctionCatalog
         AggregateFunctions.AddTo(this);
         ServerFunctions.AddTo(this);
 
-        // Drivers that take a question mark for a parameter call these operators by their functions.
+        // Drivers that treat a question mark as a parameter call these operators through their function names.
         AddAliases(SqlTypes.Jsonb, ("?", "exists"), ("?|", "exists_any"), ("?&", "exists_all"), ("@>", "contains"), ("<@", "contained"),
             ("||", "concat"), ("-", "delete"), ("#-", "delete_path"));
     }
 
     public static FunctionCatalog BuiltIn { get; } = new();
 
-    /// <summary>What <see cref="OverloadResolver"/> has found for built-in types, of which there are only so many pairs.</summary>
+    /// <summary>
+    /// Caches the results of <see cref="OverloadResolver"/> for built-in operand types, of which there is a limited number of pairs.
+    /// </summary>
     public ConcurrentDictionary<(string Symbol, SqlType? Left, SqlType Right), ResolvedFunction> ResolvedOperators { get; } = new();
 
     public IEnumerable<SqlFunction> AllFunctions => _functions.Values.SelectMany(each => each);
@@ -52,14 +55,16 @@ internal sealed class FunctionCatalog
 
     public IReadOnlyList<SqlFunction> GetFunctions(string name) => _functions.GetValueOrDefault(name) ?? [];
 
-    /// <summary>Prefix operators have one argument.</summary>
+    /// <summary>Returns all overloads of an operator. A prefix operator has one argument.</summary>
     public IReadOnlyList<SqlFunction> GetOperators(string symbol) => _operators.GetValueOrDefault(symbol) ?? [];
 
-    /// <summary><paramref name="signature"/>: as in the catalog: <c>round(numeric, int4) numeric</c>.</summary>
+    /// <summary>
+    /// Registers a strict function. <paramref name="signature"/> uses catalog type names, as in <c>round(numeric, int4) numeric</c>.
+    /// </summary>
     public void Add(string signature, FunctionBody body, Volatility volatility = Volatility.Immutable) =>
         Add(_functions, Signature.Parse(signature, _ => body, volatility));
 
-    /// <summary>NULLs are passed on to the function.</summary>
+    /// <summary>Registers a non-strict function, which is called even with NULL arguments.</summary>
     public void AddNullable(string signature, FunctionBody body, Volatility volatility = Volatility.Immutable) =>
         Add(_functions, Signature.Parse(signature, _ => body, volatility, isStrict: false));
 
@@ -68,7 +73,7 @@ internal sealed class FunctionCatalog
             bool isStrict = true) =>
         Add(_functions, Signature.Parse(signature, bind, volatility, isStrict));
 
-    /// <summary><paramref name="signature"/>: <c>+(int4, int4) int4</c>.</summary>
+    /// <summary>Registers an operator, with a <paramref name="signature"/> such as <c>+(int4, int4) int4</c>.</summary>
     public void AddOperator(string signature, FunctionBody body, Volatility volatility = Volatility.Immutable) =>
         Add(_operators, Signature.Parse(signature, _ => body, volatility));
 
@@ -77,14 +82,14 @@ internal sealed class FunctionCatalog
             bool isStrict = true) =>
         Add(_operators, Signature.Parse(signature, bind, volatility, isStrict));
 
-    /// <summary>One value a row; with <paramref name="columns"/> several.</summary>
+    /// <summary>Registers a set-returning function. Its rows have one value, unless <paramref name="columns"/> lists several.</summary>
     public void AddRows(
         string signature, Func<IReadOnlyList<SqlType>, SetFunctionBody> bind, params IReadOnlyList<(string Name, SqlType Type)> columns) =>
         Add(_functions,
             Signature.Parse(signature, new Signature.Work(FunctionKind.Set, null, bind, null, columns), Volatility.Immutable,
                 isStrict: true));
 
-    /// <summary>NULLs are passed on to the function.</summary>
+    /// <summary>Registers a non-strict set-returning function, which is called even with NULL arguments.</summary>
     public void AddNullableRows(string signature, SetFunctionBody body) => AddNullableRows(signature, _ => body);
 
     public void AddNullableRows(string signature, Func<IReadOnlyList<SqlType>, SetFunctionBody> bind) =>

@@ -2,23 +2,26 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Catalog;
 
-/// <summary>A function with the types that one call of it has.</summary>
-/// <remarks><paramref name="Arguments"/>: what each argument must be cast to. Those of a variadic function are written out.</remarks>
+/// <summary>The overload chosen for one call, with its actual argument and result types.</summary>
+/// <remarks>
+/// <paramref name="Arguments"/> has the type that each argument must be cast to. Variadic arguments are listed individually.
+/// </remarks>
 internal sealed record ResolvedFunction(SqlFunction Function, IReadOnlyList<SqlType> Arguments, SqlType Result);
 
-/// <summary>Finds the signature that a call means, by the rules of PostgreSQL's chapter on type conversion.</summary>
+/// <summary>Chooses the overload of a function or operator, by the rules in PostgreSQL's chapter on type conversion.</summary>
 /// <remarks><code>
-/// 1. a signature with exactly these types
-/// 2. else those that the arguments can be cast to without a written cast; of them
-/// 3.   the ones with most exact matches,
-/// 4.   then with most preferred types where something is cast,
-/// 5.   then, for literals: strings if any of them takes a string there, else the one category that all take, preferred types first,
-/// 6.   then, if all known arguments have one type, the one that takes it for the literals too
+/// 1. Take an overload with exactly the argument types.
+/// 2. Otherwise consider the overloads that the arguments can be implicitly cast to, and keep
+/// 3.   those with the most exact matches,
+/// 4.   then those with the most preferred types where a cast is needed,
+/// 5.   then, for untyped literals, those that take a string there, or else the category that all take, preferred types first,
+/// 6.   then, if all typed arguments have one type, the overload that accepts that type for the literals too.
 /// </code>
-/// Whatever is left must be one signature: none is an error, several are another one.</remarks>
+/// Exactly one overload must remain.
+/// </remarks>
 internal static class OverloadResolver
 {
-    /// <exception cref="SqlException">42883: there is none; 42725: there are several.</exception>
+    /// <exception cref="SqlException">42883 if no overload matches, or 42725 if the call is ambiguous.</exception>
     public static ResolvedFunction ResolveFunction(FunctionCatalog table, string name, IReadOnlyList<SqlType> arguments, int position) =>
         ResolveFunction(table.GetFunctions(name), name, arguments, position);
 
@@ -30,8 +33,8 @@ internal static class OverloadResolver
         Choose(Fit(functions, arguments), arguments, out bool isAmbiguous)
             ?? throw Missing("function", $"{name}({string.Join(", ", arguments)})", isAmbiguous, position);
 
-    /// <summary>Null for <paramref name="left"/>: a prefix operator.</summary>
-    /// <exception cref="SqlException">42883: there is none; 42725: there are several.</exception>
+    /// <summary>Resolves an operator. <paramref name="left"/> is null for a prefix operator.</summary>
+    /// <exception cref="SqlException">42883 if no overload matches, or 42725 if the call is ambiguous.</exception>
     public static ResolvedFunction ResolveOperator(FunctionCatalog table, string symbol, SqlType? left, SqlType right, int position)
     {
         if (table.ResolvedOperators.TryGetValue((symbol, left, right), out ResolvedFunction? known))
@@ -59,8 +62,9 @@ internal static class OverloadResolver
         return new SqlException(state, message, position) { Hint = $"{hint} You might need to add explicit type casts." };
     }
 
-    /// <summary>A signature that can take the arguments. <paramref name="Declared"/>: its types, where some may still stand for
-    /// any.</summary>
+    /// <summary>
+    /// An overload that accepts the arguments. <paramref name="Declared"/> has its parameter types, which may still be polymorphic.
+    /// </summary>
     private sealed record Candidate(ResolvedFunction Resolved, IReadOnlyList<SqlType> Declared);
 
     private static List<Candidate> Fit(IEnumerable<SqlFunction> functions, IReadOnlyList<SqlType> arguments)
@@ -80,7 +84,9 @@ internal static class OverloadResolver
         return candidates;
     }
 
-    /// <summary>The signature's types for so many arguments; null: it does not take that many.</summary>
+    /// <summary>
+    /// Returns an overload's parameter types for a call with <paramref name="count"/> arguments, or null if it cannot take that many.
+    /// </summary>
     private static IReadOnlyList<SqlType>? DeclaredFor(SqlFunction function, int count)
     {
         IReadOnlyList<SqlType> declared = function.Arguments;
@@ -91,7 +97,7 @@ internal static class OverloadResolver
         return [.. declared.Take(declared.Count - 1), .. Enumerable.Repeat(element, 1 - missing)];
     }
 
-    /// <summary>A literal beside a value is first taken for one of the same type.</summary>
+    /// <summary>For a binary operator with one untyped literal, first assumes that the literal has the other operand's type.</summary>
     private static ResolvedFunction? ChooseLikeOther(List<Candidate> candidates, SqlType[] arguments)
     {
         if (arguments.Length != 2 || (arguments[0] == SqlTypes.Unknown) == (arguments[1] == SqlTypes.Unknown))
@@ -114,7 +120,9 @@ internal static class OverloadResolver
         return left.Count == 1 ? left[0].Resolved : null;
     }
 
-    /// <summary>Those with most arguments that fit well; literals do not count.</summary>
+    /// <summary>
+    /// Keeps the candidates with the most arguments that satisfy <paramref name="fitsWell"/>. Untyped literals do not count.
+    /// </summary>
     private static List<Candidate> KeepBest(List<Candidate> candidates, IReadOnlyList<SqlType> arguments, Func<SqlType, SqlType,
         bool> fitsWell)
     {
@@ -149,7 +157,7 @@ internal static class OverloadResolver
         return left.Count == 1 ? left : ChooseLikeKnown(left, arguments);
     }
 
-    /// <summary>The last resort: the literals are of the one type that all others have.</summary>
+    /// <summary>The last rule: assumes that untyped literals have the type that all other arguments share.</summary>
     private static List<Candidate> ChooseLikeKnown(List<Candidate> candidates, IReadOnlyList<SqlType> arguments)
     {
         SqlType[] known = [.. arguments.Where(type => type != SqlTypes.Unknown).Distinct()];

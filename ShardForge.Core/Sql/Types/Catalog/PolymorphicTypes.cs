@@ -1,27 +1,27 @@
 namespace ShardForge.Sql.Types.Catalog;
 
-/// <summary>Types in signatures that stand for whatever a call has: <c>array_append(anycompatiblearray, anycompatible)</c>.</summary>
+/// <summary>Resolves the polymorphic pseudo-types in signatures, as in <c>array_append(anycompatiblearray, anycompatible)</c>.</summary>
 internal static class PolymorphicTypes
 {
     public static bool Is(SqlType type) => type == SqlTypes.AnyElement || type == SqlTypes.AnyArray || type == SqlTypes.AnyNonArray
         || type == SqlTypes.AnyEnum || type == SqlTypes.AnyRange || IsCompatible(type);
 
-    /// <summary>Arguments of these kinds may differ, and meet in a common type.</summary>
+    /// <summary>Returns whether a type is in the anycompatible family, whose arguments may differ and are cast to a common type.</summary>
     private static bool IsCompatible(SqlType type) => type == SqlTypes.AnyCompatible || type == SqlTypes.AnyCompatibleArray;
 
-    /// <summary>All arguments of these kinds must agree in their type.</summary>
+    /// <summary>Returns whether a type is in the anyelement family, whose arguments must agree exactly.</summary>
     public static bool IsExact(SqlType type) => Is(type) && !IsCompatible(type);
 
-    /// <summary>Whether an argument of one polymorphic type tells what another one stands for.</summary>
+    /// <summary>Returns whether an argument of one polymorphic type determines a polymorphic result type.</summary>
     public static bool Determines(SqlType argument, SqlType result) =>
         result == SqlTypes.AnyRange || result == SqlTypes.AnyEnum ? argument == result : IsCompatible(argument) == IsCompatible(result);
 
-    /// <summary>What each argument of a variadic parameter is. A type that is no array stays as it is.</summary>
+    /// <summary>Returns the type of each argument of a variadic parameter. A type that is not an array is returned unchanged.</summary>
     public static SqlType ElementOf(SqlType type) =>
         type == SqlTypes.AnyArray ? SqlTypes.AnyElement : type == SqlTypes.AnyCompatibleArray ? SqlTypes.AnyCompatible : type.Element
             ?? type;
 
-    /// <summary>Whether a value of the type can stand there, looked at alone.</summary>
+    /// <summary>Returns whether a pseudo-type parameter accepts an argument type, without regard to the other arguments.</summary>
     public static bool Accepts(SqlType declared, SqlType actual)
     {
         if (declared == SqlTypes.Any || (declared.IsRow && actual.IsRow && (declared.IsPseudo || actual.IsPseudo)))
@@ -37,8 +37,8 @@ internal static class PolymorphicTypes
         return declared == SqlTypes.AnyNonArray ? !actual.IsArray : declared != SqlTypes.AnyEnum || actual.Category == TypeCategory.Enum;
     }
 
-    /// <summary>Puts real types in the place of those that stand for any.</summary>
-    /// <returns>Null: the arguments contradict each other, as an array of numbers with a text for an element.</returns>
+    /// <summary>Replaces polymorphic types with the actual types of a call.</summary>
+    /// <returns>The parameter types, or null if the arguments are inconsistent, such as an integer array with a text element.</returns>
     public static IReadOnlyList<SqlType>? Resolve(IReadOnlyList<SqlType> declared, IReadOnlyList<SqlType> actual, SqlType declaredResult,
         out SqlType result)
     {
@@ -75,7 +75,7 @@ internal static class PolymorphicTypes
         if (declared.Contains(SqlTypes.AnyRange) && (element is null || RangeOf(element) is null))
             return null;
 
-        // Literals alone are text, as everywhere.
+        // If all polymorphic arguments are untyped literals, they resolve to text.
         element ??= SqlTypes.Text;
         compatible ??= SqlTypes.Text;
         result = Replace(declaredResult, element, compatible);

@@ -2,9 +2,11 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Catalog;
 
-/// <summary>Reads <c>name(type, type) result</c>, with the catalog's names of types.</summary>
-/// <remarks><c>variadic</c> stands before a last argument that may come several times, <c>?</c> behind one that may be left out. An
-/// argument that calls may name is written <c>days int4</c>, with a value for those that leave it out <c>days int4 = 0</c>.</remarks>
+/// <summary>Parses the signature strings of built-in functions: <c>name(type, type) result</c>, with catalog type names.</summary>
+/// <remarks>
+/// <c>variadic</c> before the last parameter lets it repeat, and <c>?</c> after a type makes the parameter optional. A named parameter is
+/// written <c>days int4</c>, or <c>days int4 = 0</c> with a default.
+/// </remarks>
 internal static class Signature
 {
     private const string Variadic = "variadic ";
@@ -13,7 +15,7 @@ internal static class Signature
         string signature, Func<IReadOnlyList<SqlType>, FunctionBody> bind, Volatility volatility, bool isStrict = true) =>
         Parse(signature, new Work(FunctionKind.Scalar, bind, null, null, []), volatility, isStrict);
 
-    /// <summary>What a function does, whichever kind it is of.</summary>
+    /// <summary>The implementation of a function of any kind.</summary>
     public sealed record Work(
         FunctionKind Kind, Func<IReadOnlyList<SqlType>, FunctionBody>? Bind, Func<IReadOnlyList<SqlType>, SetFunctionBody>? BindRows,
         Func<IReadOnlyList<SqlType>, Func<Accumulator>>? BindAggregate, IReadOnlyList<(string Name, SqlType Type)> Columns);
@@ -37,7 +39,7 @@ internal static class Signature
             Result = TypeOf(signature[(close + 1)..].Trim()),
             Kind = work.Kind,
             Bind = work.Bind
-                ?? (static _ => throw new SqlException(SqlState.WrongObjectType, "this function gives no single value for a row")),
+                ?? (static _ => throw new SqlException(SqlState.WrongObjectType, "this function is not a scalar function")),
             BindRows = work.BindRows,
             BindAggregate = work.BindAggregate,
             Columns = work.Columns,

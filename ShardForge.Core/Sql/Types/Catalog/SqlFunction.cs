@@ -1,79 +1,83 @@
 namespace ShardForge.Sql.Types.Catalog;
 
-/// <summary>The work of a function, an operator or a cast. Arguments have the declared types already.</summary>
+/// <summary>The implementation of a scalar function, an operator or a cast. The arguments already have the declared types.</summary>
 internal delegate SqlValue FunctionBody(ReadOnlySpan<SqlValue> arguments, EvaluationContext context);
 
-/// <summary>The rows of a function that gives several. Each has the function's columns.</summary>
+/// <summary>The implementation of a set-returning function. Each returned row has a value for each of the function's columns.</summary>
 internal delegate IEnumerable<SqlValue[]> SetFunctionBody(SqlValue[] arguments, EvaluationContext context);
 
 internal enum FunctionKind
 {
     Scalar,
 
-    /// <summary>Gives rows: see <see cref="SqlFunction.BindRows"/>.</summary>
+    /// <summary>A set-returning function; see <see cref="SqlFunction.BindRows"/>.</summary>
     Set,
 
-    /// <summary>Makes one value of many rows: see <see cref="SqlFunction.BindAggregate"/>.</summary>
+    /// <summary>An aggregate function; see <see cref="SqlFunction.BindAggregate"/>.</summary>
     Aggregate,
 
-    /// <summary>Needs the rows around its own, so the executor does its work.</summary>
+    /// <summary>A window function, which the executor implements because it needs other rows of the partition.</summary>
     Window,
 }
 
-/// <summary>How long a result can be relied on.</summary>
+/// <summary>A function's volatility category, as in PostgreSQL.</summary>
 internal enum Volatility
 {
-    /// <summary>Always: it may be computed at planning, and an index may be built on it.</summary>
+    /// <summary>The result depends only on the arguments, so the call can be folded at plan time or used in an index.</summary>
     Immutable,
 
-    /// <summary>Within one statement, as what depends on the time zone.</summary>
+    /// <summary>The result is the same within one statement, but may depend on settings such as the time zone.</summary>
     Stable,
 
-    /// <summary>Not even within one row.</summary>
+    /// <summary>The result may differ with each call.</summary>
     Volatile,
 }
 
-/// <summary>One signature of a function. Operators and casts are functions with another way to be called.</summary>
+/// <summary>One overload of a function or an operator.</summary>
 internal sealed class SqlFunction
 {
-    /// <summary>The symbol of an operator.</summary>
+    /// <summary>The function's name, or the operator's symbol.</summary>
     public required string Name { get; init; }
 
-    /// <summary>Of a function that a user has defined; null: it is built in.</summary>
+    /// <summary>The schema of a user-defined function, or null for a built-in function.</summary>
     public string? Schema { get; init; }
 
     public required IReadOnlyList<SqlType> Arguments { get; init; }
 
-    /// <summary>By which a call may give them (<c>days => 3</c>); null: it may not.</summary>
+    /// <summary>The parameter names for named notation (<c>days => 3</c>), with null for an unnamed parameter.</summary>
     public IReadOnlyList<string?> ArgumentNames { get; init; } = [];
 
-    /// <summary>As a literal, for arguments that a call by name leaves out.</summary>
+    /// <summary>The parameter defaults as literal text, for arguments that a call in named notation omits.</summary>
     public IReadOnlyList<string?> Defaults { get; init; } = [];
 
-    /// <summary>A pseudo type follows from the arguments: see <see cref="PolymorphicTypes"/>.</summary>
+    /// <summary>The result type. A polymorphic type is resolved from the arguments; see <see cref="PolymorphicTypes"/>.</summary>
     public required SqlType Result { get; init; }
 
     public FunctionKind Kind { get; init; }
 
-    /// <summary>Of a scalar function. Knows the types that the arguments have in one call, for functions that take any.</summary>
+    /// <summary>
+    /// Creates the body of a scalar function for the actual argument types of a call, which a polymorphic function needs.
+    /// </summary>
     public required Func<IReadOnlyList<SqlType>, FunctionBody> Bind { get; init; }
 
     public Func<IReadOnlyList<SqlType>, SetFunctionBody>? BindRows { get; init; }
 
-    /// <summary>Of a function that gives rows of several columns; empty: one, of the type <see cref="Result"/>, called as the
-    /// function.</summary>
+    /// <summary>
+    /// The result columns of a set-returning function. If empty, there is one column of type <see cref="Result"/>, named after the
+    /// function.
+    /// </summary>
     public IReadOnlyList<(string Name, SqlType Type)> Columns { get; init; } = [];
 
-    /// <summary>Makes a new, empty accumulator for each group.</summary>
+    /// <summary>Given the actual argument types, returns a factory that creates an empty accumulator for each group.</summary>
     public Func<IReadOnlyList<SqlType>, Func<Accumulator>>? BindAggregate { get; init; }
 
-    /// <summary>NULL for a NULL argument, without a call.</summary>
+    /// <summary>Whether the function is strict: any NULL argument gives NULL without a call.</summary>
     public bool IsStrict { get; init; } = true;
 
-    /// <summary>The last argument may come any number of times.</summary>
+    /// <summary>Whether the last parameter may be repeated.</summary>
     public bool IsVariadic { get; init; }
 
-    /// <summary>Arguments at the end that may be left out.</summary>
+    /// <summary>The number of trailing parameters that may be omitted.</summary>
     public int OptionalCount { get; init; }
 
     public Volatility Volatility { get; init; }

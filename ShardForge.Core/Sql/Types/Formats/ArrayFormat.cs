@@ -6,7 +6,7 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary><c>{1,NULL,"a b"}</c>, <c>{{1,2},{3,4}}</c>, <c>[0:1]={1,2}</c>.</summary>
+/// <summary>The text and binary formats of arrays, such as <c>{1,NULL,"a b"}</c>, <c>{{1,2},{3,4}}</c> and <c>[0:1]={1,2}</c>.</summary>
 internal sealed class ArrayFormat(SqlType element) : TypeFormat
 {
     private const int DimensionsMax = 6;
@@ -94,7 +94,7 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
             WriteWithLength(output, _element, each);
     }
 
-    /// <summary>As elements of arrays and fields of records are written.</summary>
+    /// <summary>Writes a value with its length prefix, as array elements and record fields are written.</summary>
     public static void WriteWithLength(IBufferWriter<byte> output, SqlType type, SqlValue value)
     {
         if (value.IsNull)
@@ -134,9 +134,9 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
             lengths[i] = ReadInt32(ref bytes);
             lowerBounds[i] = ReadInt32(ref bytes);
             count *= lengths[i];
-            // Each element takes four bytes at least: what cannot be there is not allocated.
+            // Each element takes at least four bytes. Check that before allocating, so that a false count cannot exhaust memory.
             if (lengths[i] < 0 || count > ElementsMax || count * 4 > bytes.Length + 8L * DimensionsMax)
-                throw InvalidBinary("array with more elements than bytes");
+                throw InvalidBinary("the array has too few bytes for its dimensions");
         }
 
         SqlValue[] elements = new SqlValue[count];
@@ -166,7 +166,9 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
         return value;
     }
 
-    /// <summary>Element by element, NULL above all; then by length, then by shape.</summary>
+    /// <summary>
+    /// Compares element by element, with NULL greater than any value, then by element count, and then by dimensions and bounds.
+    /// </summary>
     public override int Compare(SqlValue left, SqlValue right)
     {
         SqlValue[] first = left.Array.Elements;

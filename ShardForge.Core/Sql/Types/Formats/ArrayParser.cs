@@ -4,7 +4,7 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>Reads the text of one array.</summary>
+/// <summary>Parses an array literal.</summary>
 internal ref struct ArrayParser(string text, SqlType element, int modifier, EvaluationContext context)
 {
     private const int DimensionsMax = 6;
@@ -43,7 +43,7 @@ internal ref struct ArrayParser(string text, SqlType element, int modifier, Eval
         return new SqlArray(_element, lengths, lowerBounds, [.. _elements]);
     }
 
-    /// <summary><c>[2:3][1:2]=</c>.</summary>
+    /// <summary>Reads the optional explicit bounds, such as <c>[2:3][1:2]=</c>.</summary>
     private List<(int Lower, int Upper)> ReadBounds()
     {
         List<(int, int)> bounds = [];
@@ -74,7 +74,7 @@ internal ref struct ArrayParser(string text, SqlType element, int modifier, Eval
             : throw Malformed("\"[\" must introduce explicitly-specified array dimensions.");
     }
 
-    /// <summary>Behind an opening brace, up to and with the closing one.</summary>
+    /// <summary>Reads one nesting level, from after its opening brace through its closing brace.</summary>
     private void ReadLevel(int dimension)
     {
         if (dimension == DimensionsMax)
@@ -112,7 +112,7 @@ internal ref struct ArrayParser(string text, SqlType element, int modifier, Eval
         _dimensionCount = dimension + 1;
         StringBuilder value = new();
         bool isQuoted = false;
-        int lengthMin = 0;                                // blanks at the end belong to the value only if they were escaped
+        int lengthMin = 0;                                // trailing spaces belong to the value only if they are escaped
         while (_at < _text.Length && _text[_at] is not (',' or '}'))
         {
             char c = _text[_at++];

@@ -5,14 +5,14 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>Bit strings, kept as texts of zeros and ones.</summary>
+/// <summary>The formats of bit strings. In memory a bit string is a text of zeros and ones.</summary>
 internal sealed class BitFormat : TypeFormat
 {
-    /// <summary><c>b'101'</c> or <c>x'1F'</c>.</summary>
+    /// <summary>Parses a literal such as <c>b'101'</c> or <c>x'1F'</c>.</summary>
     public static SqlValue Parse(BitStringLiteral literal) =>
         SqlValue.From(Read(literal.Digits, literal.IsHexadecimal));
 
-    /// <summary>With or without the letter that says which digits these are.</summary>
+    /// <summary>Parses binary digits, or digits with a leading b or x for their base.</summary>
     public override SqlValue Parse(string text, EvaluationContext context)
     {
         bool isHexadecimal = text.Length > 0 && text[0] is 'x' or 'X';
@@ -37,7 +37,7 @@ internal sealed class BitFormat : TypeFormat
 
     public override string Format(SqlValue value, EvaluationContext context) => value.Text;
 
-    /// <summary><code>number of bits 4 | bits, the first one highest, and zeros up to a whole byte</code></summary>
+    /// <summary><code>number of bits 4 | the bits, most significant first, padded with zeros to a whole byte</code></summary>
     public override void Write(SqlValue value, IBufferWriter<byte> output)
     {
         string bits = value.Text;

@@ -4,7 +4,9 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>Rows of a named type. Unlike an anonymous record they can be read as well, since the types of the fields are known.</summary>
+/// <summary>
+/// The formats of a named composite type. Unlike an anonymous record it can also be parsed, because its field types are known.
+/// </summary>
 internal sealed class CompositeFormat(IReadOnlyList<TypeField> fields) : RecordFormat
 {
     private readonly SqlType[] _types = [.. fields.Select(static field => field.Type.Base)];
@@ -78,6 +80,6 @@ internal sealed class CompositeFormat(IReadOnlyList<TypeField> fields) : RecordF
             values[i] = Fit(i, ArrayFormat.ReadWithLength(ref bytes, _types[i]));
         }
 
-        return bytes.IsEmpty ? Create(values) : throw InvalidBinary("bytes behind the last field");
+        return bytes.IsEmpty ? Create(values) : throw InvalidBinary("extra bytes after the last field");
     }
 }

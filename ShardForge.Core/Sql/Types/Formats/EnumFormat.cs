@@ -4,11 +4,13 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>A label of an enum. Rows and keys hold <paramref name="Order"/>, which never changes, so a rename touches no row.</summary>
-/// <remarks><paramref name="SortOrder"/> is the same order as <c>pg_enum</c> shows it.</remarks>
+/// <summary>
+/// A label of an enum. Rows and keys store <paramref name="Order"/>, which never changes, so renaming a label rewrites no rows.
+/// </summary>
+/// <remarks><paramref name="SortOrder"/> is the equivalent value that <c>pg_enum</c> shows.</remarks>
 internal sealed record EnumLabel(long Id, string Name, long Order, float SortOrder);
 
-/// <summary>The values of one enum. <paramref name="labels"/> are in ascending order.</summary>
+/// <summary>The formats of one enum type. <paramref name="labels"/> must be in ascending order.</summary>
 internal sealed class EnumFormat(string typeName, IReadOnlyList<EnumLabel> labels) : TypeFormat
 {
     private readonly Dictionary<string, long> _orders = labels.ToDictionary(static label => label.Name, static label => label.Order);

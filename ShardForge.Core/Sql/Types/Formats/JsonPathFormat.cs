@@ -3,7 +3,7 @@ using ShardForge.Sql.Types.JsonPaths;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>Paths into JSON. Their binary form is a version and the text.</summary>
+/// <summary>The formats of jsonpath. The binary format is a version byte followed by the text.</summary>
 internal sealed class JsonPathFormat : TypeFormat
 {
     private const byte Version = 1;

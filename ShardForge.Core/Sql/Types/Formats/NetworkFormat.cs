@@ -5,7 +5,7 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>inet, and cidr, which has no bits behind its prefix and may be written without the zeros at its end.</summary>
+/// <summary>The formats of inet and cidr. A cidr has no bits set after its prefix, and its trailing zero octets may be omitted.</summary>
 internal sealed class NetworkFormat(bool isNetwork) : TypeFormat
 {
     private const byte Family4 = 2;
@@ -33,7 +33,7 @@ internal sealed class NetworkFormat(bool isNetwork) : TypeFormat
         if (octets.Length > 4 || (!isNetwork && (prefix ?? 32) / 8 > octets.Length))
             throw Invalid(text);
 
-        // A network without a prefix has that of its class, or as much as was written.
+        // Without an explicit prefix, a network gets the prefix of its address class, or a longer one that covers the octets given.
         int ofClass = octets[0] switch { >= 240 => 32, >= 224 => 8, >= 192 => 24, >= 128 => 16, _ => 8 };
         return NetworkAddress.Of([.. octets, .. new byte[4 - octets.Length]], prefix
             ?? (octets is [224] ? 4 : Math.Max(ofClass, octets.Length * 8)));

@@ -6,7 +6,7 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>real and double precision: as text the shortest digits that read back as the same number.</summary>
+/// <summary>The formats of real and double precision. The text is the shortest digit string that parses back to the same number.</summary>
 internal sealed class FloatFormat(bool isSingle) : TypeFormat
 {
     private readonly bool _isSingle = isSingle;
@@ -50,9 +50,10 @@ internal sealed class FloatFormat(bool isSingle) : TypeFormat
     public static string ToText(float value) =>
         ToText(value.ToString("E8", CultureInfo.InvariantCulture), value.ToString("R", CultureInfo.InvariantCulture), 6);
 
-    /// <summary><paramref name="scientific"/>: tells the exponent, which rounding may have raised.
-    /// <paramref name="shortest"/>: .NET finds the same digits as PostgreSQL, but writes them in another notation.
-    /// <paramref name="plainExponentEnd"/>: from this power of ten on, and below 0.0001, the exponent is written.</summary>
+    /// <summary>Converts .NET's shortest round-trip text to PostgreSQL's notation. Both choose the same digits.</summary>
+    /// <param name="scientific">The number in scientific notation, which is used to recognize NaN and infinities.</param>
+    /// <param name="shortest">The round-trip text.</param>
+    /// <param name="plainExponentEnd">The power of ten from which an exponent is written. Numbers below 0.0001 also get one.</param>
     private static string ToText(string scientific, string shortest, int plainExponentEnd)
     {
         if (!char.IsAsciiDigit(scientific[^1]))
@@ -87,7 +88,7 @@ internal sealed class FloatFormat(bool isSingle) : TypeFormat
 
     public override void Write(SqlValue value, IBufferWriter<byte> output)
     {
-        // .NET's own NaN has its sign bit set; PostgreSQL's has not.
+        // .NET's NaN has its sign bit set, and PostgreSQL's does not.
         double number = double.IsNaN(value.Float) ? Math.CopySign(double.NaN, 1) : value.Float;
         if (_isSingle)
             BinaryPrimitives.WriteSingleBigEndian(output.GetSpan(4), (float)number);
@@ -104,7 +105,7 @@ internal sealed class FloatFormat(bool isSingle) : TypeFormat
 
     public override int Compare(SqlValue left, SqlValue right) => Compare(left.Float, right.Float);
 
-    /// <summary>NaN equals itself and is above all; .NET has it below.</summary>
+    /// <summary>Compares as PostgreSQL does: NaN equals itself and is greater than every number. In .NET it is smaller.</summary>
     public static int Compare(double left, double right) => double.IsNaN(left) || double.IsNaN(right)
         ? double.IsNaN(left).CompareTo(double.IsNaN(right))
         : left.CompareTo(right);
@@ -141,7 +142,7 @@ internal sealed class NumericFormat : TypeFormat
             return;
         }
 
-        // Filled up to whole groups of four digits behind the point.
+        // Pad the fraction to whole groups of four digits.
         int groups = (number.DecimalPlaces + 3) / 4;
         string text = number.Sign == 0 ? ""
             : NumericText.DigitsOf(BigInteger.Abs(number.Digits)) + new string('0', (groups * GroupDigits) - number.DecimalPlaces);
@@ -190,13 +191,13 @@ internal sealed class NumericFormat : TypeFormat
 
         BigInteger digits = ReadGroups(bytes[8..]);
 
-        // The last digit read stands for this power of ten; the scale asks for another one.
+        // Rescale from the power of ten of the last digit group to the declared scale.
         int shift = ((weight - count + 1) * 4) + places;
         digits = shift >= 0 ? digits * SqlNumeric.PowerOfTen(shift) : digits / SqlNumeric.PowerOfTen(-shift);
         return SqlValue.From(SqlNumeric.Create(sign == NegativeSign ? -digits : digits, places));
     }
 
-    // By halves: one group after the other would take the square of their number.
+    // Divide and conquer, because appending one group at a time would take quadratic time.
     private static BigInteger ReadGroups(ReadOnlySpan<byte> groups)
     {
         const int BytesOfLongMax = 8;

@@ -3,7 +3,7 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>What regclass and its kin name.</summary>
+/// <summary>The kind of object that an OID alias type such as regclass refers to.</summary>
 internal enum NamedKind
 {
     Relation,
@@ -12,14 +12,16 @@ internal enum NamedKind
     Role,
     Collation,
 
-    /// <summary>By its name alone: <c>regproc</c>.</summary>
+    /// <summary>A function by its name alone: <c>regproc</c>.</summary>
     Function,
 
-    /// <summary>With the types of its arguments: <c>regprocedure</c>.</summary>
+    /// <summary>A function with its argument types: <c>regprocedure</c>.</summary>
     Procedure,
 }
 
-/// <summary>Numbers of objects that are read and shown as names: <c>'public.users'::regclass</c>.</summary>
+/// <summary>
+/// The formats of the OID alias types, whose values are read and shown as object names, as in <c>'public.users'::regclass</c>.
+/// </summary>
 internal sealed class ObjectNameFormat(NamedKind kind) : OidFormat(NameOf(kind))
 {
     private readonly NamedKind _kind = kind;
@@ -33,7 +35,7 @@ internal sealed class ObjectNameFormat(NamedKind kind) : OidFormat(NameOf(kind))
         _ => "reg" + kind.ToString().ToLowerInvariant(),
     };
 
-    /// <summary>A number needs no object behind it; neither does <c>-</c>, which is none.</summary>
+    /// <summary>Resolves a name to an OID. A number is accepted without a lookup, and <c>-</c> means OID 0.</summary>
     public override SqlValue Parse(string text, EvaluationContext context)
     {
         string trimmed = text.Trim();

@@ -5,7 +5,7 @@ using ShardForge.Sql.Types.Ranges;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>Ranges: <c>[1,5)</c>, <c>(,"b c"]</c>, <c>empty</c>.</summary>
+/// <summary>The formats of ranges, such as <c>[1,5)</c>, <c>(,"b c"]</c> and <c>empty</c>.</summary>
 internal sealed class RangeFormat(SqlType element) : TypeFormat
 {
     [Flags]
@@ -45,7 +45,7 @@ internal sealed class RangeFormat(SqlType element) : TypeFormat
     private static SqlException Malformed(string text, string detail) =>
         new(SqlState.InvalidText, $"malformed range literal: \"{text}\"") { Detail = detail };
 
-    /// <returns>Null: nothing stands there.</returns>
+    /// <summary>Reads a bound's text, or returns null if the bound is omitted.</summary>
     private static string? ReadBound(string whole, string text, ref int at)
     {
         StringBuilder bound = new();
@@ -92,7 +92,7 @@ internal sealed class RangeFormat(SqlType element) : TypeFormat
             ? $"\"{bound.Replace("\\", "\\\\", StringComparison.Ordinal).Replace("\"", "\"\"", StringComparison.Ordinal)}\"" : bound);
     }
 
-    /// <summary><code>flags 1 | length 4, bytes, of each bound that there is</code></summary>
+    /// <summary><code>flags 1 | length 4, bytes, for each finite bound</code></summary>
     public override void Write(SqlValue value, IBufferWriter<byte> output)
     {
         SqlRange range = value.Range;

@@ -4,7 +4,10 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>Rows as values: <c>(1,"a b",)</c>. NULL is nothing at all, an empty text a pair of quotes.</summary>
+/// <summary>
+/// The formats of anonymous records, such as <c>(1,"a b",)</c>. A NULL field is written as nothing, and an empty string as a pair of
+/// quotes.
+/// </summary>
 internal class RecordFormat : TypeFormat
 {
     public override SqlValue Parse(string text, EvaluationContext context) =>
@@ -68,7 +71,7 @@ internal class RecordFormat : TypeFormat
                 $"cannot compare dissimilar column types {first.Types[i]} and {second.Types[i]} at record column {i + 1}");
     }
 
-    /// <summary>Up to the first difference; NULL is above all else, and equal to itself.</summary>
+    /// <summary>Compares two lists up to their first difference. NULL equals NULL and is greater than any value.</summary>
     public static int CompareAll(SqlValue[] left, SqlValue[] right, Func<int, SqlType> typeOf)
     {
         for (int i = 0; i < left.Length && i < right.Length; i++)

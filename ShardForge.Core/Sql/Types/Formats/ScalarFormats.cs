@@ -10,7 +10,7 @@ internal sealed class BooleanFormat : TypeFormat
     private static readonly string[] s_true = ["true", "yes", "on", "1"];
     private static readonly string[] s_false = ["false", "no", "off", "0"];
 
-    /// <summary>Any beginning of a word will do that says which one it is.</summary>
+    /// <summary>Parses a boolean. Any unambiguous prefix of true, false, yes, no, on or off is accepted.</summary>
     public override SqlValue Parse(string text, EvaluationContext context)
     {
         string word = text.Trim(' ', '\t', '\n', '\r', '\f', '\v').ToLowerInvariant();
@@ -32,7 +32,7 @@ internal sealed class BooleanFormat : TypeFormat
     }
 }
 
-/// <summary>smallint, integer and bigint differ in their length only.</summary>
+/// <summary>The formats of smallint, integer and bigint, which differ only in length.</summary>
 internal sealed class IntegerFormat(string typeName, int byteCount) : TypeFormat
 {
     private readonly string _typeName = typeName;
@@ -81,7 +81,7 @@ internal sealed class IntegerFormat(string typeName, int byteCount) : TypeFormat
     }
 }
 
-/// <summary>Numbers of objects in the catalog. Those that are shown as names have <see cref="ObjectNameFormat"/>.</summary>
+/// <summary>The formats of object identifiers (OIDs). The types that are shown as names use <see cref="ObjectNameFormat"/>.</summary>
 internal class OidFormat(string typeName) : TypeFormat
 {
     private readonly string _typeName = typeName;
@@ -129,7 +129,7 @@ internal sealed class ByteaFormat : TypeFormat
             : throw new SqlException(SqlState.InvalidParameterValue, "invalid hexadecimal data: odd number of digits");
     }
 
-    /// <summary>The older notation: <c>\\</c> and <c>\ooo</c> with three octal digits.</summary>
+    /// <summary>Parses the older escape format, which has <c>\\</c> and octal escapes such as <c>\001</c>.</summary>
     public static SqlValue ParseEscaped(string text)
     {
         List<byte> bytes = new(text.Length);
@@ -169,7 +169,7 @@ internal sealed class ByteaFormat : TypeFormat
 
 internal sealed class UuidFormat : TypeFormat
 {
-    /// <summary>Hyphens may stand behind each group of four digits, and braces around all.</summary>
+    /// <summary>Parses a UUID. A hyphen may follow any group of four digits, and braces may enclose the whole.</summary>
     public override SqlValue Parse(string text, EvaluationContext context)
     {
         ReadOnlySpan<char> digits = text.StartsWith('{') && text.EndsWith('}') ? text.AsSpan(1, text.Length - 2) : text;
@@ -202,7 +202,7 @@ internal sealed class UuidFormat : TypeFormat
         return SqlValue.From(new Guid(bytes, bigEndian: true));
     }
 
-    /// <summary>By the bytes as written, which is also how <see cref="Guid"/> compares.</summary>
+    /// <summary>Compares the bytes in written order, which is also how <see cref="Guid"/> compares.</summary>
     public override int Compare(SqlValue left, SqlValue right) => left.Uuid.CompareTo(right.Uuid);
 
     public override int Hash(SqlValue value) => value.Uuid.GetHashCode();

@@ -6,7 +6,7 @@ using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>text and varchar.</summary>
+/// <summary>The formats of text and varchar.</summary>
 internal class TextFormat : TypeFormat
 {
     private static readonly UTF8Encoding s_strict = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
@@ -40,7 +40,7 @@ internal class TextFormat : TypeFormat
     }
 }
 
-/// <summary>char(n), whose blanks at the end count for nothing.</summary>
+/// <summary>The formats of char(n), whose trailing spaces are ignored in comparisons.</summary>
 internal sealed class PaddedTextFormat : TextFormat
 {
     public override int Compare(SqlValue left, SqlValue right) => Texts.Compare(Trim(left), Trim(right));
@@ -50,13 +50,13 @@ internal sealed class PaddedTextFormat : TextFormat
     private static ReadOnlySpan<char> Trim(SqlValue value) => value.Text.AsSpan(0, value.Text.AsSpan().LastIndexOfAnyExcept(' ') + 1);
 }
 
-/// <summary>The type of names in the catalog: text of at most 63 bytes.</summary>
+/// <summary>The formats of the catalog's name type, which is text of at most 63 bytes.</summary>
 internal sealed class NameFormat : TextFormat
 {
     public override SqlValue Parse(string text, EvaluationContext context) => SqlValue.From(Identifiers.Cut(text));
 }
 
-/// <summary>The catalog's <c>"char"</c>: a single byte.</summary>
+/// <summary>The formats of the catalog's single-byte <c>"char"</c> type.</summary>
 internal sealed class InternalCharFormat : TextFormat
 {
     public override SqlValue Parse(string text, EvaluationContext context) => SqlValue.From(text.Length > 1 ? text[..1] : text);
@@ -71,7 +71,7 @@ internal sealed class InternalCharFormat : TextFormat
     }
 }
 
-/// <summary>Kept as it was written, once it is known to be JSON.</summary>
+/// <summary>The formats of json, which is validated and then kept exactly as written.</summary>
 internal sealed class JsonFormat : TextFormat
 {
     public override bool HasOrder => false;

@@ -28,7 +28,7 @@ internal sealed class DateFormat : TypeFormat
     }
 }
 
-/// <summary>What is a count of microseconds on the wire.</summary>
+/// <summary>The base class for types whose binary format is a 64-bit count of microseconds.</summary>
 internal abstract class MicrosecondsFormat : TypeFormat
 {
     public override void Write(SqlValue value, IBufferWriter<byte> output)
@@ -102,7 +102,7 @@ internal sealed class TimeTzFormat : TypeFormat
             ? SqlValue.From(time) : throw new SqlException(SqlState.InvalidTimeZoneOffset, "time zone displacement out of range");
     }
 
-    /// <summary>By the instant; of two at the same one, the more western is greater.</summary>
+    /// <summary>Compares by UTC time. If that is equal, the value with the more western offset is greater.</summary>
     public override int Compare(SqlValue left, SqlValue right)
     {
         int order = InUtc(left.TimeWithZone).CompareTo(InUtc(right.TimeWithZone));

@@ -4,21 +4,26 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>How values of one type are read, written and ordered: as text, and in the binary form of PostgreSQL's wire protocol.</summary>
-/// <remarks>NULL never gets here. Binary forms are big-endian.</remarks>
+/// <summary>
+/// The input, output, comparison and hash functions of one type. Values have a text format and PostgreSQL's binary wire format.
+/// </summary>
+/// <remarks>These methods are never called with NULL. Binary formats are big-endian.</remarks>
 internal abstract class TypeFormat
 {
-    // Numbers that are made of two halves would share few hashes if these were only added.
+    // Simply adding the two halves of a 64-bit number would give many collisions for numbers that pack two values.
     private const int HighHalfFactor = unchecked((int)0x9E37_79B1);
 
     public abstract SqlValue Parse(string text, EvaluationContext context);
 
-    /// <summary>For the one type whose text means something else with another modifier: <c>interval '5' day</c>.</summary>
+    /// <summary>
+    /// Parses text with a type modifier. Only interval overrides this, because its modifier changes the meaning, as in <c>interval '5'
+    /// day</c>.
+    /// </summary>
     public virtual SqlValue Parse(string text, int modifier, EvaluationContext context) => Parse(text, context);
 
     public abstract string Format(SqlValue value, EvaluationContext context);
 
-    /// <summary>The same in UTF-8. Formats that clients read most write it without a string between.</summary>
+    /// <summary>Writes the text format as UTF-8. The most common types override this to avoid an intermediate string.</summary>
     public virtual void WriteText(SqlValue value, IBufferWriter<byte> output, EvaluationContext context) =>
         Encoding.UTF8.GetBytes(Format(value, context), output);
 
@@ -31,7 +36,7 @@ internal abstract class TypeFormat
 
     public virtual int Compare(SqlValue left, SqlValue right) => left.Integer.CompareTo(right.Integer);
 
-    /// <summary>Equal for values that <see cref="Compare"/> finds equal.</summary>
+    /// <summary>Returns a hash code that is equal for values that <see cref="Compare"/> finds equal.</summary>
     public virtual int Hash(SqlValue value) => unchecked((int)value.Integer + ((int)(value.Integer >> 32) * HighHalfFactor));
 
     protected static SqlException InvalidText(string typeName, string text) =>
@@ -40,7 +45,7 @@ internal abstract class TypeFormat
     protected static void CheckLength(ReadOnlySpan<byte> bytes, int length)
     {
         if (bytes.Length != length)
-            throw InvalidBinary($"{bytes.Length} bytes where {length} belong");
+            throw InvalidBinary($"expected {length} bytes, but got {bytes.Length}");
     }
 
     protected static SqlException InvalidBinary(string detail) =>

@@ -3,15 +3,17 @@ using System.Globalization;
 
 namespace ShardForge.Sql.Types.Formats;
 
-/// <summary>int2vector and oidvector, in which the catalog keeps lists of columns and types: arrays that count from 0 and are written
-/// <c>1 2 3</c>.</summary>
+/// <summary>
+/// The formats of int2vector and oidvector, the catalog's lists of columns and types. They are zero-based arrays that are written as <c>1 2
+/// 3</c>.
+/// </summary>
 internal sealed class VectorFormat(string typeName, SqlType element) : TypeFormat
 {
     private readonly string _typeName = typeName;
     private readonly SqlType _element = element;
     private readonly ArrayFormat _array = new(element);
 
-    /// <summary>Counted from 0, unlike an array.</summary>
+    /// <summary>Creates a vector. Its lower bound is 0, unlike that of an ordinary array.</summary>
     public static SqlArray Create(SqlType element, params SqlValue[] elements) => new(element, [elements.Length], [0], elements);
 
     public override SqlValue Parse(string text, EvaluationContext context)

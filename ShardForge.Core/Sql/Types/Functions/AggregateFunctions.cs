@@ -5,7 +5,9 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Chapter 9.21 of PostgreSQL's manual. Of no rows the count is zero, and everything else NULL.</summary>
+/// <summary>
+/// The aggregate functions (section 9.21 of PostgreSQL's manual). Over no rows, count returns zero and the others return NULL.
+/// </summary>
 internal static class AggregateFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -55,7 +57,7 @@ internal static class AggregateFunctions
         { Combine = IntervalMath.Add });
     }
 
-    // ---- the smallest and the greatest
+    // ---- min and max
 
     private static void AddExtremes(FunctionCatalog catalog)
     {
@@ -72,7 +74,7 @@ internal static class AggregateFunctions
         }
     }
 
-    // ---- bits and truth
+    // ---- bitwise and boolean aggregates
 
     private static void AddBits(FunctionCatalog catalog)
     {
@@ -93,7 +95,7 @@ internal static class AggregateFunctions
             static (all, count) => count == 0 ? SqlValue.Null : SqlValue.From(all))
         { Combine = combine });
 
-    // ---- all values
+    // ---- string_agg and array_agg
 
     private static void AddCollections(FunctionCatalog catalog)
     {
@@ -127,7 +129,7 @@ internal static class AggregateFunctions
     private static double AddFloat(double sum, SqlValue value, bool isSingle) =>
         NumberFunctions.Check(sum + value.Float, [SqlValue.From(sum), value], isSingle).Float;
 
-    /// <summary>Arrays of one shape become the rows of a higher one.</summary>
+    /// <summary>Stacks arrays of the same shape into an array with one more dimension.</summary>
     private static SqlArray Stack(SqlType element, List<SqlValue> arrays)
     {
         if (arrays.Exists(array => array.IsNull))
@@ -148,7 +150,7 @@ internal static class AggregateFunctions
     {
         AddJson(catalog, "agg(anyelement)", "[", "]", static (text, types, arguments, context) =>
         {
-            // Each row or array after the first begins a line.
+            // As in PostgreSQL, each record or array after the first starts on a new line.
             bool breaks = text.Length > 1 && !arguments[0].IsNull && (types[0].IsRow || types[0].IsArray);
             JsonWriter.Write(text.Append(breaks ? "\n " : ""), types[0], arguments[0], context);
         });
@@ -176,7 +178,7 @@ internal static class AggregateFunctions
     }
 }
 
-/// <summary>An accumulator of any kind of state.</summary>
+/// <summary>An accumulator that is defined by an initial state, a transition function and a final function.</summary>
 internal sealed class Fold<TState>(TState start, Fold<TState>.Step add, Func<TState, long, SqlValue> finish) : Accumulator
 {
     private readonly Step _add = add;
@@ -186,10 +188,12 @@ internal sealed class Fold<TState>(TState start, Fold<TState>.Step add, Func<TSt
 
     public delegate TState Step(TState state, ReadOnlySpan<SqlValue> arguments, EvaluationContext context);
 
-    /// <summary>False: rows whose first argument is NULL do not count.</summary>
+    /// <summary>Whether rows whose first argument is NULL are accumulated. By default they are skipped.</summary>
     public bool TakesNulls { get; init; }
 
-    /// <summary>Makes the state of the rows of two; null: there is no exact way. For states that are not changed in place.</summary>
+    /// <summary>
+    /// Combines two states, or is null if they cannot be combined exactly. Only for states that are not modified in place.
+    /// </summary>
     public Func<TState, TState, TState>? Combine { get; init; }
 
     public override bool CanAppend => Combine is not null;

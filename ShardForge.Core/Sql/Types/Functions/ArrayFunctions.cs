@@ -5,7 +5,7 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Chapter 9.19 of PostgreSQL's manual.</summary>
+/// <summary>The array functions and operators (section 9.19 of PostgreSQL's manual).</summary>
 internal static class ArrayFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -26,7 +26,10 @@ internal static class ArrayFunctions
     private static bool Contains(SqlType type, SqlArray whole, SqlArray part) =>
         Array.TrueForAll(part.Elements, IsIn(type, whole, part));
 
-    /// <summary>A test for the elements of <paramref name="wanted"/>. If they are many, the other array is hashed first.</summary>
+    /// <summary>
+    /// Returns a test for membership in <paramref name="whole"/>, which is hashed first if <paramref name="wanted"/> has many elements to
+    /// test.
+    /// </summary>
     private static Predicate<SqlValue> IsIn(SqlType type, SqlArray whole, SqlArray wanted)
     {
         const int FewMax = 32;
@@ -82,7 +85,9 @@ internal static class ArrayFunctions
             : SqlValue.Null;
     }
 
-    /// <summary><c>array_fill(7, array[3], array[2])</c>: so many elements in each dimension, which begin at the given numbers.</summary>
+    /// <summary>
+    /// Registers array_fill. In <c>array_fill(7, array[3], array[2])</c> the arrays give each dimension's length and lower bound.
+    /// </summary>
     private static void AddFill(FunctionCatalog catalog) =>
         catalog.AddBound("array_fill(anyelement, int4[], int4[]?) anyarray", static types => (arguments, _) =>
         {
@@ -113,7 +118,7 @@ internal static class ArrayFunctions
             return SqlValue.From(new SqlArray(types[0], lengths, [.. bounds.Select(static each => (int)each.Integer)], elements));
         }, isStrict: false);
 
-    // ---- joining
+    // ---- concatenation
 
     private static void AddJoining(FunctionCatalog catalog)
     {
@@ -151,7 +156,7 @@ internal static class ArrayFunctions
         ? array
         : throw new SqlException("22000", "argument must be empty or one-dimensional array");
 
-    /// <summary>An array of n dimensions may also take one of n - 1 as its next row.</summary>
+    /// <summary>Concatenates arrays. An array of n dimensions also accepts an array of n - 1 dimensions as one more slice.</summary>
     private static SqlArray Join(SqlArray left, SqlArray right)
     {
         if (left.Elements.Length == 0)
@@ -266,7 +271,7 @@ internal static class ArrayFunctions
             static (arguments, _) => arguments[0].IsNull ? [] : Split(arguments).Select(static part => new[] { part }));
     }
 
-    /// <summary>Without a separator each character is a part; parts that equal the third argument become NULL.</summary>
+    /// <summary>Splits a text. A NULL separator splits it into characters, and parts that equal the third argument become NULL.</summary>
     private static IEnumerable<SqlValue> Split(SqlValue[] arguments)
     {
         string text = arguments[0].Text;

@@ -3,13 +3,15 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary><c>to_ascii</c>: letters without their accents. PostgreSQL looks at single bytes of one of four encodings, even where the
-/// text is UTF-8.</summary>
+/// <summary>
+/// Implements <c>to_ascii</c>, which removes accents. Like PostgreSQL, it maps single bytes of one of four encodings, even if the text is
+/// UTF-8.
+/// </summary>
 internal static class AsciiText
 {
     private const char FirstMapped = '\x80';
 
-    /// <summary>For the bytes from 80 to FF.</summary>
+    /// <summary>The replacement characters for the bytes 80 to FF in each encoding.</summary>
     private static readonly Dictionary<string, string> s_letters = new(StringComparer.OrdinalIgnoreCase)
     {
         ["LATIN1"] =

@@ -3,7 +3,9 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Chapter 9.6 of PostgreSQL's manual: bit strings, which are texts of zeros and ones here.</summary>
+/// <summary>
+/// The bit string functions and operators (section 9.6 of PostgreSQL's manual). In memory a bit string is a text of zeros and ones.
+/// </summary>
 internal static class BitStrings
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -62,7 +64,7 @@ internal static class BitStrings
         }
     }
 
-    /// <summary>To the left; below 0: to the right. What falls out is lost.</summary>
+    /// <summary>Shifts left, or right if the distance is negative. Bits that are shifted out are lost.</summary>
     private static string Shift(string bits, long distance)
     {
         int count = (int)Math.Min(Math.Abs(distance), bits.Length);
@@ -85,7 +87,7 @@ internal static class BitStrings
 
     // ---- casts
 
-    /// <summary>A number in so many bits: its lowest ones, with its sign before them.</summary>
+    /// <summary>Converts an integer to a bit string of a given length: its lowest bits, sign-extended if necessary.</summary>
     public static SqlValue FromInteger(long value, int modifier)
     {
         int length = Math.Max(modifier, 1);
@@ -101,7 +103,9 @@ internal static class BitStrings
         return SqlValue.From(width == 32 ? (int)value : value);
     }
 
-    /// <summary>A cast cuts or fills with zeros at the end; bit(n) is stored with exactly n bits.</summary>
+    /// <summary>
+    /// Applies a length modifier. An explicit cast truncates or pads with zeros on the right. Otherwise a wrong length is an error.
+    /// </summary>
     public static SqlValue Fit(string bits, int length, bool isExplicit, bool isVarying)
     {
         if (bits.Length == length || (isVarying && bits.Length < length))

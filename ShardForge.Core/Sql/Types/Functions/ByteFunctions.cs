@@ -9,7 +9,7 @@ using ShardForge.Sql.Types.Patterns;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Chapter 9.5 of PostgreSQL's manual: binary strings, their hashes, and texts in other encodings.</summary>
+/// <summary>The binary string functions (section 9.5 of PostgreSQL's manual), including hashes and encoding conversions.</summary>
 internal static class ByteFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -21,7 +21,9 @@ internal static class ByteFunctions
         AddBinaryForms(catalog);
     }
 
-    /// <summary>A value as the wire carries it. Recipes for UUIDs and hashes take the bytes of numbers from there.</summary>
+    /// <summary>
+    /// Registers the send functions such as <c>int8send</c>. Common recipes for UUIDs and hashes use them to get a number's bytes.
+    /// </summary>
     private static void AddBinaryForms(FunctionCatalog catalog)
     {
         (string Name, SqlType Type)[] functions =
@@ -103,7 +105,7 @@ internal static class ByteFunctions
     private static bool IsLike(ReadOnlySpan<SqlValue> arguments) =>
         LikePattern.Matches(ToCharacters(arguments[0].Bytes), ToCharacters(arguments[1].Bytes));
 
-    /// <summary>One character a byte.</summary>
+    /// <summary>Maps each byte to one character, so that the text LIKE matcher can be used.</summary>
     private static string ToCharacters(byte[] bytes) => System.Text.Encoding.Latin1.GetString(bytes);
 
     // ---- single bytes and bits

@@ -4,7 +4,7 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary><c>= &lt;&gt; &lt; &lt;= &gt; &gt;=</c> for all pairs of types that have them.</summary>
+/// <summary>The comparison operators <c>= &lt;&gt; &lt; &lt;= &gt; &gt;=</c> for all pairs of types that support them.</summary>
 internal static class ComparisonFunctions
 {
     public static void AddTo(FunctionCatalog table)
@@ -44,7 +44,9 @@ internal static class ComparisonFunctions
         AddPolymorphic(table);
     }
 
-    /// <summary>A date is the begin of its day, and a time without a zone one of the session's clocks.</summary>
+    /// <summary>
+    /// Registers the cross-type comparisons. A date means the start of its day, and a value without a time zone is in the session's zone.
+    /// </summary>
     private static void AddTimes(FunctionCatalog table)
     {
         AddBoth(table, SqlTypes.Date, SqlTypes.Timestamp,
@@ -97,10 +99,10 @@ internal static class ComparisonFunctions
         (">", Orders.Greater), (">=", Orders.Greater | Orders.Equal),
     ];
 
-    // Without a jump: which way a comparison goes is seldom foreseeable.
+    // Branch-free, because the outcome of a comparison is hard for the CPU to predict.
     private static SqlValue Test(Orders holds, int order) => SqlValue.From((((int)holds >> (Math.Sign(order) + 1)) & 1) != 0);
 
-    // Most conditions are of these, so they get by with one call.
+    // Integer comparisons are the most common conditions, so they compare inline without a second delegate call.
     private static void AddWholeNumbers(FunctionCatalog table, SqlType left, SqlType right)
     {
         foreach ((string symbol, Orders holds) in s_symbols)

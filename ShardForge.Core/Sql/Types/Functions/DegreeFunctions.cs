@@ -1,8 +1,12 @@
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Trigonometry in degrees, exact where schools teach it to be: the sine of 30 is one half.</summary>
-/// <remarks>Two short curves are divided by their own values at 30 and 60 degrees, which makes these places exact; the rest of the circle
-/// is folded onto them. The way back does the same.</remarks>
+/// <summary>
+/// Trigonometric functions in degrees, with exact results at the well-known angles. For example, <c>sind(30)</c> is exactly 0.5.
+/// </summary>
+/// <remarks>
+/// Sine up to 30 degrees and cosine up to 60 are scaled by their computed values at those angles, which makes the end points exact. All
+/// other angles are reduced to these ranges. The inverse functions are scaled in the same way.
+/// </remarks>
 internal static class DegreeFunctions
 {
     private const double RadiansPerDegree = Math.PI / 180;
@@ -57,7 +61,9 @@ internal static class DegreeFunctions
     private static double AcosOfPositive(double value) =>
         value <= 0.5 ? 90 - (Math.Asin(value) / s_asinOfHalf * 30) : Math.Acos(value) / s_acosOfHalf * 60;
 
-    /// <returns>The angle in the first quarter, and in which half of the circle it was.</returns>
+    /// <summary>
+    /// Reduces an angle to the first quadrant, and tells whether it was in the lower half and in the left half of the circle.
+    /// </summary>
     private static (double Folded, bool IsBelow, bool IsLeft) Fold(double degrees)
     {
         degrees = Math.Abs(degrees % 360);

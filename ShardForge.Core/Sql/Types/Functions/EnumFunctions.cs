@@ -5,8 +5,9 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary><c>enum_first</c>, <c>enum_last</c> and <c>enum_range</c>. They look at the type of an argument, so NULL will do for
-/// one.</summary>
+/// <summary>
+/// Implements <c>enum_first</c>, <c>enum_last</c> and <c>enum_range</c>. They use the argument's type, so the argument may be NULL.
+/// </summary>
 internal static class EnumFunctions
 {
     public static void AddTo(FunctionCatalog catalog)

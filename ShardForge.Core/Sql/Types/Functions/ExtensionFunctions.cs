@@ -5,8 +5,7 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>The functions that CREATE EXTENSION puts into a schema: all of uuid-ossp, and the hashes and random values of
-/// pgcrypto.</summary>
+/// <summary>The functions that CREATE EXTENSION installs: all of uuid-ossp, and the hash and random functions of pgcrypto.</summary>
 internal static class ExtensionFunctions
 {
     private const int RandomBytesMax = 1_024;
@@ -42,7 +41,7 @@ internal static class ExtensionFunctions
         byte[] bytes = RandomNumberGenerator.GetBytes(16);
         BinaryPrimitives.WriteInt64BigEndian(bytes, (time << 32) | ((time >> 16) & 0xFFFF_0000) | (time >> 48));
 
-        // The multicast bit marks a node id that is random and no hardware address.
+        // The multicast bit marks the node id as random, and not a hardware address.
         bytes[10] |= 3;
         return ToUuid(bytes, 1);
     }
