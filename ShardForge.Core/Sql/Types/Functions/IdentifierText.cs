@@ -4,13 +4,15 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Names and escapes, as statements write them, inside of texts.</summary>
+/// <summary>Implements <c>parse_ident</c> and <c>unistr</c>, which parse identifiers and Unicode escapes inside text values.</summary>
 internal static class IdentifierText
 {
     private const string Blanks = " \t\n\r\f\v";
 
-    /// <summary><c>"A b".c</c> is <c>{"A b",c}</c>.
-    /// Not <paramref name="isStrict"/>: what stands behind the last name is left out.</summary>
+    /// <summary>
+    /// Splits a qualified name, so that <c>"A b".c</c> becomes <c>{"A b",c}</c>. Unless <paramref name="isStrict"/> is true, text after the
+    /// last name is ignored.
+    /// </summary>
     public static SqlArray Split(string text, bool isStrict)
     {
         List<SqlValue> names = [];
@@ -78,7 +80,9 @@ internal static class IdentifierText
         return string.Concat(text[start..at].Select(static each => char.IsAscii(each) ? char.ToLowerInvariant(each) : each));
     }
 
-    /// <summary><c>\0061</c>, <c>\+000061</c>, <c>\u0061</c>, <c>\U00000061</c> and two backslashes for one.</summary>
+    /// <summary>
+    /// Decodes the escapes <c>\0061</c>, <c>\+000061</c>, <c>\u0061</c> and <c>\U00000061</c>. Two backslashes stand for one.
+    /// </summary>
     public static string ReadEscapes(string text)
     {
         StringBuilder result = new(text.Length);
@@ -115,7 +119,7 @@ internal static class IdentifierText
         return result.Length > 0 && char.IsHighSurrogate(result[^1]) ? throw InvalidPair() : result.ToString();
     }
 
-    /// <summary>The two halves of a pair may come one by one.</summary>
+    /// <summary>Appends a code point. The two halves of a surrogate pair may come from separate escapes.</summary>
     private static void Append(StringBuilder result, int code)
     {
         bool isInPair = result.Length > 0 && char.IsHighSurrogate(result[^1]);

@@ -6,8 +6,10 @@ using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Chapter 9.16 of PostgreSQL's manual: parts, tests and changes.
-/// Type json keeps the text of what it was given, jsonb does not.</summary>
+/// <summary>
+/// The JSON operators and processing functions (section 9.16 of PostgreSQL's manual). The json type preserves its input text, and jsonb
+/// does not.
+/// </summary>
 internal static class JsonFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -20,7 +22,7 @@ internal static class JsonFunctions
         AddRows(catalog);
     }
 
-    // ---- parts of json
+    // ---- json accessors
 
     private static void AddJsonAccess(FunctionCatalog catalog)
     {
@@ -72,7 +74,7 @@ internal static class JsonFunctions
 
     private static SqlValue ToJson(string? json) => json is null ? SqlValue.Null : SqlValue.From(json);
 
-    /// <summary>A string without its quotes; null is NULL.</summary>
+    /// <summary>Converts JSON to text for <c>->></c>: a string loses its quotes, and JSON null becomes NULL.</summary>
     private static SqlValue ToText(string? json) => json switch
     {
         null or "null" => SqlValue.Null,
@@ -80,9 +82,11 @@ internal static class JsonFunctions
         _ => SqlValue.From(json),
     };
 
-    // ---- parts of jsonb
+    // ---- jsonb accessors
 
-    /// <summary>PostgreSQL keeps a single value as an array of one element, and its operators show that.</summary>
+    /// <summary>
+    /// Returns an array element. PostgreSQL stores a scalar as an array of one element, so index 0 or -1 of a scalar returns the scalar.
+    /// </summary>
     private static JsonValue? ElementAt(JsonValue json, long index) =>
         json is JsonArray array ? array.ElementAt(index) : json is not JsonObject && index is 0 or -1 ? json : null;
 
@@ -127,7 +131,7 @@ internal static class JsonFunctions
     private static SqlValue ToText(JsonValue? value) => value is null or { TypeName: "null" } ? SqlValue.Null
         : SqlValue.From(value is JsonString text ? text.Value : value.ToString());
 
-    // ---- tests
+    // ---- containment and existence
 
     private static void AddTests(FunctionCatalog catalog)
     {
@@ -156,7 +160,9 @@ internal static class JsonFunctions
         _ => false,
     };
 
-    /// <summary>An array may also contain a scalar that stands alone, but only at the top.</summary>
+    /// <summary>
+    /// Implements jsonb containment. At the top level only, an array also contains a bare scalar that is one of its elements.
+    /// </summary>
     private static bool Contains(JsonValue whole, JsonValue part, bool isTop) => (StackGuard.Descend(whole), part) switch
     {
         (JsonObject outer, JsonObject inner) => inner.Members.All(member =>
@@ -166,7 +172,9 @@ internal static class JsonFunctions
         _ => whole is not (JsonObject or JsonArray) && whole.Equals(part),
     };
 
-    /// <summary>Many scalars are looked for among sorted ones.</summary>
+    /// <summary>
+    /// Returns whether an array contains all items of another array. For many items, the scalars are first put in a sorted set.
+    /// </summary>
     private static bool ContainsAll(JsonArray whole, JsonArray part)
     {
         const int FewMax = 32;
@@ -215,7 +223,7 @@ internal static class JsonFunctions
         });
     }
 
-    /// <summary><c>jsonb_set_lax</c>: what a NULL does to the place, its last argument says.</summary>
+    /// <summary>Registers <c>jsonb_set_lax</c>, whose last argument says how a NULL replacement is treated.</summary>
     private static void AddLaxSet(FunctionCatalog catalog) => catalog.AddNullable(
         "jsonb_set_lax(jsonb_in jsonb, path text[], replacement jsonb, create_if_missing bool = true, "
         + "null_value_treatment text = use_json_null) jsonb", static (arguments, _) =>
@@ -237,7 +245,7 @@ internal static class JsonFunctions
             };
         });
 
-    /// <summary>Of type json: the rest of the text stays, without blanks.</summary>
+    /// <summary>Strips null members from a json text. The remaining values keep their text, without the white space between them.</summary>
     private static void StripNulls(StringBuilder text, string json)
     {
         StackGuard.Check();
@@ -268,7 +276,7 @@ internal static class JsonFunctions
         text.Append(isArray ? ']' : '}');
     }
 
-    /// <summary>Objects are merged; everything else becomes one array.</summary>
+    /// <summary>Implements <c>||</c>: two objects are merged, and any other operands are concatenated into one array.</summary>
     private static JsonValue Join(JsonValue left, JsonValue right) => left is JsonObject first && right is JsonObject second
         ? new JsonObject(first.Members.Concat(second.Members))
         : new JsonArray([.. ItemsOf(left), .. ItemsOf(right)]);

@@ -5,7 +5,9 @@ using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>JSON that is made of SQL values: the first half of chapter 9.16 of PostgreSQL's manual.</summary>
+/// <summary>
+/// The JSON creation functions, such as <c>to_json</c> and <c>json_build_object</c> (section 9.16 of PostgreSQL's manual).
+/// </summary>
 internal static class JsonMakers
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -55,7 +57,10 @@ internal static class JsonMakers
         }
     }
 
-    /// <summary>Keys and values: in turns, in pairs, or in two arrays.</summary>
+    /// <summary>
+    /// Implements <c>json_object</c>. Keys and values either alternate in one array, form the rows of a two-column array, or come in two
+    /// arrays.
+    /// </summary>
     private static string MakeObject(ReadOnlySpan<SqlValue> arguments)
     {
         SqlArray first = arguments[0].Array;

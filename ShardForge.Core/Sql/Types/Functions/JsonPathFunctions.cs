@@ -5,8 +5,10 @@ using ShardForge.Sql.Types.JsonPaths;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Chapter 9.16.2 of PostgreSQL's manual: what uses paths. Functions that end in <c>_tz</c> may compare times with and without a
-/// zone.</summary>
+/// <summary>
+/// The SQL/JSON path functions and operators (section 9.16.2 of PostgreSQL's manual). Only the <c>_tz</c> variants may compare times with
+/// and without a time zone.
+/// </summary>
 internal static class JsonPathFunctions
 {
     private const string Arguments = "(target jsonb, path jsonpath, vars jsonb = {}, silent bool = false)";
@@ -36,12 +38,12 @@ internal static class JsonPathFunctions
 
     private static bool IsSilent(ReadOnlySpan<SqlValue> arguments) => arguments.Length > 3 && arguments[3].Boolean;
 
-    /// <summary>A strict path is followed to its end, so that no error is missed.</summary>
+    /// <summary>Tests whether a path matches. A strict path is evaluated completely, so that no error is missed.</summary>
     private static SqlValue Exists(ReadOnlySpan<SqlValue> arguments, EvaluationContext context, bool usesZone, bool isSilent) =>
         Run(arguments, context, usesZone, isSilent, countMax: arguments[1].JsonPath.IsStrict ? int.MaxValue : 1) is (var found, false)
             ? SqlValue.From(found.Count > 0) : SqlValue.Null;
 
-    /// <returns>After a silent failure, what was found before it.</returns>
+    /// <summary>Evaluates a path. After a suppressed error, returns the items that were found before it.</summary>
     private static (List<JsonValue> Found, bool HasFailed) Run(
         ReadOnlySpan<SqlValue> arguments, EvaluationContext context, bool usesZone, bool isSilent = false, int countMax = int.MaxValue)
     {

@@ -4,7 +4,9 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Chapter 9.3 of PostgreSQL's manual, without the plain arithmetic of <see cref="NumberFunctions"/>.</summary>
+/// <summary>
+/// The mathematical functions (section 9.3 of PostgreSQL's manual). Basic arithmetic is in <see cref="NumberFunctions"/>.
+/// </summary>
 internal static class MathFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -118,7 +120,8 @@ internal static class MathFunctions
             throw SqlNumeric.Overflow();
         return SqlNumeric.Create(Product(1, Math.Max(number, 1)), 0);
 
-        // Factors of equal length are multiplied far faster than a long one with many short ones.
+        // Divide and conquer, because multiplying factors of similar length is much faster than multiplying one long number by many short
+        // ones.
         static BigInteger Product(long first, long last) =>
             first == last ? first : Product(first, (first + last) / 2) * Product(((first + last) / 2) + 1, last);
     }
@@ -225,7 +228,7 @@ internal static class MathFunctions
         }
     }
 
-    /// <summary>Of fractions, too: both are counted in units of the last decimal place of either.</summary>
+    /// <summary>Returns the greatest common divisor. Fractions are handled by scaling both numbers to the larger scale.</summary>
     private static SqlNumeric Divisor(SqlNumeric left, SqlNumeric right)
     {
         if (left.IsNaN || right.IsNaN || !left.IsFinite || !right.IsFinite)

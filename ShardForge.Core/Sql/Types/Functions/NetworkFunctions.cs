@@ -4,7 +4,7 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Operators, functions and casts of inet and cidr.</summary>
+/// <summary>The operators, functions and casts of inet and cidr.</summary>
 internal static class NetworkFunctions
 {
     public static IEnumerable<SqlCast> Casts()

@@ -3,7 +3,7 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Arithmetic of integers, floats and numerics. Nothing overflows silently.</summary>
+/// <summary>The arithmetic operators of integers, floats and numerics. Overflow is always an error.</summary>
 internal static class NumberFunctions
 {
     private static readonly SqlType[] s_integers = [SqlTypes.Int2, SqlTypes.Int4, SqlTypes.Int8];
@@ -23,7 +23,7 @@ internal static class NumberFunctions
 
     // ---- integers
 
-    /// <summary>The wider of the two types is that of the result.</summary>
+    /// <summary>Registers the operators for a pair of integer types. The result has the wider type.</summary>
     private static void AddIntegerPair(FunctionCatalog table, SqlType left, SqlType right)
     {
         SqlType result = left.Length > right.Length ? left : right;
@@ -41,7 +41,8 @@ internal static class NumberFunctions
         }
     }
 
-    // Many processors divide 32 bits three times as fast as 64. .NET throws for the smallest number % -1.
+    // Many CPUs divide 32-bit numbers three times as fast as 64-bit numbers. The divisor -1 is special because .NET throws for
+    // long.MinValue % -1.
     private static long Modulo(long dividend, long divisor) =>
         (ulong)(dividend | divisor) <= uint.MaxValue ? (uint)dividend % (uint)divisor : divisor == -1 ? 0 : dividend % divisor;
 
@@ -58,7 +59,7 @@ internal static class NumberFunctions
         table.AddOperator($"&{two}", static (arguments, _) => SqlValue.From(arguments[0].Integer & arguments[1].Integer));
         table.AddOperator($"|{two}", static (arguments, _) => SqlValue.From(arguments[0].Integer | arguments[1].Integer));
         table.AddOperator($"#{two}", static (arguments, _) => SqlValue.From(arguments[0].Integer ^ arguments[1].Integer));
-        // The distance counts modulo the width, as processors have it; smallint is shifted as an integer.
+        // As on the CPU, the shift distance is taken modulo the width. A smallint is shifted as a 32-bit integer.
         int mask = Math.Max(bits, 32) - 1;
         table.AddOperator($"<<({type.Name}, int4) {type.Name}", (arguments, _) =>
             SqlValue.From((arguments[0].Integer << (int)(arguments[1].Integer & mask)) << (64 - bits) >> (64 - bits)));
@@ -102,7 +103,10 @@ internal static class NumberFunctions
         }
     }
 
-    /// <summary>An infinity that no argument had is an overflow, a zero that none explains an underflow.</summary>
+    /// <summary>
+    /// Checks a float result. An infinite result from finite arguments is an overflow, and a zero is an underflow unless
+    /// <paramref name="mayBeZero"/> is true.
+    /// </summary>
     internal static SqlValue Check(double result, ReadOnlySpan<SqlValue> arguments, bool isSingle, bool mayBeZero = true)
     {
         if (isSingle)

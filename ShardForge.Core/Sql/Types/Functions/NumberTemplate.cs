@@ -5,9 +5,11 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary><c>to_char(n, 'FM9,999.00')</c>: the second half of chapter 9.8 of PostgreSQL's manual.</summary>
-/// <remarks>9 and 0 are places for digits; from the first 0 on they are filled with zeros. The sign stands right before the first digit,
-/// unless the template has a place for it.</remarks>
+/// <summary>Formats numbers with a template, as in <c>to_char(n, 'FM9,999.00')</c> (section 9.8 of PostgreSQL's manual).</summary>
+/// <remarks>
+/// 9 and 0 are digit positions, which are zero-padded from the first 0 on. The sign comes just before the first digit, unless the template
+/// has a position for it.
+/// </remarks>
 internal sealed class NumberTemplate
 {
     private const string EscapedQuote = "\\\"";
@@ -25,11 +27,11 @@ internal sealed class NumberTemplate
     private readonly HashSet<string> _seen = new(StringComparer.Ordinal);
     private readonly bool _isUnpadded;
     private readonly int _wholePlaces;
-    private readonly int _shift;                    // digits behind V: the number is multiplied by ten as often
-    private readonly int _firstZero = int.MaxValue; // place of the first 0 before the point
-    private readonly int _lastZero = -1;            // place of the last 0 behind it
+    private readonly int _shift;                    // digits after V, each of which multiplies the number by ten
+    private readonly int _firstZero = int.MaxValue; // position of the first 0 before the point
+    private readonly int _lastZero = -1;            // position of the last 0 after the point
     private int _fractionPlaces;
-    private bool _keepsMinus;                       // of a float that is rounded to zero
+    private bool _keepsMinus;                       // keeps the sign of a negative float that rounds to zero
 
     public NumberTemplate(string template)
     {
@@ -73,7 +75,7 @@ internal sealed class NumberTemplate
 
     public bool IsUnpadded => _isUnpadded;
 
-    /// <returns>Null: the piece may follow those before it.</returns>
+    /// <summary>Returns the error message if a pattern conflicts with an earlier pattern, and null otherwise.</summary>
     private string? DescribeClash(string piece, bool isBehindPoint)
     {
         string[] rivals = piece switch
@@ -123,7 +125,7 @@ internal sealed class NumberTemplate
         : _pieces.Contains("rn") ? FormatRoman(value).ToLowerInvariant()
         : _pieces.Contains("EEEE") ? FormatScientific(value) : FormatPlain(value);
 
-    /// <summary>Halves of a float are rounded to even, as C's library does, and no places are shown beyond its precision.</summary>
+    /// <summary>Formats a float. As in the C library, halves round to even, and no digits beyond the type's precision are shown.</summary>
     public static string Format(double value, int significantDigits, string template)
     {
         NumberTemplate parsed = new(template);
@@ -133,7 +135,7 @@ internal sealed class NumberTemplate
         parsed._fractionPlaces = Math.Clamp(significantDigits - wholeDigits, 0, parsed._fractionPlaces);
         parsed._keepsMinus = double.IsNegative(value);
         int places = parsed._fractionPlaces + parsed._shift;
-        // A half is exact in binary only where it is a multiple of a power of two.
+        // Only a value that lies exactly halfway in binary needs rounding to even.
         bool isHalf = places <= 15 && double.IsOddInteger(Math.ScaleB(value, places + 1));
         string digits = (isHalf ? Math.Round(value, places) : value).ToString($"F{places}", CultureInfo.InvariantCulture);
         return parsed.Format(NumericText.Parse(digits));
@@ -160,7 +162,7 @@ internal sealed class NumberTemplate
             (whole, fraction) = (new string('#', _wholePlaces), new string('#', _fractionPlaces));
         if (_isUnpadded)
             fraction = fraction[..Math.Clamp(_lastZero + 1, fraction.TrimEnd('0').Length, fraction.Length)];
-        // Something must be left of a zero.
+        // With FM, zero must still produce one digit.
         if (_isUnpadded && whole.Length == 0 && fraction.Length == 0 && _wholePlaces > 0)
             whole = "0";
         return Fill(whole, fraction, isNegative);
@@ -171,7 +173,7 @@ internal sealed class NumberTemplate
         int firstDigit = Math.Min(_wholePlaces - whole.Length, _firstZero);
         StringBuilder text = new();
         bool isBracketed = _pieces.Contains("PR");
-        // What stands right before the first digit.
+        // The sign or bracket to write just before the first digit.
         string pending = isBracketed ? isNegative ? "<" : _isUnpadded ? "" : " "
             : HasLeadingSign ? isNegative ? "-" : "+"
             : _pieces.Exists(piece => piece is "S" or "MI" or "SG") ? ""
@@ -229,7 +231,7 @@ internal sealed class NumberTemplate
 
     private static bool IsPlace(string piece) => piece is "9" or "0" or "." or "D";
 
-    /// <summary>S stands before a place of the whole part; else the sign follows the last digit.</summary>
+    /// <summary>Whether S comes before a digit position of the integer part. Otherwise the sign follows the last digit.</summary>
     private bool HasLeadingSign => _pieces.IndexOf("S") is >= 0 and int at && _pieces.Take(at).Count(IsPlace) < _wholePlaces;
 
     private string? FormatSign(string piece, bool isNegative) => piece switch

@@ -4,12 +4,14 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary><c>to_number</c>. Each place of the template uses up one character of the text, whether that is a digit or not.</summary>
+/// <summary>
+/// Implements <c>to_number</c>. Each digit position of the template consumes one character of the text, even if that is not a digit.
+/// </summary>
 internal sealed class NumberTemplateReader(string text, NumberTemplate template)
 {
     private readonly StringBuilder _digits = new();
     private int _at;
-    private int? _fractionDigits;       // null: before the point
+    private int? _fractionDigits;       // null until the decimal point is read
     private bool? _isNegative;
 
     private char Next => _at < text.Length ? text[_at] : '\0';
@@ -62,7 +64,7 @@ internal sealed class NumberTemplateReader(string text, NumberTemplate template)
         }
     }
 
-    /// <summary>A blank and a sign before the digit need no places of their own.</summary>
+    /// <summary>Reads one digit position. A space and a sign before the digit do not need positions of their own.</summary>
     private void ReadPlace(bool isForDigit)
     {
         _at += Next == ' ' ? 1 : 0;

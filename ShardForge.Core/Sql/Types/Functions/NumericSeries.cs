@@ -3,15 +3,19 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Roots, exponentials and logarithms of numerics, right to the last digit of the scale that PostgreSQL gives them.</summary>
-/// <remarks>Inside, numbers are integers with a fixed point some digits behind the result's last one. At least 16 digits of a result are
-/// significant, and never fewer stand behind the point than in an argument.</remarks>
+/// <summary>
+/// Square roots, exponentials, logarithms and powers of numerics, correct to the last digit of the scale that PostgreSQL chooses.
+/// </summary>
+/// <remarks>
+/// The calculations use fixed-point integers with guard digits. A result has at least 16 significant digits, and never a smaller scale than
+/// an argument.
+/// </remarks>
 internal static class NumericSeries
 {
     private const int SignificantDigits = 16;
     private const int GuardDigits = 12;
 
-    /// <summary>Of an exponential: beyond this PostgreSQL does not try, and the digits would take too long.</summary>
+    /// <summary>The largest argument of exp. PostgreSQL has the same limit, and larger results would take too long.</summary>
     private const int ArgumentMax = 6000;
 
     private const double LogOfE = 0.43429448190325182765;
@@ -25,7 +29,7 @@ internal static class NumericSeries
         return Sqrt(value, ToPlaces(SignificantDigits - ((value.LeadingDigit().Weight * 2) + 1), value.DecimalPlaces));
     }
 
-    /// <summary>Of what is finite and not negative.</summary>
+    /// <summary>Returns the square root of a finite, non-negative value with a given scale.</summary>
     public static SqlNumeric Sqrt(SqlNumeric value, int places)
     {
         BigInteger square = Shift(value.Digits, (2 * (places + 1)) - value.DecimalPlaces);
@@ -36,7 +40,7 @@ internal static class NumericSeries
     {
         if (square.IsZero)
             return square;
-        // From the root of the upper half, Newton's method needs two or three steps.
+        // Starting from the root of the upper half of the bits, Newton's method needs only two or three steps.
         int bits = (int)square.GetBitLength();
         BigInteger root = bits <= 128 ? BigInteger.One << ((bits + 1) / 2) : (Root(square >> (bits / 4 * 2)) + 1) << (bits / 4);
         while (true)
@@ -82,7 +86,7 @@ internal static class NumericSeries
         int places = ToPlaces(SignificantDigits - (WeightOfLn(value) - WeightOfLn(@base)),
             Math.Max(@base.DecimalPlaces, value.DecimalPlaces));
 
-        // The error of a small divisor counts by its square.
+        // A small divisor's error is amplified by the square of its reciprocal, so it needs extra digits.
         int digits = places + GuardDigits + 8 + (2 * Math.Max(-WeightOfLn(@base), 0));
         BigInteger divisor = LnFixed(@base, digits, cancellationToken);
         if (divisor.IsZero)
@@ -122,7 +126,7 @@ internal static class NumericSeries
         double magnitudeMax = isInt32 ? SqlNumeric.DigitsBeforePointMax : ArgumentMax * LogOfE;
         if (magnitude > magnitudeMax)
             throw SqlNumeric.Overflow();
-        // With a whole exponent of 32 bits the scale does not follow the size of the result.
+        // For a 32-bit integer exponent, the scale does not depend on the result's magnitude.
         int wanted = isInt32 ? SignificantDigits : SignificantDigits - (int)Math.Max(magnitude, -100_000);
         int places = ToPlaces(wanted, placesMin);
         if (magnitude < -places - 1)
@@ -141,7 +145,7 @@ internal static class NumericSeries
         return SqlNumeric.Create(isNegative ? -size : size, digits).Round(places);
     }
 
-    // The logarithm to base ten of the result. Close to one a double would see nothing of the base.
+    // Estimates the base-10 logarithm of the result. A base close to 1 is handled separately, because a double would lose the difference.
     private static double MagnitudeOfPower(SqlNumeric positive, SqlNumeric exponent)
     {
         const double Close = 1e-5;
@@ -150,8 +154,9 @@ internal static class NumericSeries
             ? (distance * exponent).ToDouble() * (1 - (small / 2)) * LogOfE : exponent.ToDouble() * LogTen(positive);
     }
 
-    /// <summary>By squaring, with no more digits than the result has: the exact power of a long number could keep a processor for
-    /// minutes.</summary>
+    /// <summary>
+    /// Exponentiation by squaring, truncated to the digits that the result needs. The exact power of a long number could take minutes.
+    /// </summary>
     private static SqlNumeric PowerByWhole(
         SqlNumeric @base, BigInteger exponent, int places, int magnitude, CancellationToken cancellationToken)
     {
@@ -166,7 +171,7 @@ internal static class NumericSeries
                 square = Cut((square.Digits * square.Digits, square.Places * 2), digitsMax, cancellationToken);
         }
 
-        // Places may be negative here: zeros before the point that were cut off.
+        // Places may be negative here, if digits before the decimal point were truncated.
         if (exponent.Sign < 0)
             return SqlNumeric.Create(SqlNumeric.DivideRounded(SqlNumeric.PowerOfTen((int)(result.Places + places)), result.Digits), places);
         return SqlNumeric.Create(SqlNumeric.DivideRounded(Shift(result.Digits, (int)(places + 1 - result.Places)), 10), places);
@@ -186,7 +191,7 @@ internal static class NumericSeries
         return double.IsFinite(result) ? SqlNumeric.From((long)result) : result > 0 ? SqlNumeric.Infinity : SqlNumeric.NegativeInfinity;
     }
 
-    // A short call ends in any case: the planner computes constants under a token that is cancelled already.
+    // A call with short operands always completes, because constant folding runs with a token that is already cancelled.
     private static void ThrowIfCancelled(BigInteger operand, CancellationToken cancellationToken)
     {
         const int ShortBitsMax = 2_048;
@@ -198,7 +203,7 @@ internal static class NumericSeries
 
     private static double LogTen(SqlNumeric positive) => BigInteger.Log10(positive.Digits) - positive.DecimalPlaces;
 
-    /// <summary>Power of ten of the natural logarithm, cut towards zero as PostgreSQL's estimate is.</summary>
+    /// <summary>Returns the decimal exponent of the natural logarithm, truncated towards zero like PostgreSQL's estimate.</summary>
     private static int WeightOfLn(SqlNumeric value)
     {
         SqlNumeric distance = value - SqlNumeric.From(1);
@@ -214,7 +219,10 @@ internal static class NumericSeries
     private static BigInteger Shift(BigInteger digits, int places) =>
         places >= 0 ? digits * SqlNumeric.PowerOfTen(places) : digits / SqlNumeric.PowerOfTen(-places);
 
-    /// <summary>The argument is halved until the series ends soon, and the result squared as often.</summary>
+    /// <summary>
+    /// Computes exp in fixed point. The argument is halved until the Taylor series converges quickly, and the result is squared once for
+    /// each halving.
+    /// </summary>
     private static BigInteger ExpFixed(BigInteger value, int digits, CancellationToken cancellationToken)
     {
         BigInteger one = SqlNumeric.PowerOfTen(digits);
@@ -238,7 +246,10 @@ internal static class NumericSeries
         return sum / SqlNumeric.PowerOfTen(extra);
     }
 
-    /// <summary>Roots bring the number near one, where <c>ln x = 2 atanh((x - 1) / (x + 1))</c> needs few terms.</summary>
+    /// <summary>
+    /// Computes ln in fixed point. Repeated square roots bring the number near 1, where <c>ln x = 2 atanh((x - 1) / (x + 1))</c> needs few
+    /// terms.
+    /// </summary>
     private static BigInteger LnFixed(SqlNumeric value, int digits, CancellationToken cancellationToken)
     {
         const int Roots = 8;

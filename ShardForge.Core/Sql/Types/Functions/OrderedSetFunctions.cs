@@ -4,11 +4,13 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary><c>percentile_cont(0.5) within group (order by x)</c>, <c>percentile_disc</c> and <c>mode</c>: rows come sorted, and the
-/// fractions are an argument of every one.</summary>
+/// <summary>
+/// The ordered-set aggregates <c>percentile_cont</c>, <c>percentile_disc</c> and <c>mode</c>. Rows arrive sorted, and each row's arguments
+/// include the fractions.
+/// </summary>
 internal static class OrderedSetFunctions
 {
-    /// <summary>Of sorted values, which are not empty, the one at the fraction.</summary>
+    /// <summary>Picks the value at a fraction of a sorted, non-empty list.</summary>
     private delegate SqlValue Choice(List<SqlValue> values, double fraction);
 
     public static void AddTo(FunctionCatalog catalog)
@@ -24,7 +26,7 @@ internal static class OrderedSetFunctions
             static (values, arguments, _) => With(values, arguments[0]), (values, _) => MostFrequent(types[0], values)));
     }
 
-    /// <summary>With one fraction, and with an array of them.</summary>
+    /// <summary>Registers a percentile aggregate for a single fraction and for an array of fractions.</summary>
     private static void AddPercentile(FunctionCatalog catalog, string name, string type, Choice choose)
     {
         string many = type == "anyelement" ? "anyarray" : $"{type}[]";

@@ -4,14 +4,19 @@ using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Arrays and jsonb values with one part replaced. The arguments are the old value, the new part and the subscripts.</summary>
+/// <summary>
+/// Implements assignment to an element or slice of an array or jsonb value. The arguments are the old value, the new part and the
+/// subscripts.
+/// </summary>
 internal static class PartChanges
 {
-    /// <summary>An assignment far behind the end fills the gap with NULLs.</summary>
+    /// <summary>Limits the result's size, because an assignment far beyond the end fills the gap with NULLs.</summary>
     private const int ElementsMax = 1 << 22;
     private const int DimensionsMax = 6;
 
-    /// <summary>A slice has all its lower bounds before the upper ones.</summary>
+    /// <summary>
+    /// Assigns to an element or slice. For a slice, the subscripts are all the lower bounds followed by all the upper bounds.
+    /// </summary>
     public static SqlValue SetArray(ReadOnlySpan<SqlValue> arguments, SqlType element, bool isSlice)
     {
         long[] bounds = Array.ConvertAll(SubscriptsOf(arguments), static bound => bound.Integer);
@@ -40,7 +45,7 @@ internal static class PartChanges
         return SqlValue.From(array);
     }
 
-    /// <summary>A copy that has room for the part. Only an array of one dimension can grow.</summary>
+    /// <summary>Returns a copy that is large enough for the assigned part. Only a one-dimensional array can grow.</summary>
     private static SqlArray Grow(SqlArray old, (long Lower, long Upper)[] shape, (long Lower, long Upper)[] part)
     {
         if (shape.Length != 0 && shape.Length != part.Length)
@@ -66,7 +71,9 @@ internal static class PartChanges
         return SqlValue.From(SetJson(old, path, arguments[1].IsNull ? JsonValue.Null : arguments[1].Json));
     }
 
-    /// <summary>What is missing on the way is created: an array for a number, else an object.</summary>
+    /// <summary>
+    /// Assigns at a path, and creates missing containers on the way: an array for an integer subscript, and an object otherwise.
+    /// </summary>
     private static JsonValue SetJson(JsonValue? old, string[] path, JsonValue value)
     {
         StackGuard.Check();

@@ -2,15 +2,17 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>An accumulator whose rows may be divided among several, whose states are merged afterwards.</summary>
+/// <summary>
+/// An accumulator that supports partial aggregation: its rows may be divided among several accumulators, whose states are then merged.
+/// </summary>
 internal abstract class PartialAccumulator : Accumulator
 {
-    /// <summary>Rows that counted.</summary>
+    /// <summary>The number of rows that were accumulated.</summary>
     public long Count { get; protected set; }
 
     public virtual SqlType PartialType => SqlTypes.Numeric;
 
-    /// <summary>The rest of its state.</summary>
+    /// <summary>The partial state other than the count.</summary>
     public virtual SqlValue Partial => SqlValue.Null;
 
     public override bool CanAppend => true;
@@ -20,7 +22,7 @@ internal abstract class PartialAccumulator : Accumulator
     public override void Append(Accumulator later) => Merge(((PartialAccumulator)later).Count, ((PartialAccumulator)later).Partial);
 }
 
-/// <summary><c>count(*)</c> and <c>count(value)</c>.</summary>
+/// <summary>The accumulator of <c>count(*)</c> and <c>count(value)</c>.</summary>
 internal sealed class RowCount : PartialAccumulator
 {
     public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context) =>
@@ -33,11 +35,14 @@ internal sealed class RowCount : PartialAccumulator
     public override SqlValue GetResult() => SqlValue.From(Count);
 }
 
-/// <summary>An exact sum of integers or numerics. <paramref name="finish"/>: gets sum and count, where there was a value.</summary>
+/// <summary>
+/// An exact sum of integers or numerics, for sum and avg. <paramref name="finish"/> gets the sum and the count if there was at least one
+/// value.
+/// </summary>
 internal sealed class ExactSum(bool isOfIntegers, Func<SqlNumeric, long, SqlValue> finish) : PartialAccumulator
 {
     private SqlNumeric _sum = SqlNumeric.Zero;
-    private SqlValue _small = SqlValue.From(SqlNumeric.Zero);       // of the last values; goes to the sum before it needs an allocation
+    private SqlValue _small = SqlValue.From(SqlNumeric.Zero);       // recent values; moved to _sum before it would allocate
     private long _integers;                                         // the same for integers
 
     public override SqlValue Partial => SqlValue.From(_sum + (isOfIntegers ? SqlNumeric.From(_integers) : _small.Numeric));
@@ -71,8 +76,8 @@ internal sealed class ExactSum(bool isOfIntegers, Func<SqlNumeric, long, SqlValu
     public override SqlValue GetResult() => Count == 0 ? SqlValue.Null : finish(Partial.Numeric, Count);
 }
 
-/// <summary><c>min</c> with a sign of -1, <c>max</c> with 1.</summary>
-/// <remarks>Of equal values that look different, as 1.0 and 1.00, the last one stays; of <c>char(n)</c> the first.</remarks>
+/// <summary>The accumulator of <c>min</c> (sign -1) and <c>max</c> (sign 1).</summary>
+/// <remarks>Among equal values that look different, such as 1.0 and 1.00, the last is kept. For <c>char(n)</c> the first is kept.</remarks>
 internal sealed class Extreme(SqlType type, int sign) : PartialAccumulator
 {
     private SqlValue _best;

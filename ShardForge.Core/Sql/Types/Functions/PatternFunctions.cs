@@ -6,7 +6,7 @@ using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>LIKE, SIMILAR TO and regular expressions: chapter 9.7 of PostgreSQL's manual.</summary>
+/// <summary>Pattern matching with LIKE, SIMILAR TO and regular expressions (section 9.7 of PostgreSQL's manual).</summary>
 internal static class PatternFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -46,7 +46,7 @@ internal static class PatternFunctions
 
     private static SqlValue ValueOf(PatternMatch match, int group) => match.TextOf(group) is { } text ? SqlValue.From(text) : SqlValue.Null;
 
-    /// <summary>Of the pattern in the second argument, in the text of the first.</summary>
+    /// <summary>Returns the matches of the second argument's pattern in the first argument's text.</summary>
     private static IEnumerable<PatternMatch> Find(ReadOnlySpan<SqlValue> arguments, string flags, int start, EvaluationContext context) =>
         RegularExpression.Compile(arguments[1].Text, flags).Matches(arguments[0].Text, start, context.GetCancellation());
 
@@ -86,7 +86,7 @@ internal static class PatternFunctions
     private static SqlException InvalidValue(string parameter, long value) =>
         new(SqlState.InvalidParameterValue, $"invalid value for parameter \"{parameter}\": {value}");
 
-    /// <returns>Where the search begins, in the units of .NET.</returns>
+    /// <summary>Converts the one-based start argument from characters to a UTF-16 index.</summary>
     private static int StartOf(ReadOnlySpan<SqlValue> arguments, int index)
     {
         long start = index < arguments.Length ? arguments[index].Integer : 1;
@@ -96,7 +96,10 @@ internal static class PatternFunctions
         return start - 1 > Texts.CountCharacters(text) ? int.MaxValue : Texts.IndexOfCharacter(text, (int)start - 1);
     }
 
-    /// <summary>Arguments: text, pattern, start, number of the match …, flags, number of the group.</summary>
+    /// <summary>
+    /// Finds a group's span for regexp_substr and regexp_instr. The arguments are text, pattern, start, match number, …, flags and group
+    /// number.
+    /// </summary>
     private static (int Start, int End)? FindGroup(ReadOnlySpan<SqlValue> arguments, int flagsAt, EvaluationContext context)
     {
         int start = StartOf(arguments, 2);
@@ -110,7 +113,7 @@ internal static class PatternFunctions
         return match?.Groups.ElementAtOrDefault(match.Groups.Length == 1 && groupNumber == 1 ? 0 : (int)groupNumber);
     }
 
-    /// <summary>What the brackets hold, or all of it.</summary>
+    /// <summary>Returns the captured groups as an array, or the whole match if the pattern has no groups.</summary>
     private static SqlValue GroupsOf(PatternMatch match) => SqlValue.From(SqlArray.Of(SqlTypes.Text, match.Groups.Length == 1
         ? [ValueOf(match, 0)] : [.. Enumerable.Range(1, match.Groups.Length - 1).Select(group => ValueOf(match, group))]));
 
@@ -139,7 +142,7 @@ internal static class PatternFunctions
         });
     }
 
-    /// <summary><paramref name="number"/>: of the match that is replaced; 0: all of them.</summary>
+    /// <summary>Replaces the match with the one-based <paramref name="number"/>, or all matches if it is 0.</summary>
     private static SqlValue Replace(ReadOnlySpan<SqlValue> arguments, int start, long number, string flags, EvaluationContext context)
     {
         string text = arguments[0].Text;
@@ -160,7 +163,7 @@ internal static class PatternFunctions
         return SqlValue.From(result.Append(text, copied, text.Length - copied).ToString());
     }
 
-    // ---- parts between matches
+    // ---- splitting
 
     private static void AddSplits(FunctionCatalog catalog)
     {
@@ -170,7 +173,7 @@ internal static class PatternFunctions
             Split(arguments, context).Select(part => new[] { SqlValue.From(part) }));
     }
 
-    /// <summary>An empty match at the begin, at the end or behind another match splits nothing.</summary>
+    /// <summary>Splits at matches. An empty match at the start, at the end or directly after another match is ignored.</summary>
     private static List<string> Split(ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
     {
         string text = arguments[0].Text;

@@ -4,7 +4,7 @@ using ShardForge.Sql.Types.Ranges;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Chapter 9.20 of PostgreSQL's manual: ranges.</summary>
+/// <summary>The range functions and operators (section 9.20 of PostgreSQL's manual).</summary>
 internal static class RangeFunctions
 {
     private delegate bool Test(SqlRange left, SqlRange right, SqlType element);

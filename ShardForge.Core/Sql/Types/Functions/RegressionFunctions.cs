@@ -2,10 +2,13 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Correlations and straight lines through points: <c>corr(y, x)</c>, <c>regr_slope(y, x)</c> and their kin.</summary>
+/// <summary>The correlation and linear regression aggregates, such as <c>corr(y, x)</c> and <c>regr_slope(y, x)</c>.</summary>
 internal static class RegressionFunctions
 {
-    /// <summary>By Youngs and Cramer: sums, and sums of squared distances from the mean, which lose no digits to large squares.</summary>
+    /// <summary>
+    /// The state of the Youngs-Cramer algorithm: sums, and sums of squared deviations from the mean, which avoid the precision loss of
+    /// large squares.
+    /// </summary>
     private readonly record struct Moments(double Count, double X, double Y, double Xx, double Yy, double Xy);
 
     public static void AddTo(FunctionCatalog catalog)
@@ -31,7 +34,7 @@ internal static class RegressionFunctions
             static (sums, _) => SqlValue.From((long)sums.Count)));
     }
 
-    /// <summary>A point that lacks one of its numbers does not count.</summary>
+    /// <summary>Adds a point, unless one of its coordinates is NULL.</summary>
     private static Moments Add(Moments sums, ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
     {
         if (arguments[1].IsNull)
@@ -42,7 +45,7 @@ internal static class RegressionFunctions
         double sumY = sums.Y + y;
         if (sums.Count == 0)
         {
-            // An infinity or NaN makes all that follows from it NaN.
+            // An infinite or NaN input makes every sum that depends on it NaN.
             double ofX = double.IsFinite(x) ? 0 : double.NaN;
             double ofY = double.IsFinite(y) ? 0 : double.NaN;
             return new Moments(count, sumX, sumY, ofX, ofY, ofX + ofY);

@@ -4,8 +4,10 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Functions that make rows of nothing but their arguments: series and elements of arrays. Also the signatures of window
-/// functions.</summary>
+/// <summary>
+/// The set-returning functions <c>generate_series</c>, <c>generate_subscripts</c> and <c>unnest</c>. Also registers the signatures of the
+/// window functions.
+/// </summary>
 internal static class SetFunctions
 {
     public static void AddTo(FunctionCatalog catalog)

@@ -4,7 +4,9 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>SHA-224 (FIPS 180-4, section 6.3), which .NET does not have: SHA-256 from another start, cut to 28 bytes.</summary>
+/// <summary>
+/// SHA-224 (FIPS 180-4, section 6.3), which .NET lacks. It is SHA-256 with different initial values, truncated to 28 bytes.
+/// </summary>
 internal static class Sha224
 {
     private const int BlockBytes = 64;
@@ -13,7 +15,7 @@ internal static class Sha224
     private static readonly uint[] s_start =
         [0xC1059ED8, 0x367CD507, 0x3070DD17, 0xF70E5939, 0xFFC00B31, 0x68581511, 0x64F98FA7, 0xBEFA4FA4];
 
-    /// <summary>The first 32 bits behind the point of the cube roots of the first 64 primes.</summary>
+    /// <summary>The round constants: the first 32 fractional bits of the cube roots of the first 64 primes.</summary>
     private static readonly uint[] s_rounds = CreateRounds();
 
     private static uint[] CreateRounds()
@@ -32,7 +34,7 @@ internal static class Sha224
         return rounds;
     }
 
-    /// <summary>By whole numbers, since a double has too few bits: the root of n · 2^96 is that of n · 2^32.</summary>
+    /// <summary>Uses integers, because a double has too few bits. The cube root of n · 2^96 is the cube root of n times 2^32.</summary>
     private static uint FractionOfCubeRoot(int number)
     {
         BigInteger target = new BigInteger(number) << 96;
@@ -49,7 +51,7 @@ internal static class Sha224
 
     public static byte[] HashData(ReadOnlySpan<byte> data)
     {
-        // A one, zeros, and the length in bits at the end of the last block.
+        // The padding is a one bit, then zeros, and the message length in bits at the end of the last block.
         int paddedLength = ((data.Length + 8) / BlockBytes + 1) * BlockBytes;
         byte[] padded = new byte[paddedLength];
         data.CopyTo(padded);

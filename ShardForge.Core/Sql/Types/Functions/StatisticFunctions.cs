@@ -2,12 +2,14 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Variances and deviations.</summary>
+/// <summary>The variance and standard deviation aggregates.</summary>
 internal static class StatisticFunctions
 {
     private readonly record struct Moments(SqlNumeric Sum, SqlNumeric Squares);
 
-    /// <summary>By Youngs and Cramer: the sum of squared distances from the mean, without the squares of large numbers.</summary>
+    /// <summary>
+    /// The state of the Youngs-Cramer algorithm, which sums squared deviations from the mean and so avoids squaring large numbers.
+    /// </summary>
     private readonly record struct FloatMoments(double Count, double Sum, double Distances);
 
     public static void AddTo(FunctionCatalog catalog)

@@ -7,7 +7,9 @@ using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Chapter 9.4 of PostgreSQL's manual: strings. Characters are code points, counted from 1.</summary>
+/// <summary>
+/// The string functions and operators (section 9.4 of PostgreSQL's manual). Positions are one-based and count code points.
+/// </summary>
 internal static class TextFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -28,7 +30,7 @@ internal static class TextFunctions
     private static void AddCount(FunctionCatalog catalog, string signature, Func<string, int> function) =>
         catalog.Add(signature, (arguments, _) => SqlValue.From((long)function(arguments[0].Text)));
 
-    // ---- joining
+    // ---- concatenation
 
     private static void AddConcatenation(FunctionCatalog catalog)
     {
@@ -51,11 +53,13 @@ internal static class TextFunctions
             static (arguments, context) => SqlValue.From(TextTemplate.Fill([SqlTypes.Text], arguments, context)));
     }
 
-    /// <summary>As a cast writes it: a boolean is <c>true</c> there and <c>t</c> elsewhere.</summary>
+    /// <summary>
+    /// Converts a value as a cast to text does. The cast writes a boolean as <c>true</c>, but its output function writes <c>t</c>.
+    /// </summary>
     private static string CastToText(SqlType type, SqlValue value, EvaluationContext context) =>
         type == SqlTypes.Boolean ? value.Boolean ? "true" : "false" : type.Format.Format(value, context);
 
-    /// <summary>NULLs are left out.</summary>
+    /// <summary>Returns the text of each argument that is not NULL.</summary>
     private static List<string> Present(IReadOnlyList<SqlType> types, ReadOnlySpan<SqlValue> arguments, int first,
         EvaluationContext context)
     {
@@ -69,7 +73,7 @@ internal static class TextFunctions
         return present;
     }
 
-    // ---- lengths and places
+    // ---- lengths and positions
 
     private static void AddLengths(FunctionCatalog catalog)
     {
@@ -97,7 +101,7 @@ internal static class TextFunctions
         return index < 0 ? 0 : Texts.CountCharacters(text.AsSpan(0, index)) + 1;
     }
 
-    // ---- parts
+    // ---- substrings
 
     private static void AddParts(FunctionCatalog catalog)
     {
@@ -125,7 +129,7 @@ internal static class TextFunctions
         return text[Texts.IndexOfCharacter(text, first)..Texts.IndexOfCharacter(text, end)];
     }
 
-    /// <summary>A negative count: all but so many at the other end.</summary>
+    /// <summary>Returns the first characters. A negative count returns all but that many of the last characters.</summary>
     private static string Left(string text, long count) =>
         text[..Texts.IndexOfCharacter(text, (int)Math.Clamp(count >= 0 ? count : Texts.CountCharacters(text) + count, 0, text.Length))];
 
@@ -147,7 +151,7 @@ internal static class TextFunctions
         return Substring(text, 1, start - 1) + replacement + Substring(text, start + length, long.MaxValue);
     }
 
-    // ---- ends
+    // ---- trimming and padding
 
     private static void AddTrimming(FunctionCatalog catalog)
     {
@@ -184,7 +188,7 @@ internal static class TextFunctions
         }
     }
 
-    /// <summary>Cuts what is too long, at its end in both cases.</summary>
+    /// <summary>Implements lpad and rpad. Both truncate a text that is too long on the right.</summary>
     private static string Pad(ReadOnlySpan<SqlValue> arguments, bool atStart)
     {
         string text = arguments[0].Text;
@@ -261,7 +265,9 @@ internal static class TextFunctions
         }
     });
 
-    /// <summary>Characters without a counterpart vanish.</summary>
+    /// <summary>
+    /// Implements translate. A character of <paramref name="from"/> with no counterpart in <paramref name="to"/> is removed.
+    /// </summary>
     private static string Translate(string text, string from, string to)
     {
         Dictionary<Rune, int> places = [];

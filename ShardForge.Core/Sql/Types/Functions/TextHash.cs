@@ -3,14 +3,16 @@ using System.Numerics;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>What <c>hashtext</c> gives, by which applications make keys of advisory locks: Bob Jenkins' lookup3, as PostgreSQL starts and
-/// ends it on a little-endian machine.</summary>
+/// <summary>
+/// Implements <c>hashtext</c>, which applications use to derive advisory lock keys. This is Bob Jenkins' lookup3, initialized and finalized
+/// as PostgreSQL does on a little-endian machine.
+/// </summary>
 internal static class TextHash
 {
     private const int BlockBytes = 12;
     private const uint Start = 0x9E3779B9 + 3_923_095;
 
-    /// <returns>The low half is the hash of 32 bits.</returns>
+    /// <summary>Returns the 64-bit hash. Its low half is the 32-bit hash.</summary>
     public static long Of(ReadOnlySpan<byte> bytes, long seed)
     {
         Span<uint> state = stackalloc uint[3];

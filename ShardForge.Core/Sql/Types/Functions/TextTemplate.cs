@@ -4,7 +4,7 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary><c>format('%s, %2$I = %-10L', …)</c>.</summary>
+/// <summary>Implements the <c>format</c> function, as in <c>format('%s, %2$I = %-10L', …)</c>.</summary>
 internal static class TextTemplate
 {
     public static string Fill(IReadOnlyList<SqlType> types, ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
@@ -51,7 +51,7 @@ internal static class TextTemplate
         return result.ToString();
     }
 
-    /// <summary><c>2$</c>.</summary>
+    /// <summary>Reads an optional argument position such as <c>2$</c>.</summary>
     private static int? ReadPosition(string template, ref int at)
     {
         int end = at;
@@ -66,7 +66,7 @@ internal static class TextTemplate
             : throw new SqlException(SqlState.InvalidParameterValue, "format specifies argument 0, but arguments are numbered from 1");
     }
 
-    /// <summary>Digits, or a star that takes the width from the next argument.</summary>
+    /// <summary>Reads an optional width: digits, or a star that takes the width from an argument.</summary>
     private static int ReadWidth(string template, ref int at, ReadOnlySpan<SqlValue> arguments, ref int index)
     {
         if (at < template.Length && template[at] == '*')

@@ -5,14 +5,14 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>EXTRACT, <c>date_part</c> and <c>date_trunc</c>: one part of a date, or all but the smaller ones.</summary>
+/// <summary>Implements EXTRACT, <c>date_part</c>, <c>date_trunc</c> and <c>date_bin</c>.</summary>
 internal static class TimeFields
 {
     public const long SecondsFrom1970To2000 = 946_684_800;
 
     private const long JulianDayOf2000 = 2_451_545;
 
-    /// <summary>Short forms and plurals that PostgreSQL takes as well.</summary>
+    /// <summary>Maps the abbreviations and plurals that PostgreSQL accepts to the field names.</summary>
     private static readonly Dictionary<string, string> s_synonyms = new(StringComparer.Ordinal)
     {
         ["microseconds"] = "microseconds",
@@ -96,7 +96,7 @@ internal static class TimeFields
         FunctionBody body = (arguments, context) => Extract(arguments[0].Text, arguments[1], type, extract, context);
         Volatility volatility = type == SqlTypes.TimestampTz ? Volatility.Stable : Volatility.Immutable;
         catalog.Add($"extract(text, {type.Name}) numeric", body, volatility);
-        // Only EXTRACT knows dates: date_part takes them for timestamps.
+        // Only EXTRACT has a variant for dates. date_part casts a date to a timestamp.
         if (type == SqlTypes.Date)
         {
             body = static (arguments, context) =>
@@ -128,7 +128,9 @@ internal static class TimeFields
 
     private static SqlNumeric Seconds(Int128 microseconds) => SqlNumeric.Create((BigInteger)microseconds, 6);
 
-    /// <summary>What grows without end is infinite; of the others nothing is known, which NaN stands for here.</summary>
+    /// <summary>
+    /// Extracts a field of an infinite value. Monotonic fields are infinite, and the others are NaN here, which the caller turns into NULL.
+    /// </summary>
     private static SqlNumeric? OfInfinity(string field, bool isPositive)
     {
         if (field is "year" or "decade" or "century" or "millennium" or "julian" or "isoyear" or "epoch")
@@ -192,7 +194,7 @@ internal static class TimeFields
         _ => null,
     };
 
-    /// <summary>For the seconds in it, a year has 365.25 days.</summary>
+    /// <summary>Extracts a field of an interval. For epoch, a year has 365.25 days and a month has 30.</summary>
     private static SqlNumeric? OfInterval(string field, SqlInterval value) => field switch
     {
         "year" => SqlNumeric.From(value.Months / 12),
@@ -259,7 +261,7 @@ internal static class TimeFields
         return Calendar.ToTimestamp(begin, 0);
     }
 
-    /// <summary>In microseconds, of what is smaller than a day; else 0.</summary>
+    /// <summary>Returns the length in microseconds of a unit smaller than a day, or 0 for any other field.</summary>
     private static long UnitOf(string field) => field switch
     {
         "microseconds" => 1,

@@ -4,8 +4,10 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>Chapter 9.9 of PostgreSQL's manual: arithmetic with dates, and the session's clocks. Parts of dates:
-/// <see cref="TimeFields"/>.</summary>
+/// <summary>
+/// The date and time functions and operators (section 9.9 of PostgreSQL's manual). For EXTRACT and <c>date_trunc</c>, see
+/// <see cref="TimeFields"/>.
+/// </summary>
 internal static class TimeFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -143,14 +145,14 @@ internal static class TimeFunctions
             static (arguments, _) => Turn(arguments[0].TimeWithZone, -arguments[1].Interval.Microseconds));
     }
 
-    /// <summary>A clock goes on at midnight.</summary>
+    /// <summary>Adds microseconds to a time of day, wrapping around at midnight.</summary>
     public static SqlValue Turn(long time, long microseconds) =>
         SqlValue.From(Calendar.Modulo(time + (microseconds % Calendar.MicrosecondsPerDay), Calendar.MicrosecondsPerDay));
 
     private static SqlValue Turn(TimeWithZone time, long microseconds) =>
         SqlValue.From(time with { Microseconds = Turn(time.Microseconds, microseconds).Integer });
 
-    // ---- clocks
+    // ---- current time
 
     private static void AddClocks(FunctionCatalog catalog)
     {
@@ -165,7 +167,7 @@ internal static class TimeFunctions
         catalog.Add("to_timestamp(float8) timestamptz", static (arguments, _) => FromUnixTime(arguments[0].Float));
     }
 
-    /// <summary>Microseconds since 2000-01-01 UTC.</summary>
+    /// <summary>Converts a time to microseconds since 2000-01-01 UTC.</summary>
     public static long ToTimestamp(DateTimeOffset time) =>
         (time.UtcTicks - new DateTime(2000, 1, 1, 0, 0, 0, DateTimeKind.Utc).Ticks) / TimeSpan.TicksPerMicrosecond;
 
@@ -181,7 +183,7 @@ internal static class TimeFunctions
             : throw new SqlException(SqlState.DateTimeOverflow, $"timestamp out of range: \"{Formats.FloatFormat.ToText(seconds)}\"");
     }
 
-    // ---- made of numbers
+    // ---- constructors
 
     private static void AddMakers(FunctionCatalog catalog)
     {
@@ -224,7 +226,7 @@ internal static class TimeFunctions
                 $"time field value out of range: {hour}:{minute:D2}:{Formats.FloatFormat.ToText(second).PadLeft(2, '0')}");
     }
 
-    /// <summary>Years, months, weeks, days, hours, minutes, seconds.</summary>
+    /// <summary>Implements make_interval. The arguments are years, months, weeks, days, hours, minutes and seconds.</summary>
     private static SqlValue MakeInterval(ReadOnlySpan<SqlValue> arguments)
     {
         Span<long> parts = stackalloc long[6];
@@ -241,7 +243,9 @@ internal static class TimeFunctions
 
     // ---- zones
 
-    /// <summary>AT TIME ZONE turns a time on some clock into an instant, and an instant into what a clock shows.</summary>
+    /// <summary>
+    /// Registers AT TIME ZONE, which converts a local time in a zone to an instant, or an instant to the zone's local time.
+    /// </summary>
     private static void AddZones(FunctionCatalog catalog)
     {
         catalog.Add("timezone(text, timestamp) timestamptz",

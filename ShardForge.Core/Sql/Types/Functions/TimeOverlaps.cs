@@ -3,7 +3,10 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>OVERLAPS of half-open spans, whose ends may come in either order. An end that is NULL need not leave the answer open.</summary>
+/// <summary>
+/// Implements OVERLAPS for half-open periods whose end points may be in either order. A NULL end point does not always make the result
+/// NULL.
+/// </summary>
 internal static class TimeOverlaps
 {
     public static void AddTo(FunctionCatalog catalog)

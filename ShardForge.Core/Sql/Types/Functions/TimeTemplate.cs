@@ -6,9 +6,13 @@ using Calendar = ShardForge.Sql.Types.Times.Calendar;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary><c>to_char(t, 'YYYY-MM-DD HH24:MI')</c> and the way back: chapter 9.8 of PostgreSQL's manual.</summary>
-/// <remarks>A template is a row of pieces, each the longest that fits; everything else, and what stands in double quotes, is
-/// text.</remarks>
+/// <summary>
+/// Parses date and time templates and formats with them, as in <c>to_char(t, 'YYYY-MM-DD HH24:MI')</c> (section 9.8 of PostgreSQL's
+/// manual).
+/// </summary>
+/// <remarks>
+/// A template is a sequence of patterns, matched longest first. Any other character, and anything in double quotes, is literal text.
+/// </remarks>
 internal static class TimeTemplate
 {
     private const int RecentMax = 32, RecentCharactersMax = 128;
@@ -20,7 +24,7 @@ internal static class TimeTemplate
 
     public static readonly string[] Romans = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
 
-    /// <summary>Longer ones first. Where upper and lower case give different texts, all three forms are listed.</summary>
+    /// <summary>The template patterns, longest first. If a pattern's case affects the output, each of its forms is listed.</summary>
     private static readonly string[] s_pieces =
     [
         "Y,YYY", "SSSSS", "MONTH", "Month", "month", "A.M.", "P.M.", "a.m.", "p.m.", "A.D.", "B.C.", "a.d.", "b.c.",
@@ -30,7 +34,7 @@ internal static class TimeTemplate
         "PM", "RM", "SS", "TZ", "US", "WW", "YY", "ad", "am", "bc", "pm", "rm", "tz", "D", "I", "J", "Q", "W", "Y",
     ];
 
-    // A statement gives the same few for all its rows. Whichever thread comes last leaves its own.
+    // A small cache, because a statement uses the same few templates for all its rows. If threads race, the last write wins.
     private static readonly Recent?[] s_recent = new Recent?[RecentMax];
 
     private sealed record Recent(string Template, IReadOnlyList<Piece> Pieces);
@@ -86,7 +90,7 @@ internal static class TimeTemplate
         return pieces;
     }
 
-    /// <summary>From a double quote to behind the next one that has no backslash before it.</summary>
+    /// <summary>Reads a double-quoted literal, and advances past its closing quote. A backslash escapes the next character.</summary>
     public static string ReadQuoted(string template, ref int at)
     {
         StringBuilder text = new();
@@ -100,7 +104,7 @@ internal static class TimeTemplate
     {
         foreach (string piece in s_pieces)
         {
-            // Pieces that give numbers may be all in lower case too.
+            // Numeric patterns may also be written entirely in lower case.
             if (rest.StartsWith(piece) || (rest.StartsWith(piece, StringComparison.OrdinalIgnoreCase)
                 && !rest[..piece.Length].ContainsAnyInRange('A', 'Z') && !s_pieces.Contains(piece.ToLowerInvariant())))
                 return piece;
@@ -111,7 +115,7 @@ internal static class TimeTemplate
 
     // ---- to text
 
-    /// <summary>Null for <paramref name="zone"/>: the timestamp has none.</summary>
+    /// <summary>Formats a timestamp. <paramref name="zone"/> is null for a timestamp without time zone.</summary>
     public static string Format(long timestamp, SqlTimeZone? zone, string template)
     {
         int offset = zone?.OffsetAt(timestamp) ?? 0;
@@ -133,7 +137,7 @@ internal static class TimeTemplate
         return text.ToString();
     }
 
-    /// <summary>Of an interval: hours go on beyond 24, and there are no names of days and months.</summary>
+    /// <summary>Formats an interval. Hours may exceed 24, and day and month names are not allowed.</summary>
     public static string Format(SqlInterval interval, string template)
     {
         StringBuilder text = new(template.Length + 16);
@@ -266,7 +270,7 @@ internal static class TimeTemplate
             name = name.ToLowerInvariant();
         else if (char.IsAsciiLetterUpper(piece.Name[1]))
             name = name.ToUpperInvariant();
-        // Full names are as wide as the longest one: September, Wednesday.
+        // Full names are padded to the longest, September or Wednesday.
         return piece.IsUnpadded || name.Length == 3 && piece.Name.Length <= 3 && piece.Name is not ("DAY" or "Day" or "day")
             ? name
             : name.PadRight(9);
@@ -306,7 +310,7 @@ internal static class TimeTemplate
 
     // ---- from text
 
-    /// <summary>The parts of the template say which type it is.</summary>
+    /// <summary>Parses text for jsonpath's datetime method. The template's fields determine the result's type.</summary>
     public static (SqlType Type, SqlValue Value, int SecondsEast) ParseAny(string text, string template)
     {
         string[] names =

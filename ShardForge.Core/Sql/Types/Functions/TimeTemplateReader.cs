@@ -6,8 +6,9 @@ using Piece = ShardForge.Sql.Types.Functions.TimeTemplate.Piece;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary><c>to_timestamp</c> and <c>to_date</c>. What the template does not mention is the first of its kind: 1 January of 1 BC,
-/// midnight.</summary>
+/// <summary>
+/// Implements <c>to_timestamp</c> and <c>to_date</c>. Fields that the template omits default to midnight on 1 January, 1 BC.
+/// </summary>
 internal sealed class TimeTemplateReader
 {
     private const long JulianDayOf2000 = 2_451_545;
@@ -16,7 +17,7 @@ internal sealed class TimeTemplateReader
     private readonly string _text;
     private int _at;
 
-    // Blanks of the text that were passed, less separators of the template that the text did not have.
+    // The number of spaces skipped in the text, minus the template separators that the text lacked.
     private int _skipped;
     private int _fractionDigits = 6;
     private bool _hasShortYear;
@@ -37,7 +38,7 @@ internal sealed class TimeTemplateReader
                 continue;
             }
 
-            // In YYYYMMDD each number has its width. Before a separator it has as many digits as there are.
+            // In YYYYMMDD each number has a fixed width. A number before a separator takes all the digits that are there.
             Read(pieces[i].Name.ToUpperInvariant(),
                 isFixed: pieces[i] is { IsUnpadded: false, Ordinal: "" } && i + 1 < pieces.Count && IsNumber(pieces[i + 1]));
             (_at, _skipped) = (_at + pieces[i].Ordinal.Length, 0);
@@ -183,7 +184,7 @@ internal sealed class TimeTemplateReader
             _fractionDigits);
     }
 
-    /// <summary>Year 0 is 1 BC.</summary>
+    /// <summary>Returns the astronomical year, in which 0 is 1 BC.</summary>
     private long GetYear()
     {
         long year = this["YYYY"];
@@ -203,7 +204,7 @@ internal sealed class TimeTemplateReader
         long first = Calendar.ToDays(year, 1, 1);
         if (this["IW"] != 0 || this["IDDD"] != 0)
         {
-            // The first week is the one with 4 January.
+            // The first ISO week is the week that contains 4 January.
             long monday = first + 3 - ((Calendar.DayOfWeek(first + 3) + 6) % 7);
             return monday + (this["IW"] == 0 ? this["IDDD"] - 1 : ((this["IW"] - 1) * 7) + (this["D"] == 0 ? 0 : (this["D"] + 5) % 7));
         }

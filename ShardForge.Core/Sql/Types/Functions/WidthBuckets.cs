@@ -3,7 +3,9 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>In which part of a histogram a value is: of equal parts, or of parts that an array of bounds makes.</summary>
+/// <summary>
+/// Implements <c>width_bucket</c>, which finds a value's histogram bucket, for equal-width buckets or for an array of thresholds.
+/// </summary>
 internal static class WidthBuckets
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -27,7 +29,9 @@ internal static class WidthBuckets
         });
     }
 
-    /// <summary>Which of so many equal parts of the range the value is in; 0 below it, one more than there are above.</summary>
+    /// <summary>
+    /// Returns the one-based equal-width bucket of a value: 0 if it is before the range, and the count plus one if it is beyond.
+    /// </summary>
     private static long FindBucket(ReadOnlySpan<SqlValue> arguments)
     {
         (SqlNumeric value, SqlNumeric low, SqlNumeric high) = (arguments[0].Numeric, arguments[1].Numeric, arguments[2].Numeric);

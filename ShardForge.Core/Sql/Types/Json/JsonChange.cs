@@ -3,12 +3,12 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Json;
 
-/// <summary>Changes one place inside a jsonb, which a path of keys and indexes leads to.</summary>
+/// <summary>Sets, inserts or removes the item at a path of keys and indexes in a jsonb value.</summary>
 internal static class JsonChange
 {
     public enum Mode
     {
-        /// <summary>Replaced, or added where it is missing.</summary>
+        /// <summary>Replaces the item, or adds it if it is missing.</summary>
         Set,
         Replace,
         Insert,

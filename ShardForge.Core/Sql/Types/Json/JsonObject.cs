@@ -4,17 +4,17 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Json;
 
-/// <summary>Keys are sorted by length first, then by bytes: that is the order in which PostgreSQL shows them.</summary>
+/// <summary>A jsonb object. Keys are sorted by length and then by bytes, which is the order in which PostgreSQL shows them.</summary>
 internal sealed class JsonObject : JsonValue
 {
-    // Each search walks the text from its begin.
+    // Each lookup in the unparsed text scans it from the start, so the object is parsed after this many lookups.
     private const int SearchesOfTextMax = 8;
 
     private readonly string? _text;
     private Parts? _parts;
-    private int _searchCount;       // about right is enough
+    private int _searchCount;       // races are harmless, an approximate count is enough
 
-    /// <summary><paramref name="members"/>: of a key that comes twice, the last one counts.</summary>
+    /// <summary>Creates an object. If a key occurs more than once, its last value wins.</summary>
     public JsonObject(IEnumerable<KeyValuePair<string, JsonValue>> members)
     {
         KeyValuePair<string, JsonValue>[] all = [.. members];
@@ -23,10 +23,10 @@ internal sealed class JsonObject : JsonValue
         _parts = new(all, MeasureAround(all.Select(static member => member.Value)));
     }
 
-    /// <summary>See <see cref="JsonValue.OfOwnText"/>.</summary>
+    /// <summary>Wraps canonical text without parsing it; see <see cref="JsonValue.OfOwnText"/>.</summary>
     public JsonObject(string text) => _text = text;
 
-    /// <summary>Null: it was not made of a text.</summary>
+    /// <summary>The length of the wrapped text, or null if the object was built from members.</summary>
     public int? TextLength => _text?.Length;
 
     public IEnumerable<KeyValuePair<string, JsonValue>> Members => Parsed.Members;
@@ -116,7 +116,7 @@ internal sealed class JsonObject : JsonValue
 
     private sealed record Parts(KeyValuePair<string, JsonValue>[] Members, Extent Measured);
 
-    /// <summary>Of a key among others.</summary>
+    /// <summary>A key's sort position: by UTF-8 length, and then by bytes.</summary>
     private readonly struct Place(string key) : IComparable<KeyValuePair<string, JsonValue>>
     {
         private readonly string _key = key;

@@ -4,10 +4,10 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Json;
 
-/// <summary>Reads JSON as PostgreSQL does: for json to see that it is right, for jsonb to keep what it says.</summary>
+/// <summary>Parses JSON as PostgreSQL does. For json it only validates the text, and for jsonb it builds the value.</summary>
 internal ref struct JsonParser
 {
-    /// <summary>Deeper nesting is refused, since every later walk recurses.</summary>
+    /// <summary>The maximum nesting depth, because later processing recurses over the value.</summary>
     public const int DepthMax = 1000;
 
     private readonly string _text;
@@ -17,11 +17,14 @@ internal ref struct JsonParser
 
     private JsonParser(string text, bool onlyChecks = false) => (_text, _onlyChecks) = (text, onlyChecks);
 
-    /// <exception cref="SqlException">22P02, with what is wrong as its detail.</exception>
+    /// <exception cref="SqlException">22P02: the text is not valid JSON. The error's detail says why.</exception>
     public static JsonValue Parse(string text) => new JsonParser(text).ReadWhole();
 
-    /// <summary>Type json also takes escapes and numbers for which SQL has no value, as <c>"\u0000"</c> and <c>1e1000000</c>.</summary>
-    /// <returns>Of the right structure; its strings and numbers are not to be used.</returns>
+    /// <summary>
+    /// Validates text for the json type, which also accepts escapes and numbers that SQL cannot represent, such as <c>"\u0000"</c> and
+    /// <c>1e1000000</c>.
+    /// </summary>
+    /// <returns>A value with the right structure, whose strings and numbers must not be used.</returns>
     public static JsonValue Check(string text) => new JsonParser(text, onlyChecks: true).ReadWhole();
 
     private JsonValue ReadWhole()
@@ -31,8 +34,8 @@ internal ref struct JsonParser
         return _at == _text.Length ? value : throw Unexpected("Expected end of input, but found");
     }
 
-    /// <summary>Members of an object or elements of an array as they are written: type json keeps the text of its parts.</summary>
-    /// <returns>Null: neither of them. Keys are null in an array.</returns>
+    /// <summary>Splits an object or array into the original texts of its parts, which the json type preserves.</summary>
+    /// <returns>The parts, with null keys for an array, or null if the text is a scalar.</returns>
     public static List<(string? Key, string Text)>? Split(string text)
     {
         JsonParser parser = new(text);

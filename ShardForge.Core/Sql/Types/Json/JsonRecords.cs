@@ -4,7 +4,9 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Types.Json;
 
-/// <summary><c>json_to_record(…) as x(a int, b text)</c>: members of objects as columns.</summary>
+/// <summary>
+/// Converts JSON objects to rows, for <c>json_to_record(…) as x(a int, b text)</c>, <c>json_populate_record</c> and their variants.
+/// </summary>
 internal static class JsonRecords
 {
     public static bool Has(string function) =>
@@ -13,7 +15,7 @@ internal static class JsonRecords
     public static bool Populates(string function) =>
         function is "json_populate_record" or "jsonb_populate_record" or "json_populate_recordset" or "jsonb_populate_recordset";
 
-    /// <summary>Of type json, parts of the text stay as they are written.</summary>
+    /// <summary>Converts an object, or an array of objects, to rows. For the json type, nested values keep their original text.</summary>
     public static IEnumerable<SqlValue[]> Read(string function, SqlType type, SqlValue json, IReadOnlyList<TypeField> columns,
         EvaluationContext context, SqlValue initial = default)
     {
@@ -32,8 +34,9 @@ internal static class JsonRecords
         _ => "a scalar",
     };
 
-    /// <summary><c>json_populate_record</c> and its kin: the first argument has the type, and the values of fields without a
-    /// member.</summary>
+    /// <summary>
+    /// Registers the populate functions. Their first argument supplies the row type, and the values of fields that the JSON lacks.
+    /// </summary>
     public static void AddTo(FunctionCatalog catalog)
     {
         foreach (SqlType json in (SqlType[])[SqlTypes.Json, SqlTypes.Jsonb])
@@ -77,7 +80,10 @@ internal static class JsonRecords
         return row;
     }
 
-    /// <summary>By its text, but for JSON itself and arrays. Fields without a member stay those of <paramref name="initial"/>.</summary>
+    /// <summary>
+    /// Converts a JSON value to a column's type, through its text unless the type is jsonb, an array or a composite. Missing fields keep
+    /// their values from <paramref name="initial"/>.
+    /// </summary>
     private static SqlValue Convert(JsonValue value, SqlType type, EvaluationContext context, SqlValue initial = default)
     {
         if (value.TypeName == "null")
@@ -105,7 +111,7 @@ internal static class JsonRecords
         EvaluationContext context)
     {
         StackGuard.Check();
-        // The first element decides how many dimensions there are; what is deeper than that is an element itself.
+        // The first element determines the number of dimensions. An array nested deeper than that is itself an element.
         if (value is not JsonArray array || (depth == lengths.Count && elements.Count > 0))
         {
             if (depth == 0 || depth != lengths.Count)

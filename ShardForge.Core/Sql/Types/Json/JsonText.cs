@@ -2,17 +2,21 @@ using System.Buffers;
 
 namespace ShardForge.Sql.Types.Json;
 
-/// <summary>Finds its way in the text that a <see cref="JsonValue"/> has written, which needs no check and has one form.</summary>
+/// <summary>
+/// Scans the canonical text that a <see cref="JsonValue"/> writes, without parsing or validating it. That text always has this form:
+/// </summary>
 /// <remarks><code>{"a": 1, "bc": {"d": ["x\"y", null]}}</code></remarks>
 internal static class JsonText
 {
     private static readonly SearchValues<char> s_structure = SearchValues.Create("\"{}[],");
 
-    /// <summary>It is written between quotes as it is.</summary>
+    /// <summary>Returns whether a string needs no escaping between quotes.</summary>
     public static bool IsPlain(ReadOnlySpan<char> text) =>
         !text.ContainsAny('"', '\\') && !text.ContainsAnyInRange('\0', '\u001F') && !text.ContainsAnyInRange('\uD800', '\uDFFF');
 
-    /// <summary>The value of an object's member, whose key <see cref="IsPlain"/>; empty: there is none.</summary>
+    /// <summary>
+    /// Returns the text of a member's value, or an empty span if there is no such member. The key must satisfy <see cref="IsPlain"/>.
+    /// </summary>
     public static ReadOnlySpan<char> FindMember(ReadOnlySpan<char> text, string key)
     {
         for (int at = 1; at < text.Length - 1;)
@@ -47,5 +51,5 @@ internal static class JsonText
     }
 
     private static int Require(int found) =>
-        found >= 0 ? found : throw new CorruptionException("a row of a table", 0, "its bytes are no value of type jsonb.");
+        found >= 0 ? found : throw new CorruptionException("a row of a table", 0, "it has an invalid value of type jsonb.");
 }

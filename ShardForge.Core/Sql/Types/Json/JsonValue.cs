@@ -4,9 +4,10 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Json;
 
-/// <summary>A value of type jsonb: parsed, without blanks, each key once.</summary>
-/// <remarks>Ordered as in PostgreSQL: null, strings, numbers, booleans, arrays, objects; of two of the last two the one with more
-/// elements is greater.</remarks>
+/// <summary>A jsonb value: parsed, with no insignificant white space and no duplicate keys.</summary>
+/// <remarks>
+/// The sort order is PostgreSQL's: null, strings, numbers, booleans, arrays, objects. Of two arrays or two objects, the larger is greater.
+/// </remarks>
 internal abstract class JsonValue : IComparable<JsonValue>
 {
     private const int BytesMax = 0x0FFFFFFF;
@@ -17,12 +18,12 @@ internal abstract class JsonValue : IComparable<JsonValue>
 
     public static JsonValue False { get; } = new JsonBoolean(false);
 
-    /// <summary>As in <c>jsonb_typeof</c>.</summary>
+    /// <summary>The name that <c>jsonb_typeof</c> returns.</summary>
     public abstract string TypeName { get; }
 
     protected abstract int Rank { get; }
 
-    /// <summary>Of a text that <see cref="ToString"/> has given. An object is parsed only as far as somebody looks into it.</summary>
+    /// <summary>Reads canonical text from <see cref="ToString"/>. An object is parsed lazily, only as far as it is accessed.</summary>
     public static JsonValue OfOwnText(string text) => text.StartsWith('{') ? new JsonObject(text) : JsonParser.Parse(text);
 
     protected abstract int CompareSame(JsonValue other);
@@ -31,7 +32,10 @@ internal abstract class JsonValue : IComparable<JsonValue>
 
     protected virtual Extent Measured => new(Depth: 0, Bytes: 4);
 
-    /// <summary>Of an array or object. No function may build a value that could be stored, and then not be parsed again.</summary>
+    /// <summary>
+    /// Measures a new array or object and enforces the limits, so that no function can build a value that can be stored but not parsed
+    /// again.
+    /// </summary>
     /// <remarks>Parts are shared, so doubling a value 40 times costs no memory but describes a terabyte.</remarks>
     protected static Extent MeasureAround(IEnumerable<JsonValue> parts)
     {
@@ -43,7 +47,10 @@ internal abstract class JsonValue : IComparable<JsonValue>
         return deepest < JsonParser.DepthMax - 1 ? new Extent(deepest + 1, (int)bytes) : throw StackGuard.TooDeep();
     }
 
-    /// <summary>The member of an object, or the element of an array, counted from 0 or from its end.</summary>
+    /// <summary>
+    /// Follows one path step: an object's member, or an array's zero-based element, counted from the end if negative. Returns null if it is
+    /// missing.
+    /// </summary>
     public JsonValue? Step(string key)
     {
         if (this is JsonObject members)
@@ -65,7 +72,7 @@ internal abstract class JsonValue : IComparable<JsonValue>
 
     public override int GetHashCode() => ToString().GetHashCode(StringComparison.Ordinal);
 
-    /// <summary>How deeply a value is nested, and about how many bytes it has when it is written out.</summary>
+    /// <summary>A value's nesting depth, and its approximate size in bytes when written out.</summary>
     protected readonly record struct Extent(int Depth, int Bytes);
 
     private sealed class JsonNull : JsonValue
@@ -150,7 +157,7 @@ internal sealed class JsonArray(IReadOnlyList<JsonValue> items) : JsonValue
 
     protected override Extent Measured { get; } = MeasureAround(items);
 
-    /// <summary>Below 0: from the end.</summary>
+    /// <summary>Returns the element at an index, counted from the end if negative, or null if it is out of range.</summary>
     public JsonValue? ElementAt(long index)
     {
         index = index < 0 ? Items.Count + index : index;

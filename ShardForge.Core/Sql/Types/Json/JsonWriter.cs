@@ -4,11 +4,15 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Json;
 
-/// <summary>Values of other types as JSON: numbers and booleans as such, arrays and records as what they are, everything else as a
-/// string.</summary>
+/// <summary>
+/// Converts SQL values to JSON. Numbers and booleans stay as they are, arrays become arrays, records become objects, and everything else
+/// becomes a string.
+/// </summary>
 internal static class JsonWriter
 {
-    /// <summary><paramref name="breaksLines"/>: each element or member of the value itself begins a line.</summary>
+    /// <summary>
+    /// Converts a value to JSON text. With <paramref name="breaksLines"/>, each top-level element or member starts a new line.
+    /// </summary>
     public static string ToJson(SqlType type, SqlValue value, EvaluationContext context, bool breaksLines = false)
     {
         StringBuilder text = new();
@@ -42,7 +46,7 @@ internal static class JsonWriter
             JsonString.WriteQuoted(text, FormatText(type, value, context));
     }
 
-    /// <summary>Dates have the T of ISO 8601, and offsets their minutes.</summary>
+    /// <summary>Formats a value for a JSON string. Timestamps use ISO 8601, with a T and with minutes in the offset.</summary>
     private static string FormatText(SqlType type, SqlValue value, EvaluationContext context)
     {
         bool isMoment = type == SqlTypes.Date || type == SqlTypes.Timestamp || type == SqlTypes.TimestampTz;
@@ -79,7 +83,7 @@ internal static class JsonWriter
         text.Append(']');
     }
 
-    /// <summary>A row without names has <c>f1</c>, <c>f2</c> and so on.</summary>
+    /// <summary>Writes a record as an object. Unnamed fields are called <c>f1</c>, <c>f2</c> and so on.</summary>
     private static void WriteRecord(StringBuilder text, SqlRecord record, EvaluationContext context, string separator = ",")
     {
         text.Append('{');
@@ -106,7 +110,7 @@ internal static class JsonWriter
         return text.Append(']').ToString();
     }
 
-    /// <summary>Keys and values take turns.</summary>
+    /// <summary>Builds an object from alternating keys and values.</summary>
     public static string BuildObject(IReadOnlyList<SqlType> types, ReadOnlySpan<SqlValue> values, EvaluationContext context)
     {
         if (values.Length % 2 != 0)

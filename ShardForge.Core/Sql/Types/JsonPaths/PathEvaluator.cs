@@ -4,9 +4,11 @@ using ShardForge.Sql.Types.Patterns;
 
 namespace ShardForge.Sql.Types.JsonPaths;
 
-/// <summary>Applies a path to a JSON value.</summary>
-/// <remarks>Lax, an array is opened where a step is for its elements, and a value that is no array counts as one of one element; what is
-/// missing gives nothing. Strict, all of these are errors. An error inside of a condition makes it unknown.</remarks>
+/// <summary>Evaluates a SQL/JSON path against a JSON value.</summary>
+/// <remarks>
+/// In lax mode, an array is unwrapped where a step needs its elements, a non-array is wrapped where a step needs an array, and a missing
+/// item gives no result. In strict mode, all of these are errors. An error inside a predicate makes the predicate unknown.
+/// </remarks>
 internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonValue variables, EvaluationContext context, bool usesZone)
 {
     private const int WorkBeforeLooks = 100_000;
@@ -18,11 +20,13 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
     private int _lastIndex = -1;
     private long _work;
 
-    /// <summary>Behind <c>.**</c> nothing that is missing is an error.</summary>
+    /// <summary>Whether structural errors are suppressed, as they are in lax mode and after <c>.**</c>.</summary>
     private bool _ignoresMissing = !path.IsStrict;
 
-    /// <summary>Items are found one by one: those before an error are given, and a reader that stops early meets no later error.</summary>
-    /// <exception cref="SqlException">The path does not fit the value.</exception>
+    /// <summary>
+    /// Returns the items lazily, so items before an error are returned, and a consumer that stops early sees no later error.
+    /// </summary>
+    /// <exception cref="SqlException">The path does not fit the value's structure or types.</exception>
     public IEnumerable<JsonValue> Run() => Stream(path.Body);
 
     private IEnumerable<JsonValue> Stream(PathNode node) => StackGuard.Descend(node) switch
@@ -72,7 +76,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
         foreach (JsonValue item in Evaluate(step.Source).SelectMany(item => Open(step, item)))
             Take(step, item, found);
 
-        // What stands behind .** in the same row of steps is forgiven, too.
+        // Errors stay suppressed for the steps that follow .** in the same chain.
         if (step is not DescendantsStep && !HasDescendants(step.Source))
             _ignoresMissing = ignoredMissing;
         return found;
@@ -81,7 +85,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
     private static bool HasDescendants(PathNode node) =>
         StackGuard.Descend(node) is DescendantsStep || (node is PathStep step && HasDescendants(step.Source));
 
-    /// <summary>Values in arrays count one by one; lax only.</summary>
+    /// <summary>Evaluates a node, and in lax mode unwraps the arrays in the result.</summary>
     private List<JsonValue> EvaluateOpened(PathNode node) =>
         _isStrict ? Evaluate(node) : [.. Evaluate(node).SelectMany(static item => item is JsonArray array ? array.Items : [item])];
 
@@ -198,9 +202,9 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
         }
     }
 
-    // ---- conditions
+    // ---- predicates
 
-    /// <returns>Null: unknown.</returns>
+    /// <summary>Evaluates a predicate. Null means unknown.</summary>
     private bool? Test(PathPredicate predicate)
     {
         StackGuard.Check();
@@ -231,7 +235,9 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
         }
     }
 
-    /// <summary>Whether it holds for any pair. Strict, one pair that cannot be compared makes all of it unknown.</summary>
+    /// <summary>
+    /// Returns whether a test is true for any pair of items. In strict mode, a single incomparable pair makes the result unknown.
+    /// </summary>
     private bool? TestPairs(PathNode left, PathNode right, Func<JsonValue, JsonValue, bool?> test)
     {
         if (TryEvaluate(left, opens: true) is not { } lefts || TryEvaluate(right, opens: true) is not { } rights)
@@ -256,7 +262,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
         return result == true ? true : hasUnknown ? null : false;
     }
 
-    /// <returns>Null: it failed.</returns>
+    /// <summary>Evaluates a node, or returns null if that raises a data error.</summary>
     private List<JsonValue>? TryEvaluate(PathNode node, bool opens)
     {
         bool ignoredMissing = _ignoresMissing;

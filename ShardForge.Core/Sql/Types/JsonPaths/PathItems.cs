@@ -6,7 +6,7 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.JsonPaths;
 
-/// <summary>A date or time that <c>.datetime()</c> made of a string. It is a string again in the end.</summary>
+/// <summary>A date or time item that <c>.datetime()</c> parsed from a string. It is output as a string again.</summary>
 internal sealed class JsonTime(SqlType type, SqlValue value, string text) : JsonValue
 {
     public SqlType Type { get; } = type;
@@ -22,13 +22,15 @@ internal sealed class JsonTime(SqlType type, SqlValue value, string text) : Json
     public override void Write(StringBuilder output) => output.Append(text);
 }
 
-/// <summary>Arithmetic, comparisons and methods of single values in a path.</summary>
+/// <summary>The arithmetic, comparisons and item methods of SQL/JSON paths.</summary>
 internal sealed class PathItems(EvaluationContext context, bool usesZone)
 {
     private static readonly SqlType[] s_timeTypes =
         [SqlTypes.Date, SqlTypes.TimeTz, SqlTypes.Time, SqlTypes.TimestampTz, SqlTypes.Timestamp];
 
-    /// <summary>Errors that a condition turns into unknown, and a silent function into nothing.</summary>
+    /// <summary>
+    /// Returns whether an error is a data exception (class 22), which makes a predicate unknown and is suppressed in silent mode.
+    /// </summary>
     public static bool IsAboutData(SqlException error) => error.SqlState.StartsWith("22", StringComparison.Ordinal);
 
     // ---- numbers
@@ -67,7 +69,7 @@ internal sealed class PathItems(EvaluationContext context, bool usesZone)
 
     // ---- comparisons
 
-    /// <returns>Null: they are of different kinds, or have parts.</returns>
+    /// <summary>Compares two items. Returns null (unknown) if their types differ, or if they are arrays or objects.</summary>
     public bool? Compare(string symbol, JsonValue left, JsonValue right)
     {
         if (left is JsonTime first && right is JsonTime second)
@@ -160,7 +162,7 @@ internal sealed class PathItems(EvaluationContext context, bool usesZone)
         }
         catch (SqlException)
         {
-            // The message below says it in the terms of the path.
+            // Ignored: the jsonpath error below replaces it.
         }
 
         throw NotNumeric("argument of jsonpath item method .double() is invalid for type double precision");
@@ -176,7 +178,7 @@ internal sealed class PathItems(EvaluationContext context, bool usesZone)
             return Create(type, value, secondsEast);
         }
 
-        // By its form: a date has hyphens, a time colons, and a zone stands behind a time.
+        // Infer the type from the text: a date has hyphens, a time has colons, and a zone follows a time.
         bool hasDate = text.Value.Length >= 8 && text.Value[4] == '-' && text.Value.AsSpan(5).IndexOf('-') is 1 or 2;
         bool hasTime = text.Value.Contains(':', StringComparison.Ordinal);
         int clock = hasDate ? 8 : 0;
@@ -199,7 +201,7 @@ internal sealed class PathItems(EvaluationContext context, bool usesZone)
             }
             catch (SqlException)
             {
-                // The message below says it in the terms of the path.
+                // Ignored: the jsonpath error below replaces it.
             }
         }
 
@@ -208,7 +210,7 @@ internal sealed class PathItems(EvaluationContext context, bool usesZone)
 
     private static SqlException Invalid(string message) => new(SqlState.InvalidJsonTime, message);
 
-    /// <summary>A moment is shown with the offset that it was written with, and an offset with its minutes.</summary>
+    /// <summary>Creates a datetime item. A timestamptz is shown with its original offset, and an offset always has minutes.</summary>
     private static JsonTime Create(SqlType type, SqlValue value, int secondsEast)
     {
         string json = JsonWriter.ToJson(type, value, new EvaluationContext { TimeZone = SqlTimeZone.Fixed(secondsEast) });

@@ -8,12 +8,12 @@ internal enum PathTokenKind
 {
     End,
 
-    /// <summary>A key or a word of the language.</summary>
+    /// <summary>An unquoted key or a keyword.</summary>
     Word,
     String,
     Number,
 
-    /// <summary><c>$name</c>; the root is a <see cref="Symbol"/>.</summary>
+    /// <summary>A variable such as <c>$name</c>. The root <c>$</c> is a <see cref="Symbol"/>.</summary>
     Variable,
     Symbol,
 }
@@ -23,7 +23,7 @@ internal readonly record struct PathToken(PathTokenKind Kind, string Text)
     public bool Is(string text) => Text == text && Kind is PathTokenKind.Symbol or PathTokenKind.Word && Text == text;
 }
 
-/// <summary>Cuts the text of a jsonpath into words, numbers, strings and signs.</summary>
+/// <summary>Splits jsonpath text into tokens.</summary>
 internal sealed class PathLexer(string text)
 {
     private const string Signs = "?%$.[]{}()|&!=<>@#,*:-+/";
@@ -113,7 +113,7 @@ internal sealed class PathLexer(string text)
         while (_at < _text.Length && (char.IsAsciiLetterOrDigit(_text[_at]) || _text[_at] is '.' or '_'
             || (_text[_at] is '+' or '-' && _text[_at - 1] is 'e' or 'E')))
         {
-            // In 1.type() the point begins a step only if the number has one already.
+            // A dot starts a step only if the number already has a decimal point, as in 1.5.type().
             if (_text[_at] == '.' && _text.AsSpan(start, _at - start).Contains('.'))
                 break;
             _at++;
@@ -162,7 +162,7 @@ internal sealed class PathLexer(string text)
         value.Append(c switch { 'b' => '\b', 'f' => '\f', 'n' => '\n', 'r' => '\r', 't' => '\t', 'v' => '\v', _ => c });
     }
 
-    /// <summary><c>\x41</c>, <c>\u0041</c> or <c>\u{41}</c>.</summary>
+    /// <summary>Reads a character escape: <c>\x41</c>, <c>\u0041</c> or <c>\u{41}</c>.</summary>
     private string ReadCode(char kind)
     {
         bool isInBraces = kind == 'u' && _at < _text.Length && _text[_at] == '{';
