@@ -15,7 +15,7 @@ public sealed class InstrumentTests
     /// <summary>What a node alone, in memory, without errors and in its first second has nothing to say about.</summary>
     private static readonly string[] s_silentAlone =
     [
-        Instruments.TransactionRetries, Instruments.LockWait, Instruments.StallDuration, Instruments.RoundTrip,
+        Instruments.FastPathUses, Instruments.TransactionRetries, Instruments.LockWait, Instruments.StallDuration, Instruments.RoundTrip,
         Instruments.DiskFree, Instruments.FeedLag, Instruments.HoldAge, Instruments.CertificateExpiresIn, Instruments.ClosedTimestampAge,
         Instruments.BackupAge,
     ];

@@ -14,11 +14,11 @@ namespace ShardForge.Common;
 /// </remarks>
 internal sealed class Instruments
 {
-    public const string MeterName = "ShardForge", NodeTag = "shardforge.node";
+    public const string MeterName = "ShardForge", NodeTag = "shardforge.node", FastPathTag = "shardforge.sql.fast_path";
 
     public const string OperationDuration = "db.client.operation.duration";
     public const string TransactionConflicts = "shardforge.transaction.conflicts", TransactionRetries = "shardforge.transaction.retries";
-    public const string LockWait = "shardforge.locks.wait";
+    public const string LockWait = "shardforge.locks.wait", FastPathUses = "shardforge.sql.fast_path.uses";
     public const string LogFlushDuration = "shardforge.log.flush.duration", ProposalDuration = "shardforge.proposal.duration";
     public const string ProposalsPending = "shardforge.proposals.pending", LeaderChanges = "shardforge.leader.changes";
     public const string ReplicasLag = "shardforge.replicas.lag", ReplicasMissing = "shardforge.replicas.missing";
@@ -49,6 +49,7 @@ internal sealed class Instruments
         Operations = Duration(OperationDuration, "How long a call of the database took.");
         Conflicts = Counter(TransactionConflicts, "{conflict}", "Calls that ended because another had written what they read or write.");
         Retries = Counter(TransactionRetries, "{retry}", "Transactions that were run again after an error that passes.");
+        FastPaths = Counter(FastPathUses, "{use}", "Times that a SQL statement took a fast path.");
         LockWaits = Duration(LockWait, "How long a request waited for locks of others at the shard's leader.");
         LogFlushes = Duration(LogFlushDuration, "How long a write and flush of the node log took.");
         Proposals = Duration(ProposalDuration, "From the proposal of an entry until it was applied by the leader.");
@@ -84,6 +85,8 @@ internal sealed class Instruments
     public Counter<long> Conflicts { get; }
 
     public Counter<long> Retries { get; }
+
+    public Counter<long> FastPaths { get; }
 
     public Histogram<double> LockWaits { get; }
 

@@ -95,6 +95,12 @@ internal sealed class NodeInstruments : IDisposable
 
     public void LeaderChanged() => _instruments?.NewLeaders.Add(1, Tag);
 
+    public void TookFastPath(string name)
+    {
+        if (_instruments is { FastPaths.Enabled: true } all)
+            all.FastPaths.Add(1, Tag, new(Instruments.FastPathTag, name));
+    }
+
     public void WaitedForLocks(TimeSpan wait)
     {
         if (_instruments is { LockWaits.Enabled: true } all)

@@ -113,36 +113,38 @@ public sealed class ShardForgeCommand : DbCommand
     /// <summary>Runs all statements of the command.</summary>
     /// <returns>The number of rows changed, or -1 if the command has no data-modifying statement.</returns>
     /// <exception cref="ShardForgeSqlException">A statement failed.</exception>
-    public override Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken) =>
-        _connection is { } connection && !cancellationToken.IsCancellationRequested && FindPrepared(connection)?.RowChange is not null
-            ? ChangeRowAsync(connection, cancellationToken) : CountChangesAsync(cancellationToken);
-
-    // A change is complete before anybody sees a row of it, so it needs no reader.
-    private async Task<int> ChangeRowAsync(ShardForgeConnection connection, CancellationToken cancellationToken)
+    public override async Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken)
     {
+        ShardForgeConnection connection = RequireConnection();
+        if (cancellationToken.IsCancellationRequested)
+            return await Task.FromCanceled<int>(cancellationToken).ConfigureAwait(false);
+        if (_ownsConnection)
+            connection = connection.Source.OpenConnection();
+        RequireNoReader(connection);
         try
         {
             using StatementTexts texts = _running =
                 new(connection, [(CommandText, Parameters)], CommandTimeout, batch: null, cancellationToken);
+            long count = -1;
             texts.StartClock();
-            int count = 0;
             while (await texts.NextAsync().ConfigureAwait(false) is { } result)
-                count = (int)result.ChangedCount;
-            return count;
+            {
+                if (result.ChangedCount >= 0)
+                    count = Math.Max(count, 0) + result.ChangedCount;
+                if (result.HasRows)
+                    await texts.DiscardRowsAsync(result).ConfigureAwait(false);
+            }
+
+            return (int)Math.Min(count, int.MaxValue);
         }
         catch (SqlException error)
         {
             throw new ShardForgeSqlException(error);
         }
-    }
-
-    private async Task<int> CountChangesAsync(CancellationToken cancellationToken)
-    {
-        ShardForgeDataReader reader = await ExecuteAsync(CommandBehavior.Default, cancellationToken).ConfigureAwait(false);
-        await using (reader.ConfigureAwait(false))
+        finally
         {
-            await reader.RunToEndAsync().ConfigureAwait(false);
-            return reader.RecordsAffected;
+            if (_ownsConnection)
+                connection.Close();
         }
     }
 
@@ -194,8 +196,7 @@ public sealed class ShardForgeCommand : DbCommand
 
     private ValueTask<ShardForgeDataReader> ExecuteAsync(CommandBehavior behavior, CancellationToken cancellationToken)
     {
-        ShardForgeConnection connection = _connection ?? throw new InvalidOperationException("The command has no connection.");
-        RequireText(CommandText);
+        ShardForgeConnection connection = RequireConnection();
         if (cancellationToken.IsCancellationRequested)
             return ValueTask.FromCanceled<ShardForgeDataReader>(cancellationToken);
         if (_ownsConnection)
@@ -205,15 +206,27 @@ public sealed class ShardForgeCommand : DbCommand
             behavior |= CommandBehavior.CloseConnection;
         }
 
-        bool mayRunNow = !behavior.HasFlag(CommandBehavior.SchemaOnly);
-        if (mayRunNow && FindPrepared(connection)?.KeyQuery is { } query && Parameters.TryLend() is { } parameters
-            && ShortWays.TryQuery(connection.Session, query, parameters, connection.RoomForRows) is { } rows)
+        if (!behavior.HasFlag(CommandBehavior.SchemaOnly) && FindPrepared(connection) is { } text
+            && ShortWays.TryRunNow(connection.Session, text, Parameters, connection.RoomForRows) is var (columns, rows))
         {
-            return new(connection.Reader = new ShardForgeDataReader(connection, query.Columns, rows, behavior));
+            return new(connection.Reader = new ShardForgeDataReader(connection, columns, rows, behavior));
         }
 
         _started ??= texts => _running = texts;
         return RunAsync(connection, [(CommandText, Parameters)], CommandTimeout, behavior, _started, batch: null, cancellationToken);
+    }
+
+    private ShardForgeConnection RequireConnection()
+    {
+        ShardForgeConnection connection = _connection ?? throw new InvalidOperationException("The command has no connection.");
+        RequireText(CommandText);
+        return connection;
+    }
+
+    private static void RequireNoReader(ShardForgeConnection connection)
+    {
+        if (connection.Reader is not null)
+            throw new InvalidOperationException("A reader of the connection is open. Close it before the next command.");
     }
 
     /// <summary>Null: the text has not run of late, or the connection takes no command.</summary>
@@ -228,8 +241,7 @@ public sealed class ShardForgeCommand : DbCommand
         StatementTexts? texts = null;
         try
         {
-            if (connection.Reader is not null)
-                throw new InvalidOperationException("A reader of the connection is open. Close it before the next command.");
+            RequireNoReader(connection);
             texts = new StatementTexts(connection, commands, timeoutSeconds, batch, cancellationToken)
             {
                 OnlyDescribes = behavior.HasFlag(CommandBehavior.SchemaOnly),

@@ -5,7 +5,7 @@ using ShardForge.Sql.Session;
 namespace ShardForge.Sql;
 
 /// <summary>The parameters of a command. The first is <c>$1</c>, the second <c>$2</c>, and so on.</summary>
-public sealed class ShardForgeParameterCollection : DbParameterCollection
+public sealed class ShardForgeParameterCollection : DbParameterCollection, ILentParameters
 {
     private readonly List<ShardForgeParameter> _parameters = [];
     private StatementParameter[] _lent = [];
@@ -32,7 +32,7 @@ public sealed class ShardForgeParameterCollection : DbParameterCollection
     /// </summary>
     /// <returns>Null if the caller must use <see cref="ToStatement"/>, because a value cannot be converted or may be enumerable only
     /// once.</returns>
-    internal StatementParameter[]? TryLend()
+    StatementParameter[]? ILentParameters.TryLend()
     {
         foreach (ShardForgeParameter parameter in _parameters)
         {

@@ -118,6 +118,26 @@ internal sealed class StatementTexts : IDisposable
         }
     }
 
+    /// <summary>Reads a result to its end for a caller who wants no rows. The time limit begins again for the next statement.</summary>
+    public async ValueTask DiscardRowsAsync(StatementResult result)
+    {
+        try
+        {
+            await foreach (List<Types.SqlValue[]> _ in result.Rows.ConfigureAwait(false))
+            {
+                // The statement runs while its rows are read.
+            }
+        }
+        catch (Exception error)
+        {
+            if (Fail(error) is { } translated)
+                throw translated;
+            throw;
+        }
+
+        StartClock();
+    }
+
     private async ValueTask<StatementResult?> DescribeNextAsync(ScriptRun script)
     {
         if (_describedCount == script.Text.Statements.Count)

@@ -43,6 +43,12 @@ internal sealed class LiteralRowsNode(SqlValue[][] columns, int[] slots) : Liste
 {
     public override IEnumerable<BoundExpression?> Reads => [];
 
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        run.Store.Instruments.Count(FastPaths.LiteralRows);
+        return base.RunAsync(run, seed);
+    }
+
     public override SqlValue[] RowOf(int index, StatementRun run, SqlValue[] seed)
     {
         SqlValue[] row = Copy(seed);

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Replication.Reads;
 using ShardForge.Transactions;
 
@@ -6,6 +7,9 @@ namespace ShardForge.Sql.Execution;
 /// <summary>A statement's view of storage: a snapshot, overlaid with its transaction's own writes.</summary>
 internal interface IRowStore
 {
+    /// <summary>The metrics of the node that runs the statement.</summary>
+    NodeInstruments Instruments => NodeInstruments.None;
+
     /// <summary>Returns the values in the order of the keys, with null for a key that does not exist.</summary>
     ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken);
 

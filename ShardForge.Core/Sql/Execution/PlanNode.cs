@@ -49,6 +49,9 @@ internal abstract class PlanNode
 
     public virtual IReadOnlyList<PlanNode> Inputs => [];
 
+    /// <summary>The plans that this operator runs for the rows of its input, such as the actions of MERGE. EXPLAIN omits them.</summary>
+    public virtual IEnumerable<PlanNode> Subplans => [];
+
     /// <summary>Returns this operator and all its descendants. A shared operator is returned once.</summary>
     public IEnumerable<PlanNode> AndAllBelow()
     {

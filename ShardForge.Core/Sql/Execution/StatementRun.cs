@@ -51,6 +51,9 @@ internal sealed class StatementRun : IAsyncDisposable
     /// <summary>The number of slots in a row.</summary>
     public required int Width { get; init; }
 
+    /// <summary>The fast paths that the planner has chosen for the statement.</summary>
+    public FastPaths FastPaths { get; init; }
+
     /// <summary>The 32 bits of the transaction id that rows store as <c>xmin</c>.</summary>
     public uint TransactionId { get; set; }
 
@@ -94,6 +97,7 @@ internal sealed class StatementRun : IAsyncDisposable
         Store = store,
         Sequences = Sequences,
         Width = Width,
+        FastPaths = FastPaths,
         TransactionId = TransactionId,
         Cancellation = Cancellation,
         Memory = Memory,
@@ -115,6 +119,7 @@ internal sealed class StatementRun : IAsyncDisposable
         Store = View.ViewFor(plan),
         Sequences = Sequences,
         Width = plan.Width,
+        FastPaths = plan.FastPaths,
         TransactionId = TransactionId,
         Cancellation = Cancellation,
         Memory = Memory,
@@ -133,6 +138,7 @@ internal sealed class StatementRun : IAsyncDisposable
         Store = (Store as Session.StoreView)?.ViewFor(plan) ?? Store,
         Sequences = Sequences,
         Width = plan.Width,
+        FastPaths = plan.FastPaths,
         TransactionId = TransactionId,
         Cancellation = Cancellation,
         Memory = Memory,

@@ -135,6 +135,14 @@ internal sealed class TableScanNode : PlanNode
 
     private bool IsFilterSteady => _isFilterSteady ??= PureExpressions.AreSteady(_filter);
 
+    private bool CanPushDown => _range.Index.IsPrimary && !_range.IsExact && IsFilterSteady;
+
+    /// <summary>Whether the shards could run the stages of the operators above, which gives the rows in no order.</summary>
+    public bool CanPushStagesDown => CanPushDown && KeySlot < 0 && Wanted.Limit is null && !IsOrdered;
+
+    /// <summary>Whether the shards could run the filter, while the scan keeps the rows in key order.</summary>
+    public bool CanPushFilterDown => CanPushDown && HasFilter && !IsReverse;
+
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         List<byte[]> prefixes = _range.BuildPrefixes(_table.Storage, seed, run);
@@ -146,7 +154,7 @@ internal sealed class TableScanNode : PlanNode
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
-        if (!_range.Index.IsPrimary || _range.IsExact || KeySlot >= 0 || Wanted.Limit is not null || IsOrdered || !IsFilterSteady)
+        if ((run.FastPaths & FastPaths.Pushdown) == 0 || !CanPushStagesDown)
             return base.RunThroughAsync(stage, run, seed);
         RowProgram program = new(Decoder, _filter, stage, seed, run);
         return _range.BuildPrefixes(_table.Storage, seed, run).Select(prefix => RangeOf(prefix, run, seed)).OfType<PlacedRange>()
@@ -391,11 +399,13 @@ internal sealed class TableScanNode : PlanNode
     private IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryFilterAtShards(
         PlacedRange range, byte[] key, StatementRun run, SqlValue[] seed)
     {
-        if (!_range.Index.IsPrimary || IsReverse || !IsFilterSteady || range.Slots != SlotRange.All)
+        if ((run.FastPaths & FastPaths.Pushdown) == 0 || !CanPushFilterDown || range.Slots != SlotRange.All)
             return null;
         RowProgram program = new RowProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants();
-        return run.Store.TryCompute(MergedScan.Behind(range.Keys, key, reverse: false), program, run.Cancellation) is { } results
-            ? ProgramScans.InKeyOrderAsync(results) : null;
+        if (run.Store.TryCompute(MergedScan.Behind(range.Keys, key, reverse: false), program, run.Cancellation) is not { } results)
+            return null;
+        run.Store.Instruments.Count(FastPaths.Pushdown);
+        return ProgramScans.InKeyOrderAsync(results);
     }
 
     private RowDecoder FilterDecoder => field ??=

@@ -152,9 +152,9 @@ internal sealed class InsertPlanner(PlanContext plan)
 
         bool hasParts = insert.Columns.Any(static target => target.Path is not ColumnReference);
         if (!hasParts && body.Rows is LiteralRows literals
-            && PlainLiterals.TryRead(literals, Array.ConvertAll(ordinals, at => table.Columns[at])) is { } plain)
+            && FastPathPlanner.TryPlanLiteralRows(plan, literals, Array.ConvertAll(ordinals, at => table.Columns[at]), slots) is { } plain)
         {
-            return new LiteralRowsNode(plain, slots);
+            return plain;
         }
 
         BoundExpression[][] rows = new BoundExpression[body.Rows.Count][];
@@ -186,7 +186,7 @@ internal sealed class InsertPlanner(PlanContext plan)
 
     private BoundExpression BindValue(Column column, Expression value, bool isGiven, Scope scope)
     {
-        if (PlainLiterals.TryRead(value, column) is { } plain)
+        if (FastPathPlanner.ReadsPlainLiterals(plan) && PlainLiterals.TryRead(value, column) is { } plain)
             return new ConstantValue(column.Type, plain, column.Modifier);
         if (value is not DefaultValue)
             return _changes.BindStored(column, plan.Expressions.Bind(value, scope), value.Position);

@@ -58,6 +58,9 @@ internal sealed class PlanContext
 
     public bool LocksRows { get; set; }
 
+    /// <summary>Whether an INSERT takes its rows from the <c>literal_rows</c> fast path.</summary>
+    public bool HasLiteralRows { get; set; }
+
     /// <summary>
     /// Takes one unit from the replanning budget, and returns false once it is spent. Nested subqueries multiply the plans that are tried,
     /// so conditions are pushed down only a limited number of times.

@@ -39,17 +39,11 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     /// </summary>
     public bool ReadsWhileWriting { get; private init; }
 
-    /// <summary>Whether the first attempt of an autocommit statement may lock no row and rely on validation (R52).</summary>
-    public bool CanSkipLocks { get; private init; }
+    /// <summary>The fast paths that executions of this plan may take. <see cref="FastPathPlanner"/> has chosen them.</summary>
+    public FastPaths FastPaths { get; private set; }
 
     /// <summary>See <see cref="PlanContext.TableLocks"/>. Only a statement that <see cref="Writes"/> takes these locks.</summary>
     public TableLock[] TableLocks { get; private init; } = [];
-
-    /// <summary>
-    /// The cached <see cref="Session.KeyQuery"/> fast path, set after the first autocommit execution. The box holds null if the fast path
-    /// does not apply.
-    /// </summary>
-    public System.Runtime.CompilerServices.StrongBox<Session.KeyQuery?>? ShortWay { get; set; }
 
     public Estimates Estimates { get; private init; } = new(cache: null);
 
@@ -98,7 +92,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         // must not fail a statement.
         ConstantChoices inside = new(plan.Layout.Count, types.Length) { LooksInside = true };
         int[] modifiers = inside.ModifiersOf(query);
-        return new StatementPlan(tag, query, plan.Layout.Count, types, plan.Catalog)
+        StatementPlan planned = new(tag, query, plan.Layout.Count, types, plan.Catalog)
         {
             Modifiers = modifiers,
             ConstantError = constants.Error,
@@ -107,11 +101,11 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             Writes = statement is not Query reading || !reading.OnlyReads() || plan.LocksRows,
             CallsVolatileRoutine = plan.CallsVolatileRoutine,
             ReadsWhileWriting = plan.ReadsWhileWriting || plan.Changes.Count > 0 || plan.CallsVolatileRoutine,
-            CanSkipLocks = statement is not Query && plan is { NeedsLocks: false, SideEffects: 0, CallsVolatileRoutine: false, Changes: [] }
-                && plan.Targets.TrueForAll(id => HasNoRulesAcrossRows(plan.Catalog, plan.Catalog.GetTable(id))),
             TableLocks = [.. plan.TableLocks],
             Estimates = plan.Estimates,
         };
+        planned.FastPaths = FastPathPlanner.Choose(planned, plan);
+        return planned;
     }
 
     /// <summary>Creates the plan of COPY FROM, whose rows come from the client.</summary>
@@ -123,10 +117,4 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         ReadsWhileWriting = plan.CallsVolatileRoutine,
         TableLocks = [.. plan.TableLocks],
     };
-
-    // An index entry in a different shard than its row could be prewritten while the row's prewrite runs into a lock. The entry would then
-    // block the lock's holder.
-    private static bool HasNoRulesAcrossRows(CatalogImage catalog, Table table) =>
-        catalog.GetReferences(table) is { Outgoing: [], Incoming: [], Deferrable: [] }
-        && table.Indexes.All(static index => index.IsUnique || index.PlacedBy.Count == 0);
 }

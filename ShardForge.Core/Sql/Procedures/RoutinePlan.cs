@@ -29,7 +29,8 @@ internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, Boun
     /// <summary>Equal for calls that can share a plan.</summary>
     public static string KeyOf(RoutineInstance instance, EvaluationContext context) => string.Join('\0',
         [instance.Routine.Id, context.Server?.User.Oid, context.TimeZone.Name, context.DateOrder, context.IntervalStyle,
-            context.TemporarySchema, .. instance.Inputs.Append(instance.Result).Select(ShapeOf), .. context.SearchPath]);
+            context.DisabledFastPaths, context.TemporarySchema, .. instance.Inputs.Append(instance.Result).Select(ShapeOf),
+            .. context.SearchPath]);
 
     private static string ShapeOf(SqlType type) => StackGuard.Descend(type.Element ?? type) is { IsUserDefined: false, Fields: { } fields }
         ? $"{type.Oid}({string.Join(',', fields.Select(static field => $"{field.Name} {ShapeOf(field.Type)} {field.Modifier}"))})"

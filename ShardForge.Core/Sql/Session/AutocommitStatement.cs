@@ -3,6 +3,7 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -32,8 +33,10 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
             StatementResult result = await session.Engine.Client
                 .RunInTransactionAsync(AttemptAsync, _job is null ? session.Settings.View.Transactions : s_definitions, script.Cancellation)
                 .ConfigureAwait(false);
+            if (_store!.SkipsLocks)
+                _store.Instruments.Count(FastPaths.OptimisticAutocommit);
             if (session.HasChannelWork)
-                await session.Channels.CompleteCommitAsync(_store!).ConfigureAwait(false);
+                await session.Channels.CompleteCommitAsync(_store).ConfigureAwait(false);
             return result;
         }
         finally

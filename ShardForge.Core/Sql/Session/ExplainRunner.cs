@@ -91,15 +91,18 @@ internal sealed class ExplainRunner
         }
 
         using Interrupts.Scope interrupts = Interrupts.Watch(cancellationToken);
-        return Show(plan.Rows.Node, planning, Stopwatch.GetElapsedTime(begun));
+        return Show(plan, planning, Stopwatch.GetElapsedTime(begun));
     }
 
-    private StatementResult Show(PlanNode plan, TimeSpan planning, TimeSpan execution)
+    private StatementResult Show(StatementPlan plan, TimeSpan planning, TimeSpan execution)
     {
+        string[] fastPaths = [.. FastPathNames.NamesOf(plan.FastPaths)];
         List<string> lines = [];
         if (_isJson)
         {
-            JsonObject root = new() { ["Plan"] = ToJson(plan, depth: 0) };
+            JsonObject root = new() { ["Plan"] = ToJson(plan.Rows.Node, depth: 0) };
+            if (fastPaths.Length > 0)
+                root["Fast Paths"] = new JsonArray([.. fastPaths.Select(static name => JsonValue.Create(name))]);
             if (_hasSummary)
                 root["Planning Time"] = Math.Round(planning.TotalMilliseconds, 3);
             if (_hasSummary && _isAnalyze)
@@ -108,7 +111,8 @@ internal sealed class ExplainRunner
         }
         else
         {
-            AddLines(plan, depth: 0, lines);
+            AddLines(plan.Rows.Node, depth: 0, lines);
+            lines.AddRange(fastPaths.Select(static name => $"Fast Path: {name}"));
             if (_profile is { SpilledBytes: > 0 })
                 lines.Add($"Temporary Files: {_profile.SpilledBytes / 1024} kB");
             if (_hasSummary)

@@ -2,7 +2,6 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
-using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
@@ -32,31 +31,19 @@ internal sealed class KeyQuery
     private int _callsToSkip;       // about right is enough
     private ulong _seenWritten;     // the timestamp of a version that an earlier call has read
 
-    private KeyQuery(StatementPlan plan, TableScanNode scan, SqlType[] givenTypes, string settings)
+    public KeyQuery(StatementPlan plan, SqlType[] givenTypes, string settings)
     {
         (_plan, _givenTypes, _settings) = (plan, givenTypes, settings);
-        _scan = scan.Showing([.. plan.Rows.Columns.Select(static column => column.Value)]);
+        _scan = FastPathPlanner.FindPureScan(plan)!.Showing([.. plan.Rows.Columns.Select(static column => column.Value)]);
         _range = new ShortScan(_scan);
         Columns = ResultRows.Describe(plan);
-        _isOneRow = scan is { IsPureLookup: true, Wanted.Limit: null or ConstantValue { Value.Integer: > 0 } };
-
+        _isOneRow = (plan.FastPaths & FastPaths.PointRead) != 0;
         _mayReadClock = StatementParameter.MayReadClock(plan.ParameterTypes);
     }
 
     public ResultColumn[] Columns { get; }
 
-    /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
-    public static KeyQuery? TryCreate(StatementPlan plan, StatementParameter[] parameters, string settings) =>
-        (plan.ShortWay ??= new(Examine(plan, parameters, settings))).Value;
-
-    private static KeyQuery? Examine(StatementPlan plan, StatementParameter[] parameters, string settings) =>
-        plan.IsReusable && ScanOf(plan.Rows.Node) is { IsPureRange: true } scan
-        && PureExpressions.AreAll(plan.Rows.Columns.Select(static column => column.Value))
-            ? new KeyQuery(plan, scan, [.. parameters.Select(static parameter => parameter.Type)], settings) : null;
-
-    // A scan that was told its limit gives no more than that.
-    private static TableScanNode? ScanOf(PlanNode node) =>
-        node is LimitNode { Inputs: [TableScanNode { Wanted: (not null, null) } limited] } ? limited : node as TableScanNode;
+    public bool IsOf(StatementPlan plan) => ReferenceEquals(plan, _plan);
 
     /// <summary>Runs it on the caller's thread; null: something would have to be waited for.</summary>
     /// <remarks><paramref name="store"/>: of the transaction that it is in, if there is one. <paramref name="room"/>: a list whose rows
@@ -73,7 +60,7 @@ internal sealed class KeyQuery
             return !session.Engine.Catalogs.Version.SeemsElsewhere && TryBegin(session, parameters) is ({ } run, { } row, { } key)
                 && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value))
                 && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
-                ? Finish(run, row, key, value, room) : null;
+                ? Finish(context, run, row, key, value, room) : null;
         }
         catch (Exception error) when (ShortRun.GivesUpAt(error))
         {
@@ -109,7 +96,7 @@ internal sealed class KeyQuery
             }
 
             return catalogs.IsVersionOf(await version.WaitAsync(cancellationToken).ConfigureAwait(false), _plan.Catalog)
-                ? ResultOf(Finish(run, row, key, value, room)) : null;
+                ? ResultOf(Finish(context, run, row, key, value, room)) : null;
         }
         catch (Exception error) when (ShortRun.GivesUpAt(error) && !cancellationToken.IsCancellationRequested)
         {
@@ -132,7 +119,11 @@ internal sealed class KeyQuery
         if (context.Timestamps.NextAtOnce() is not { IsZero: false } now || !catalogs.IsCurrent(_plan.Catalog, context, now))
             return null;
         if (_range.TryRead(context.Reads, now, run, seed) is { } rows)
+        {
+            context.Instruments.Count(FastPaths.ShortScan);
             return rows;
+        }
+
         _callsToSkip = CallsSkippedAfterFailure;
         return null;
     }
@@ -145,13 +136,13 @@ internal sealed class KeyQuery
         return (run.Statement, run.Places, _isOneRow ? _scan.SingleKeyOf(run.Statement, run.Places) : null);
     }
 
-    private List<SqlValue[]> Finish(StatementRun run, SqlValue[] row, byte[] key, byte[]? value, List<SqlValue[]> room)
+    private List<SqlValue[]> Finish(
+        TransactionContext context, StatementRun run, SqlValue[] row, byte[] key, byte[]? value, List<SqlValue[]> room)
     {
         room.Clear();
-        if (value is null)
-            return room;
-        if (_scan.Show(key, value, row, run) is { } shown)
+        if (value is not null && _scan.Show(key, value, row, run) is { } shown)
             room.Add(shown);
+        context.Instruments.Count(FastPaths.PointRead);
         return room;
     }
 

@@ -9,27 +9,17 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Fast path for a statement that inserts one row, or changes or deletes one by its primary key, at READ COMMITTED.</summary>
-/// <remarks>Applies when: the statement has run before, and its plan is one such change.
-/// <para>Saves: the batches of the general path, and, if it reads only the keys that it locks, the snapshot. That makes one round trip
-/// instead of four.</para>
-/// <para>Correct because: it locks and writes by the same code as the general path. Without a snapshot, the catalog's version is asked
-/// for beside the lock, and the change is taken back unless it is that of the plan.</para>
-/// <para>Falls back when: a table lock would have to be waited for, the catalog has changed, or the row is locked and there is no snapshot.
-/// </para>
-/// Safe for concurrent use.</remarks>
-internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[] givenTypes, string settings)
+/// <summary>Runs the <c>single_row_write</c> fast path, which <see cref="FastPathPlanner"/> chooses and explains.</summary>
+/// <remarks>Thread-safe.</remarks>
+internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string settings)
 {
+    private readonly IRowChange _change = (IRowChange)plan.Rows.Node;
+
     private readonly StatementResult[]? _counts = plan.Rows.Columns.Count > 0 ? null
         : [new() { Tag = plan.Tag, ChangedCount = 0 }, new() { Tag = plan.Tag, ChangedCount = 1 }];
 
-    private readonly bool _hasReferences = plan.Catalog.GetReferences(change.Table) is not { Outgoing: [], Incoming: [], Deferrable: [] };
-
-    /// <summary>Null: the plan does more. Its catalog is a committed one.</summary>
-    public static RowChange? TryCreate(StatementPlan plan, StatementParameter[] parameters, string settings) =>
-        plan is { IsReusable: true, ReadsWhileWriting: false, Estimates.Matter: false }
-        && plan.Rows.Node is IRowChange { IsOfOneRow: true } change
-            ? new RowChange(plan, change, [.. parameters.Select(static parameter => parameter.Type)], settings) : null;
+    private readonly bool _hasReferences =
+        plan.Catalog.GetReferences(((IRowChange)plan.Rows.Node).Table) is not { Outgoing: [], Incoming: [], Deferrable: [] };
 
     public bool IsOf(StatementPlan other) => ReferenceEquals(other, plan);
 
@@ -43,7 +33,7 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
     {
         CatalogReader catalogs = session.Engine.Catalogs;
         bool isCurrent = store.TryBeginStatementNow(catalogs, plan.Catalog);
-        byte[]? unconfirmed = isCurrent || store.IsFresh || _hasReferences || !change.ReadsOnlyItsKeys
+        byte[]? unconfirmed = isCurrent || store.IsFresh || _hasReferences || !_change.ReadsOnlyItsKeys
             ? null : catalogs.VersionOf(plan.Catalog);
         if (!isCurrent && unconfirmed is null)
         {
@@ -80,7 +70,11 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
         }
 
         if (result is not null && await IsConfirmedAsync().ConfigureAwait(false))
+        {
+            store.Instruments.Count(FastPaths.SingleRowWrite);
             return result;
+        }
+
         undo?.Invoke();
         session.TakeBackUnsent(unsent);
         return null;
@@ -95,7 +89,7 @@ internal sealed class RowChange(StatementPlan plan, IRowChange change, SqlType[]
         ReferenceQueue? references = _hasReferences ? new(plan.Catalog, store.Deferred) : null;
         StatementRun run = session.CreateRun(plan, script, store, session.CreateContext(plan.Catalog), references, script.Cancellation);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
-        SqlValue[]? row = await change.ChangeOneAsync(run, new SqlValue[plan.Width], hasSnapshot).ConfigureAwait(false);
+        SqlValue[]? row = await _change.ChangeOneAsync(run, new SqlValue[plan.Width], hasSnapshot).ConfigureAwait(false);
         StatementResult result = _counts?[row is null ? 0 : 1] ?? Show(row, run);
         if (references is not null)
             await references.CompleteAsync(run).ConfigureAwait(false);

@@ -74,7 +74,8 @@ internal sealed class SessionSettings
         ["transform_null_equals"] = "off",
         ["work_mem"] = "64MB",
         ["xmloption"] = "content",
-    }.ToImmutableSortedDictionary(StringComparer.Ordinal);
+    }.Concat(FastPathNames.All.Select(static path => KeyValuePair.Create(FastPathNames.SettingOf(path), "on")))
+        .ToImmutableSortedDictionary(StringComparer.Ordinal);
 
     private const int SettingsMax = 10_000;
 
@@ -278,6 +279,8 @@ internal sealed record SettingsView(
 
     public DateStyle DateStyle { get; private init; }
 
+    public FastPaths DisabledFastPaths { get; private init; }
+
     private string[] FindPath(Catalog.CatalogImage catalog) =>
         SearchPaths.Resolve(SearchPath, catalog.Security.Current(Identity.CurrentUser), TemporarySchema, catalog);
 
@@ -311,12 +314,15 @@ internal sealed record SettingsView(
                 $"invalid value for parameter \"IntervalStyle\": \"{values["intervalstyle"]}\""),
         };
         string[] path = SettingValues.SplitNames(values["search_path"]);
+        FastPaths disabled = FastPathNames.All.Where(each => values[FastPathNames.SettingOf(each)] == "off")
+            .Aggregate(FastPaths.None, static (all, each) => all | each);
         return new SettingsView(
-            $"{values["timezone"]}|{order}|{style}|{values["search_path"]}",
+            $"{values["timezone"]}|{order}|{style}|{(int)disabled}|{values["search_path"]}",
                 SqlTimeZone.FindForSession(values["timezone"]), order, style,
             path, ParseTime(values, "statement_timeout"))
         {
             DateStyle = Enum.Parse<DateStyle>(dateStyle.Split(',')[0], ignoreCase: true),
+            DisabledFastPaths = disabled,
             DefaultLevel = SettingValues.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
             LockTimeout = ParseTime(values, "lock_timeout"),

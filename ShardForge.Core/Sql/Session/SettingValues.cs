@@ -62,7 +62,7 @@ internal static partial class SettingValues
             or "transaction_timeout" or "schema_change_wait" or "deadlock_timeout" =>
             Show(ToMilliseconds(key, value), s_times),
         "work_mem" or "temp_file_limit" => Show(ToKilobytes(key, value), s_sizes),
-        _ => TuningSettings.IsFlag(key) ? ToFlag(key, value) : value,
+        _ => SessionSettings.DefaultOf(key) is "on" or "off" ? ToFlag(key, value) : value,
     };
 
     /// <summary>Splits a list of identifiers. For example, <c>a, "B c"</c> gives <c>a</c> and <c>B c</c>.</summary>

@@ -368,6 +368,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
         if (plan.ConstantError is { } error)
             throw error;
+        ShortWays.Keep(this, script, plan, store);
         bool onlyReads = !plan.Writes && !plan.CallsVolatileRoutine;
         if (!onlyReads && store.Session is null)
             return s_needsTransaction;
@@ -381,10 +382,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             run = run.With(store.Freeze());
         IAsyncEnumerable<List<SqlValue[]>> rows = ResultRows.ReadAsync(plan, run);
         if (onlyReads)
-        {
-            ShortWays.NoteQuery(this, script, plan, store);
             return new StatementResult { Tag = plan.Tag, Columns = ResultRows.Describe(plan), HasRows = true, Rows = rows };
-        }
 
         // This is checked before anything is written, because drivers retry the statement after this error.
         script.Promised?.RequireSame(ResultRows.Describe(plan));
@@ -393,7 +391,6 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         List<SqlValue[]> all = [];
         await foreach (List<SqlValue[]> some in rows.ConfigureAwait(false))
             all.AddRange(some);
-        ShortWays.NoteChange(this, script, plan, store);
         return new StatementResult
         {
             Tag = plan.Tag,
@@ -460,6 +457,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             IsRowByRow = plan.CallsVolatileRoutine,
             Sequences = Sequences,
             Width = plan.Width,
+            FastPaths = plan.FastPaths,
             TransactionId = store.Id,
             Cancellation = cancellationToken,
             Memory = Memory,
@@ -521,6 +519,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             DateOrder = view.DateOrder,
             DateStyle = view.DateStyle,
             IntervalStyle = view.IntervalStyle,
+            DisabledFastPaths = view.DisabledFastPaths,
             SearchPath = view.GetPath(catalog),
             TemporarySchema = view.TemporarySchema,
             StatementStart = now,

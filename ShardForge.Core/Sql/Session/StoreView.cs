@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Execution;
 using ShardForge.Storage;
@@ -15,6 +16,8 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     private Dictionary<byte[], byte[]?>? _written;
 
     public TransactionStore Owner => owner ?? (TransactionStore)this;
+
+    public NodeInstruments Instruments => Owner.Client.Context.Instruments;
 
     public Timestamp ReadAt { get; protected set; }
 

@@ -7,6 +7,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -180,7 +181,7 @@ internal sealed class TransactionStore : StoreView
     }
 
     /// <summary>Decides whether a client statement with this plan takes row locks.</summary>
-    public void ChooseLocking(StatementPlan plan) => SkipsLocks = MaySkipLocks && plan.CanSkipLocks;
+    public void ChooseLocking(StatementPlan plan) => SkipsLocks = MaySkipLocks && (plan.FastPaths & FastPaths.OptimisticAutocommit) != 0;
 
     /// <summary>Returns a view of the latest committed data at any isolation level, for constraint checks.</summary>
     public async ValueTask<StoreView> LatestAsync(CancellationToken cancellationToken) =>

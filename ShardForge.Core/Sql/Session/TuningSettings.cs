@@ -26,6 +26,4 @@ internal static class TuningSettings
         .Select(static setting => setting.Split('=')).ToDictionary(static parts => parts[0], static parts => parts[1], StringComparer.Ordinal);
 
     public static IReadOnlyDictionary<string, string> All => s_all;
-
-    public static bool IsFlag(string name) => s_all.GetValueOrDefault(name) is "on" or "off";
 }

@@ -37,6 +37,9 @@ internal sealed record EvaluationContext
 
     public IntervalStyle IntervalStyle { get; init; }
 
+    /// <summary>The fast paths that the session has switched off, and which the planner therefore does not choose.</summary>
+    public FastPaths DisabledFastPaths { get; init; }
+
     /// <summary>The value of <c>now()</c>, in microseconds since 2000-01-01 UTC like all times in this context.</summary>
     public long TransactionStart { get; init; }
 

@@ -39,6 +39,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public override IReadOnlyList<PlanNode> Inputs => [Source];
 
+    public override IEnumerable<PlanNode> Subplans => OnConflict?.Update?.Steps is { } steps ? [steps] : [];
+
     public bool IsOfOneRow => Source is ValuesNode { Rows.Count: 1 };
 
     public bool ReadsOnlyItsKeys => Checks is null && OnConflict is null && NextValues.Length == 0;

@@ -17,6 +17,9 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
 {
     public override IReadOnlyList<PlanNode> Inputs => [source];
 
+    public override IEnumerable<PlanNode> Subplans =>
+        steps.SelectMany(static step => new[] { step.Choice, step.Change }).OfType<PlanNode>();
+
     public override string Describe() => $"Merge on {target.Table.Name}";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

@@ -45,6 +45,7 @@ internal static class ProgramScans
             yield return rows;
         if (rest is null)
             yield break;
+        store.Instruments.Count(FastPaths.Pushdown);
         await foreach (RowProgram.Page result in rest.Cast<RowProgram.Page>().ConfigureAwait(false))
         {
             run.Work += result.Count;

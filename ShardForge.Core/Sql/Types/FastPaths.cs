@@ -1,0 +1,40 @@
+namespace ShardForge.Sql.Types;
+
+/// <summary>The fast paths of SQL statements. Each gives the same answers as the general path, with less work.</summary>
+/// <remarks><c>FastPathPlanner</c> chooses them, and explains each of them.</remarks>
+[Flags]
+internal enum FastPaths
+{
+    None = 0,
+    PointRead = 1,
+    ShortScan = 2,
+    SingleRowWrite = 4,
+    OptimisticAutocommit = 8,
+    LiteralRows = 16,
+    Pushdown = 32,
+}
+
+/// <summary>The names by which users know the fast paths: in <c>EXPLAIN</c>, in the counter's tag and in the session settings.</summary>
+internal static class FastPathNames
+{
+    public static IReadOnlyList<FastPaths> All { get; } = Enum.GetValues<FastPaths>()[1..];
+
+    public static string NameOf(FastPaths path) => path switch
+    {
+        FastPaths.PointRead => "point_read",
+        FastPaths.ShortScan => "short_scan",
+        FastPaths.SingleRowWrite => "single_row_write",
+        FastPaths.OptimisticAutocommit => "optimistic_autocommit",
+        FastPaths.LiteralRows => "literal_rows",
+        FastPaths.Pushdown => "pushdown",
+        _ => throw new ArgumentOutOfRangeException(nameof(path), path, "The value is not exactly one fast path."),
+    };
+
+    public static IEnumerable<string> NamesOf(FastPaths paths) => All.Where(path => (paths & path) != 0).Select(NameOf);
+
+    /// <summary>Returns the session setting that switches a fast path on and off.</summary>
+    public static string SettingOf(FastPaths path) => $"enable_{NameOf(path)}";
+
+    /// <summary>Counts one use of a fast path.</summary>
+    public static void Count(this Common.NodeInstruments instruments, FastPaths path) => instruments.TookFastPath(NameOf(path));
+}
