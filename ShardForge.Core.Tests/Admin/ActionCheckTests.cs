@@ -5,7 +5,7 @@ using ShardForge.Tests.Metadata;
 
 namespace ShardForge.Tests.Admin;
 
-/// <summary>What a dry run answers, by the state of the cluster alone.</summary>
+/// <summary>Tests the dry-run results of admin actions, which depend only on the cluster state.</summary>
 public sealed class ActionCheckTests
 {
     private static readonly ShardId s_first = new(1);

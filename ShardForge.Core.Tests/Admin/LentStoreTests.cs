@@ -6,7 +6,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Admin;
 
-/// <summary>Backups of a node into a store that only the administrator's program reaches.</summary>
+/// <summary>Tests backups into a store that only the admin client can reach, and the node cannot.</summary>
 [Parallelizable(ParallelScope.All)]
 internal sealed class LentStoreTests
 {

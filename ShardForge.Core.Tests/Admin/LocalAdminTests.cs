@@ -6,7 +6,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Admin;
 
-/// <summary>A program that finds the node by its data directory, over the local pipe.</summary>
+/// <summary>Tests an admin client that finds the node by its data directory and connects over the local pipe.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class LocalAdminTests
 {
@@ -173,7 +173,7 @@ public sealed class LocalAdminTests
             others.Add(pipe);
             if (i % 3 == 0)
             {
-                // Asks for ten megabytes, and reads none of them.
+                // Request ten megabytes, and read none of them.
                 await AdminFrame.Of(AdminFrameKind.Request, new AdminRequest { Command = AdminCommand.Scan },
                     AdminJson.Default.AdminRequest).WriteAsync(pipe, CancellationToken.None);
             }

@@ -10,7 +10,9 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Admin;
 
-/// <summary>Administration over the peer port: by certificate, and not otherwise; and of a cluster of several nodes.</summary>
+/// <summary>
+/// Tests administration over the peer port, which requires a certificate, and the administration of a multi-node cluster.
+/// </summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class RemoteAdminTests
 {
@@ -26,7 +28,8 @@ public sealed class RemoteAdminTests
         using X509Certificate2 ownAuthority = TestCertificates.Authority("b"),
             administrator = TestCertificates.SignedBy(ownAuthority, "admin");
 
-        // The first chain of a process reads the system's trust store, which on a busy machine takes longer than a handshake may.
+        // The first certificate chain built in a process reads the system's trust store, which can outlast the handshake timeout on a busy
+        // machine.
         using (X509Chain chain = new())
             chain.Build(authority);
         PeerTlsOptions tls = new()
@@ -50,7 +53,7 @@ public sealed class RemoteAdminTests
                 Throws.InstanceOf<ShardForgeException>().With.Message.Contain("AdminCertificates"));
         }
 
-        // Nor does it make a node: what joins with it is turned away.
+        // An administrator's certificate does not make its holder a node: a join with it is refused.
         await using PeerWorld world = new(TransportKind.Tcp);
         PeerNetwork dialler = world.Add("n2", with: options => options with
         {

@@ -9,7 +9,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Admin;
 
-/// <summary>What <c>shardforge locks</c> and <c>shardforge transactions</c> show of SQL sessions.</summary>
+/// <summary>Tests what <c>shardforge locks</c> and <c>shardforge transactions</c> show about SQL sessions.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class SqlLockListTests
 {
@@ -109,7 +109,7 @@ public sealed class SqlLockListTests
             Is.EquivalentTo(new[] { LockKind.Row, LockKind.Table }));
     }
 
-    /// <summary>Asks until the lines are the expected ones: waits begin in the background, and a busy node may answer too late.</summary>
+    /// <summary>Polls until the lines are the expected ones. Waits begin in the background, and a busy node may answer too late.</summary>
     private static async Task<string[]> UntilAsync(Func<Task<IEnumerable<string>>> read, string[] expected)
     {
         using CancellationTokenSource limit = new(SqlCalls.Limit);

@@ -5,7 +5,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Admin;
 
-/// <summary>The data directory of a node that does not run: read, checked, saved, and left as it is.</summary>
+/// <summary>Reading, verifying and salvaging the data directory of a stopped node must leave it unchanged.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class StoppedNodeTests
 {

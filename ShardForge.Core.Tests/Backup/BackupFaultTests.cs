@@ -9,10 +9,10 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Backup;
 
 /// <summary>
-/// Backups and restores while nodes die, shards are split and the store fails: what comes back is what was there at the moment, and nothing
-/// is ever half there.
+/// Tests backups and restores while nodes die, shards split and the store fails. A restore must return exactly the data of the backup's
+/// timestamp, and no backup may be partly present.
 /// </summary>
-/// <remarks>A few rounds in CI; <c>SHARDFORGE_BACKUP_ROUNDS</c> asks for more, <c>SHARDFORGE_SEED</c> for the same again.</remarks>
+/// <remarks>CI runs a few rounds. <c>SHARDFORGE_BACKUP_ROUNDS</c> runs more, and <c>SHARDFORGE_SEED</c> repeats a run.</remarks>
 [Parallelizable(ParallelScope.All)]
 public sealed class BackupFaultTests
 {
@@ -34,7 +34,7 @@ public sealed class BackupFaultTests
         List<BackupInfo> made = [];
         for (int round = 0; round < Rounds; round++)
         {
-            // Node 0 makes the backup; what it reads from dies, comes back, and is divided.
+            // Node 0 runs the backup, while the nodes that it reads from die and restart and their shards split.
             Task<BackupInfo> backup = RepeatAsync(() => cluster[0].BackupAsync(store, s_small));
             int victim = random.Next(1, 3);
             await cluster.KillAsync(victim);
@@ -67,7 +67,7 @@ public sealed class BackupFaultTests
         int failures = 0;
         store.Writing = (name, bytes) =>
         {
-            // Torn: it says that it has failed, and half of the object is there all the same.
+            // A torn write: the store reports a failure, but keeps half of the object.
             if (random.Next(6) > 0)
                 return Task.FromResult(bytes);
             Interlocked.Increment(ref failures);
@@ -101,7 +101,7 @@ public sealed class BackupFaultTests
             for (int i = 0; i < 150; i++)
                 await ChangeAsync(db, expected, random);
 
-            // What replaces a value and is over at once: the value must not come back.
+            // Overwrite a value with one that expires immediately. The old value must not come back.
             string key = $"k{random.Next(200):D3}";
             await db.PutAsync(key, "over", new WriteOptions { TimeToLive = TimeSpan.FromMilliseconds(1) });
             expected.Remove(key);
@@ -132,7 +132,7 @@ public sealed class BackupFaultTests
         await ChangeAsync(cluster[0], expected, random);
         await cluster[0].BackupAsync(store, s_small);
 
-        // Not what stores are to throw; the archive goes on all the same.
+        // A store should not throw this exception type, but the archive must continue anyway.
         store.Writing = (_, bytes) => random.Next(6) == 0 ? throw new InvalidOperationException("A bug of the store.") : Task.FromResult(bytes);
         Dictionary<Timestamp, Dictionary<string, string>> moments = [];
         for (int node = 0; node < 3; node++)
@@ -144,7 +144,7 @@ public sealed class BackupFaultTests
             await archive.DisposeAsync();
             Assert.That(archive.RestorableUntil, Is.GreaterThanOrEqualTo(moments.Keys.Last()), archive.Problem);
 
-            // Nobody sends; a backup meanwhile does not make a gap.
+            // No archive is running now. A backup in this period must not cause a gap.
             for (int i = 0; i < 10; i++)
                 await ChangeAsync(cluster[node], expected, random);
             moments.Add(await cluster[node].Node.Client.TakeTimestampAsync(CancellationToken.None), new(expected));
@@ -167,7 +167,7 @@ public sealed class BackupFaultTests
         await UntilAsync(() => !first.RestorableUntil.IsZero, "the first node sends");
         await using BackupArchive second = await cluster[1].StartArchiveAsync(store, new ArchiveOptions { Chain = "c" });
 
-        // By their bytes, the rows of tables lie between these two keys.
+        // In byte order, table rows lie between these two keys.
         await cluster[0].PutAsync("before", "1");
         await using (DbCommand define = cluster[0].Sql.CreateCommand("create table t (a int)"))
             await define.ExecuteNonQueryAsync();
@@ -234,7 +234,7 @@ public sealed class BackupFaultTests
         expected[key] = value;
     }
 
-    // As a caller does it: the next call goes on.
+    // Retries as a caller would. The next call resumes the backup.
     private static async Task<BackupInfo> RepeatAsync(Func<Task<BackupInfo>> backup)
     {
         for (int tries = 1; ; tries++)

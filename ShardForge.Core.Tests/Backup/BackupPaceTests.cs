@@ -3,7 +3,7 @@ using ShardForge.Backup.Produce;
 
 namespace ShardForge.Tests.Backup;
 
-/// <summary>How much of the processors a backup takes.</summary>
+/// <summary>Tests how much CPU time a backup may use.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class BackupPaceTests
 {

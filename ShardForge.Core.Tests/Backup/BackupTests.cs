@@ -7,9 +7,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Backup;
 
-/// <summary>
-/// Backups through the public surface: what was saved comes back, in other clusters, as of the moment that was asked for.
-/// </summary>
+/// <summary>Tests backup, restore and point-in-time recovery through the public API, including restores into other clusters.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class BackupTests
 {

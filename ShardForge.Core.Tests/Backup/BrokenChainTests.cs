@@ -5,7 +5,7 @@ using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Backup;
 
-/// <summary>Writes, verifications, restores and prunings of chains that have lost a file, or belong to another cluster or key.</summary>
+/// <summary>Tests backup, verification, restore and pruning of chains that have lost a file, or belong to another cluster or key.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class BrokenChainTests
 {

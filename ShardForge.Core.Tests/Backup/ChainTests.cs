@@ -6,7 +6,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Backup;
 
-/// <summary>What belongs together in a chain, and what must not be put together.</summary>
+/// <summary>Tests which backups and archive segments may be combined in a chain.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class ChainTests
 {
@@ -105,7 +105,7 @@ public sealed class ChainTests
     [Test]
     public void An_incremental_backup_belongs_to_its_base_and_not_to_the_preceding_full_backup()
     {
-        // While f2 was made, i1 was begun and ended: it needs f1.
+        // i1 began and ended while f2 was being made, so its base is f1.
         BackupManifest f1 = Backup("1", 100), f2 = Backup("2", 200), i1 = Backup("3", 300, f1), i2 = Backup("4", 400, f2);
         BackupManifest lost = Backup("5", 500, Backup("0", 50));
         BackupManifest[] all = [f1, f2, i1, i2, lost];

@@ -10,7 +10,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Backup;
 
-/// <summary>Holds on history: what is held stays, on every replica, whatever was on its way before (R54-R56).</summary>
+/// <summary>Held history stays on every replica, even if a higher history limit was already in flight (R54-R56).</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class HoldTests
 {
@@ -52,7 +52,8 @@ public sealed class HoldTests
     [Test]
     public void R55_An_expired_value_is_retained_as_long_as_tombstones_are()
     {
-        // k was in the last backup, at 50. What replaced it at 100 has expired at 200: dropped without a trace, k would come back.
+        // The last backup, at 50, contains k. Its replacement from 100 expired at 200. If that version left no tombstone, a restore would
+        // bring k back.
         Timestamp commit = new(100), expiry = new(200), limit = new(300);
         byte[] key = new byte[MvccKey.BytesMax(1)], value = new byte[VersionHeader.BytesMax];
         int keyBytes = MvccKey.WriteVersion(key, "k"u8, commit);

@@ -5,7 +5,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Backup;
 
-/// <summary>Faults in the middle of a restore or backup. The store's hooks bring each about between two tables.</summary>
+/// <summary>Tests faults in the middle of a restore or backup. The store's hooks inject each fault between two SSTables.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class RestoreFaultTests
 {

@@ -8,7 +8,7 @@ using ShardForge.Mvcc;
 
 namespace ShardForge.Tests.Backup;
 
-/// <summary>What was interrupted goes on where it was: backups and restores.</summary>
+/// <summary>Interrupted backups and restores resume where they stopped.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class ResumeTests
 {
@@ -25,7 +25,7 @@ public sealed class ResumeTests
         for (int i = 0; i < 1_000; i++)
             await PutAsync($"k{i:D4}", $"first {i}");
 
-        // The process ends in the middle of the eighth table.
+        // The backup is interrupted in the middle of the eighth SSTable.
         int tables = 0;
         store.Writing = (name, bytes) => name.Contains("/tables/", StringComparison.Ordinal) && Interlocked.Increment(ref tables) == 8
             ? throw new IOException("The store is away.")
@@ -35,7 +35,7 @@ public sealed class ResumeTests
         string[] before = [.. store.Objects.Keys.Where(static name => name.Contains("/tables/", StringComparison.Ordinal))];
         Assert.That(before, Has.Length.EqualTo(7));
 
-        // What is changed meanwhile in the part that is there is in the backup all the same: it is of the moment of the second call.
+        // Changes to keys that were already copied must be in the backup too, because its timestamp is that of the second call.
         await PutAsync("k0003", "second");
         await PutAsync("k0003a", "new");
         await db.DeleteAsync("k0004");
@@ -51,7 +51,7 @@ public sealed class ResumeTests
         Assert.That(store.Objects.Keys, Has.None.EndsWith("progress.json"));
         await CheckAsync(store, options.Encryption, expected);
 
-        // An increment as well.
+        // An incremental backup resumes too.
         for (int i = 0; i < 1_000; i += 2)
             await PutAsync($"k{i:D4}", $"third {i}");
         tables = 3;
@@ -139,7 +139,7 @@ public sealed class ResumeTests
         Assert.That(tables.Select(static table => table.Details.Rows), Is.EqualTo(new[] { 9, 9, 9 }));
     }
 
-    // So that tables fill up though they are compressed.
+    // Returns incompressible text, so that the SSTables fill up despite compression.
     private static string Noise(string of) => Convert.ToBase64String(SHA512.HashData(Encoding.UTF8.GetBytes(of)));
 
     private static async Task CheckAsync(IObjectStore store, BackupEncryption? encryption, SortedDictionary<string, string> expected)

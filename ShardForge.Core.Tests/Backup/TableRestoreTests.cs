@@ -5,7 +5,7 @@ using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Backup;
 
-/// <summary>SQL tables come back, all or some, into clusters that have a past of their own.</summary>
+/// <summary>Tests the restore of all or some SQL tables into clusters that already have objects of their own.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class TableRestoreTests
 {

@@ -5,7 +5,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cli;
 
-/// <summary>Backups from the command line, of a node that runs.</summary>
+/// <summary>Tests the backup commands against a running node.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class BackupToolTests
 {

@@ -9,7 +9,7 @@ using static ShardForge.Tests.Cluster.TestData;
 namespace ShardForge.Tests.Cli;
 
 /// <summary>
-/// What <c>docs/command-line.md</c> shows is what the command prints: its examples run here, in their order, on a cluster of three nodes.
+/// Runs the examples of <c>docs/command-line.md</c> in order on a three-node cluster, and checks that the page shows their output.
 /// </summary>
 /// <remarks>
 /// <c>SHARDFORGE_REWRITE=1 dotnet test --filter CommandLinePage</c> writes the outputs anew; read the difference. Numbers are not compared:
@@ -93,7 +93,7 @@ public sealed partial class CommandLinePageTests
             .Replace(root + Path.DirectorySeparatorChar, "", StringComparison.Ordinal);
     }
 
-    // Lines of a table are as long as their numbers.
+    // Ignore spacing too, because the column widths of a table depend on its numbers.
     private static string Comparable(string text) => Blanks().Replace(Numbers().Replace(text, "0"), " ");
 
     private static IPEndPoint FreeAddress()

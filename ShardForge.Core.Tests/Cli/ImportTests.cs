@@ -6,7 +6,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cli;
 
-/// <summary>Files as people and spreadsheets save them; and that what was exported comes back as it was.</summary>
+/// <summary>Tests the import of files as editors and spreadsheets save them, and the round trip through export.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class ImportTests
 {

@@ -5,7 +5,7 @@ using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Cli;
 
-/// <summary>SQL scripts as editors and pg_dump save them, and what the command says was committed.</summary>
+/// <summary>Tests SQL scripts as editors and pg_dump save them, and the command's report of what was committed.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class ScriptTests
 {

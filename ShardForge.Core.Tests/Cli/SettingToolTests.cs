@@ -4,7 +4,7 @@ using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Cli;
 
-/// <summary>The command <c>settings</c>, against a node of this process.</summary>
+/// <summary>Tests the <c>settings</c> command against an in-process node.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class SettingToolTests
 {

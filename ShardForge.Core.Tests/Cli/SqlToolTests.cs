@@ -7,7 +7,7 @@ using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Cli;
 
-/// <summary>The command <c>sql</c>, against a node of this process.</summary>
+/// <summary>Tests the <c>sql</c> command against an in-process node.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class SqlToolTests
 {

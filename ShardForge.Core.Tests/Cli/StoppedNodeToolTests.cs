@@ -6,7 +6,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cli;
 
-/// <summary>The command on the directory of a node that does not run.</summary>
+/// <summary>Tests the command on the data directory of a stopped node.</summary>
 public sealed class StoppedNodeToolTests
 {
     [Test]

@@ -8,7 +8,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cli;
 
-/// <summary>The command against a node that runs: what it prints, and how it ends.</summary>
+/// <summary>Tests the output and exit codes of the command against a running node.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class ToolTests
 {
@@ -44,7 +44,7 @@ public sealed class ToolTests
         await using ShardForgeCluster db = await OpenAsync(data);
         Task<string> watching = ToolRun.ReadAsync("watch", "a", "--limit", "2", "--json", "--data", data);
 
-        // It begins at a moment that nobody is told: written until it is seen.
+        // The test cannot tell when the watch has started, so it writes until a change is seen.
         for (int i = 0; !watching.IsCompleted; i++)
         {
             await db.WriteAsync(new WriteBatch().Put(Bytes("a"), Bytes($"{i}")).Put(Bytes("b"), Bytes("other")).Delete(Bytes("a2")));

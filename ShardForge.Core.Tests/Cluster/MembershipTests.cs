@@ -145,7 +145,7 @@ public sealed class MembershipTests
         Assert.That(writer.Failed, Is.Zero, writer.LastFailure);
         await writer.CheckAsync(1);
 
-        // And each node leads its share again.
+        // Each node leads its share of the shards again.
         await UntilAsync(
             () => Leaders(cluster, 0) is var leaders && leaders.Count == 3 && leaders.Values.All(static count => count == 2),
             "two leaders on each of three nodes");

@@ -14,8 +14,8 @@ public sealed class NewerFormatTests
     private const string Root = "/data";
 
     /// <summary>
-    /// Name, place of the version, place of the checksum (from the end where negative), what else it leaves out, end of what it covers (0:
-    /// the file's).
+    /// Each case gives the engine, the file name, the offset of the format version, the offset of the checksum (from the end if negative),
+    /// and the end of the checksummed bytes (0 for the end of the file).
     /// </summary>
     [TestCase("lsm", "node", 8, 12, 0)]
     [TestCase("lsm", "formation", 8, 16, 0)]

@@ -306,7 +306,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         await cluster.KillAsync(leader);
         await cluster[client].WriteAsync(new WriteBatch().Put(key, Bytes("new")).Put(other, Bytes("new")));
         Assert.That(Text(await holder.GetForUpdateAsync(other)), Is.EqualTo("new"));
-        // It has seen one half of the batch and not the other.
+        // The transaction has seen only one half of the batch.
         Assert.ThrowsAsync<TransactionConflictException>(async () => await holder.CommitAsync());
     }
 

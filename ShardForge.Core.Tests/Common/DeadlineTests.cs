@@ -3,7 +3,7 @@ using ShardForge.Common;
 
 namespace ShardForge.Tests.Common;
 
-/// <summary>A deadline makes its token late, and that changes nothing about when it ends.</summary>
+/// <summary>A deadline creates its cancellation token lazily, which must not affect when it expires.</summary>
 public sealed class DeadlineTests
 {
     [Test]

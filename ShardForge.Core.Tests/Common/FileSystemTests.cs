@@ -5,7 +5,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Common;
 
-/// <summary>What every file system does, the real one, the one in memory and the faulty one over each.</summary>
+/// <summary>Tests the contract of the file systems: the real one, the in-memory one, and the fault-injecting wrapper over each.</summary>
 [TestFixture("physical")]
 [TestFixture("memory")]
 [TestFixture("faulty over memory")]

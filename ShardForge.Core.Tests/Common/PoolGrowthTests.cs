@@ -2,7 +2,7 @@ using ShardForge.Common;
 
 namespace ShardForge.Tests.Common;
 
-/// <summary>How many threads the pool gets while callers block them.</summary>
+/// <summary>Tests how the thread pool is grown while callers block its threads.</summary>
 internal sealed class PoolGrowthTests
 {
     [Test]

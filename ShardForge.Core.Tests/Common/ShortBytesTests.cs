@@ -2,7 +2,7 @@ using ShardForge.Common;
 
 namespace ShardForge.Tests.Common;
 
-/// <summary>The short cuts for keys give what the runtime's routines give.</summary>
+/// <summary>The fast paths for short keys must give the same results as the runtime's routines.</summary>
 public sealed class ShortBytesTests
 {
     [Test]

@@ -2,7 +2,7 @@ using ShardForge.Common;
 
 namespace ShardForge.Tests.Common;
 
-/// <summary>A loop misses no work, and does not run without any.</summary>
+/// <summary>A loop that waits for the signal must miss no work, and must not wake without any.</summary>
 public sealed class WorkSignalTests
 {
     [Test]

@@ -2,7 +2,7 @@ using ShardForge.Tests.Docs;
 
 namespace ShardForge.Tests.Compatibility;
 
-/// <summary>A program that leaves a setting out gets what the release gave it.</summary>
+/// <summary>A program that omits a setting must get the same default as in the release.</summary>
 public sealed class DefaultValueTests
 {
     [Test]

@@ -4,8 +4,8 @@ using ShardForge.Tests.Cluster;
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>
-/// Data directories that a released build wrote open whole: everything is there, history included, what was undecided is decided, and they
-/// are written on.
+/// Data directories of a released build must open with all their data and history. Undecided transactions must be resolved, and new writes
+/// must work.
 /// </summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class ReleasedDirectoryTests
@@ -63,7 +63,7 @@ public sealed class ReleasedDirectoryTests
                     $"{key} as of {moment.Position}");
         }
 
-        // The feed leads from each moment to the next one.
+        // Replaying the feed must lead from each recorded state to the next.
         SortedDictionary<string, string> replayed = ShownContent.Show(moments[0].Content);
         await using FeedReader feed = new(() => cluster[2], KeyRange.All, PositionOf(moments[0]));
         Queue<ChangeSet> changes = new(await feed.ReachAsync(await cluster[0].GetFeedPositionAsync()));
@@ -115,11 +115,11 @@ public sealed class ReleasedDirectoryTests
 
     private static FeedPosition PositionOf(EarlierContent moment) => FeedPosition.Parse(Convert.FromHexString(moment.Position));
 
-    /// <summary>Adds the transactions that turn out to have happened; none happened in part.</summary>
+    /// <summary>Adds the undecided transactions that turn out to have committed, and checks that none is partly present.</summary>
     private static async Task TakeDecidedAsync(
         ShardForgeCluster node, DirectoryManifest manifest, SortedDictionary<string, string> expected)
     {
-        // All at once: each waits until the lock that it meets counts as left by its owner.
+        // Read them all at once, because each read waits until the lock that it meets has expired.
         byte[]?[][] values = await Task.WhenAll(manifest.Undecided.Select(async writes =>
             await node.GetManyAsync([.. writes.Keys.Select(static key => (ReadOnlyMemory<byte>)SampleValue.Bytes(key))])));
         foreach ((SortedDictionary<string, string> writes, byte[]?[] found) in manifest.Undecided.Zip(values))
@@ -149,7 +149,7 @@ public sealed class ReleasedDirectoryTests
             Assert.That(SampleValue.Show(await cluster[0].GetAsync(SampleValue.Bytes(key))), Is.EqualTo(value), key);
     }
 
-    /// <summary>Overwrites, deletes, commits over shards, splits: what was there, and beside it.</summary>
+    /// <summary>Overwrites, deletes and adds keys, commits across shards, and splits a shard.</summary>
     private static async Task WriteOnAsync(ReleasedCluster cluster, SortedDictionary<string, string> expected)
     {
         string[] keys = [.. expected.Keys];
@@ -185,7 +185,7 @@ public sealed class ReleasedDirectoryTests
         }
     }
 
-    /// <summary>Reads every table of every engine of the directory, where they are tables.</summary>
+    /// <summary>Verifies every SSTable of every LSM engine in the directory.</summary>
     private static async Task VerifyTablesAsync(ReleasedDirectory directory)
     {
         foreach (string current in Directory.GetFiles(directory.Path(""), "CURRENT", SearchOption.AllDirectories))

@@ -4,7 +4,8 @@ using ShardForge.Consensus;
 namespace ShardForge.Tests.Consensus;
 
 /// <summary>
-/// A follower whose state machine is slower than the leader: what is not applied cannot be dropped, so it takes no more than so much.
+/// Tests a follower that applies more slowly than its leader writes. Unapplied entries cannot be dropped, so it accepts only a bounded
+/// backlog.
 /// </summary>
 internal sealed class ApplyBacklogTests
 {
@@ -18,10 +19,10 @@ internal sealed class ApplyBacklogTests
         using Brake brake = new(group.Machine(slow));
         Term term = group.Group(leader).Status.Term;
         LogIndex last = await WriteAsync(group, 8 * Megabyte, leader, other);
-        // The limit, what was in flight before the follower knew that it is committed, and what is in flight now.
+        // The bound covers the limit, the entries in flight before the follower learned of their commit, and those in flight now.
         Assert.That(group.Log(slow).EntryBytes, Is.LessThan(3 * Megabyte), group.Describe());
 
-        // A link that broke leads to rounds, which carry entries too.
+        // After a broken link the leader falls back to replication rounds, which carry entries too.
         group.Cut(leader, slow);
         await group.WaitUntilAsync(() => group.Group(leader).CommitIndex == last, "the rest to go on");
         group.Heal();
@@ -89,7 +90,7 @@ internal sealed class ApplyBacklogTests
         return last;
     }
 
-    /// <summary>Until it is disposed, a state machine applies nothing.</summary>
+    /// <summary>Blocks a state machine from applying entries until it is disposed.</summary>
     private sealed class Brake : IDisposable
     {
         private readonly TaskCompletionSource _released = new(TaskCreationOptions.RunContinuationsAsynchronously);

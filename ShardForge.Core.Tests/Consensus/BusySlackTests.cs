@@ -2,7 +2,7 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>How a node finds out that it is too busy to hold elections.</summary>
+/// <summary>Tests how a node detects that it is overloaded and extends its election timeouts.</summary>
 internal sealed class BusySlackTests
 {
     private static readonly TimeSpan s_timeout = TimeSpan.FromMilliseconds(100);

@@ -8,7 +8,7 @@ using ShardForge.Consensus.OnDotNext;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>The log as the library sees it, alone.</summary>
+/// <summary>Tests the log adapter in isolation, through the interfaces that DotNext calls.</summary>
 internal sealed class DotNextLogTests
 {
     private static readonly RaftConfiguration s_members = new(
@@ -17,8 +17,8 @@ internal sealed class DotNextLogTests
     [Test]
     public void No_base_class_member_is_reachable_through_the_interface()
     {
-        // Its fields are null. The exception is an automatic property that the library never sets and may read as null; its setter cannot
-        // be implemented outside.
+        // The base class has null fields. The one allowed member is an automatic property that DotNext never sets and may read as null. Its
+        // setter cannot be implemented outside DotNext.
         string[] allowed = ["get_ConfigurationStorage", "set_ConfigurationStorage"];
         List<string> reachable = [];
         foreach (Type contract in typeof(IPersistentState).GetInterfaces().Append(typeof(IPersistentState)))

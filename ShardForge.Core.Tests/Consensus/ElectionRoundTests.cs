@@ -3,7 +3,7 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>Who is asked in one round of (pre-)votes, and when the others have decided.</summary>
+/// <summary>Tests which members one round of votes or pre-votes asks, and when the round is decided.</summary>
 internal sealed class ElectionRoundTests
 {
     private static readonly Term s_term = new(2);
@@ -28,7 +28,7 @@ internal sealed class ElectionRoundTests
         Assert.That(round.TryJoin(RaftMessageKind.PreVote, s_term, new(3)));
     }
 
-    // In a group of three.
+    // Starts a round in a group of three, and asks the given members.
     private static ElectionRound Ask(params ulong[] members)
     {
         ElectionRound round = new(RaftMessageKind.PreVote, s_term, memberCount: 3);

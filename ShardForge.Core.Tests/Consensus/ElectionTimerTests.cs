@@ -3,7 +3,7 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>How long a replica waits for its leader: as long as it should now, not as it should have when it began to follow.</summary>
+/// <summary>A replica's election timeout must follow the current conditions, not those from when it became a follower.</summary>
 [Parallelizable(ParallelScope.All)]
 internal sealed class ElectionTimerTests
 {
@@ -30,7 +30,7 @@ internal sealed class ElectionTimerTests
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, start: false);
         group.Slack = TimeSpan.FromHours(1);
         await OpenAsync(group, 1, 2);
-        // What they wait is drawn anew, but for the first leader they wait already.
+        // Later timeouts are drawn anew, but the replicas are already waiting for the first leader.
         group.Node(1).Slack = group.Node(2).Slack = group.Slack = TimeSpan.Zero;
         await OpenAsync(group, 0);
         await group.WaitUntilAsync(

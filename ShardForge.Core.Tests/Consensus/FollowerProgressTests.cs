@@ -6,7 +6,7 @@ using ShardForge.Consensus;
 namespace ShardForge.Tests.Consensus;
 
 /// <summary>
-/// What a leader knows of a follower and sends it next, as tables: on the left what happens, on the right where the follower is then.
+/// Table-driven tests of a leader's view of one follower. Each line has an event on the left and the resulting state on the right.
 /// </summary>
 /// <remarks><code>
 /// log 9 4            the leader's log ends at 9, and 4 is committed
@@ -20,7 +20,8 @@ namespace ShardForge.Tests.Consensus;
 /// snapshot, end      a copy of the state is sent; it was installed or given up
 /// </code>
 /// The right side: state, what the follower has, and the entry with which the next message begins (nothing: there is nothing to send, or no
-/// room for it).</remarks>
+/// room for it).
+/// </remarks>
 internal sealed class FollowerProgressTests
 {
     [Test]

@@ -5,7 +5,7 @@ using ShardForge.Network;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>Whole groups on DotNext, where the conformance suite cannot look: disks, single messages, snapshots.</summary>
+/// <summary>Tests whole DotNext groups in ways that the conformance suite cannot: disks, single messages and snapshots.</summary>
 [Parallelizable(ParallelScope.Children)]
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 internal sealed class RaftClusterTests
@@ -44,7 +44,7 @@ internal sealed class RaftClusterTests
         // Now only n1 and n2 are there. n1 gets one batch of the many that it lacks, and then no more.
         TaskCompletionSource caughtUp = new();
         int batches = 0;
-        // Shipments to it are lost.
+        // Shipments to n1 are lost.
         group.Hub.Before = (_, to, message) => to == "n1"
             && (RaftShipment.Is(message.Span) || RaftMessage.TryReadHeader(message.Span, out RaftHeader header)
             && header.Kind == RaftMessageKind.Append
@@ -75,10 +75,10 @@ internal sealed class RaftClusterTests
         for (int i = 0; i < 200; i++)
             (last, term) = await group.ProposeAsync($"entry {i}");
         await group.WaitForAppliedAsync(last, 0, 1, 3, 4);
-        // A round moves the library's idea of a follower by one entry here, since batches are that small.
+        // Batches are so small that each round advances DotNext's view of a follower by one entry.
         for (int round = 0; round < 250; round++)
             await group.Group(0).ConfirmLeadershipAsync(term, CancellationToken.None);
-        // Shipments bring n2 level at once; the library does not hear of it.
+        // Shipments catch n2 up immediately, without DotNext knowing.
         group.Heal();
         await group.WaitForAppliedAsync(last, 2);
 
@@ -95,7 +95,7 @@ internal sealed class RaftClusterTests
         await group.WaitForAppliedAsync(next);
     }
 
-    /// <summary>Five replicas, which the library's rounds bring one small entry at a time.</summary>
+    /// <summary>Creates five replicas for which each DotNext round carries one small entry.</summary>
     private static Task<DotNextHarness> CreateFiveAsync(TimeSpan electionTimeout) => DotNextHarness.CreateAsync(
         5, preferredLeader: 0, DotNextHarness
             .CreateOptions() with
@@ -123,7 +123,8 @@ internal sealed class RaftClusterTests
             (last, _) = await group.ProposeAsync($"entry {i}");
         await group.WaitForAppliedAsync(last, 0, 2);
         group.Heal();
-        // A heartbeat takes 6 s here: about a hundred batches, each started by the one before, are done long before the next.
+        // The heartbeat interval is 6 s here. About a hundred batches, each triggered by the one before, finish long before the next
+        // heartbeat.
         (last, _) = await group.ProposeAsync("last");
         await group.WaitForAppliedAsync(last, 1);
     }
@@ -192,8 +193,8 @@ internal sealed class RaftClusterTests
     }
 
     /// <summary>
-    /// A log that does not grow hangs, and somebody else is to lead. One that grows has much to do: its entries wait behind others, as they
-    /// would elsewhere.
+    /// A node log that does not grow is hanging, so another replica should lead. A log that grows is only busy, and entries would wait
+    /// elsewhere too.
     /// </summary>
     [TestCase(true)]
     [TestCase(false)]
@@ -319,7 +320,8 @@ internal sealed class RaftClusterTests
     [Test]
     public async Task A_replica_that_DotNext_abandoned_is_detected_and_reports_why()
     {
-        // An error while a candidate raises its term leaves it in a state that votes, never stands, and has no event.
+        // An error while a candidate increments its term leaves DotNext in a state that votes, never stands for election, and raises no
+        // event.
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);
         int leader = await group.WaitForLeaderAsync();
         int dead = (leader + 1) % 3;
@@ -337,7 +339,9 @@ internal sealed class RaftClusterTests
         await group.WaitForAppliedAsync(last, leader, 3 - leader - dead);
     }
 
-    /// <summary>What an election writes is refused by a full disk, which passes: the replicas are to be there when it does.</summary>
+    /// <summary>
+    /// A full disk refuses the writes of an election. The fault is transient, so the replicas must still be running when it ends.
+    /// </summary>
     [TestCase("known before")]
     [TestCase("term and vote")]
     [TestCase("first entry")]

@@ -6,7 +6,7 @@ using ShardForge.Network;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>What a follower answers to messages in the orders that networks make of them.</summary>
+/// <summary>Tests a follower's responses to messages in every order that a network can produce.</summary>
 internal sealed class RaftFollowerTests
 {
     [Test]
@@ -21,7 +21,7 @@ internal sealed class RaftFollowerTests
         Assert.That(leader.Group.CommitIndex, Is.EqualTo(new LogIndex(1)));
         Assert.That(leader.Group.Status,
             Is.EqualTo(leader.Group.Status with { Term = new Term(2), Leader = RaftGroupHarness.IdOf(0), Role = RaftRole.Follower }));
-        // What was committed later than it came is told by an append without entries.
+        // An append without entries tells the follower about a later commit.
         (_, result, _) = await leader.AppendAsync(term: 2, previous: 2, previousTerm: 2, commit: 2, []);
         Assert.That(result, Is.EqualTo(RaftAppendResult.ReplicatedWithLeaderTerm));
         await leader.Harness.WaitForAppliedAsync(new LogIndex(2), 1);
@@ -122,7 +122,7 @@ internal sealed class RaftFollowerTests
     [Test]
     public async Task A_replica_votes_immediately_on_a_machine_booted_less_than_an_election_timeout_ago()
     {
-        // Not for ever: the library counts milliseconds in 32 bits. On a machine that runs for longer, the test sees nothing.
+        // The slack is bounded because DotNext counts milliseconds in 32 bits. On a machine with a longer uptime, the test detects nothing.
         TimeSpan slack = TimeSpan.FromMilliseconds(Math.Min(Environment.TickCount64, TimeSpan.MillisecondsPerDay)) + TimeSpan.FromHours(1);
         await using HandMadeLeader peer = await HandMadeLeader.CreateAsync(slack: slack);
         Assert.That((await peer.AskVoteAsync(term: 2, lastIndex: 0, lastTerm: 0)).IsGranted, Is.True);
@@ -135,8 +135,8 @@ internal sealed class RaftFollowerTests
     [Test]
     public async Task R04_A_vote_request_queued_behind_an_append_is_not_granted_after_it()
     {
-        // The library looks whether a leader was heard before it queues for its lock: with an append ahead in the queue it would grant a
-        // vote right after it promised the leader its lease.
+        // DotNext checks whether a leader was heard before it queues for its lock. With an append ahead in the queue, it would grant a vote
+        // just after promising the leader its lease.
         await using HandMadeLeader peer = await HandMadeLeader.CreateAsync(
             nodeOptions: DotNextHarness.CreateOptions() with
             {
@@ -186,7 +186,7 @@ internal sealed class RaftFollowerTests
             term: 3, previous: 1, previousTerm: 2, commit: 0, [], sender: 2);
         await peer.Harness.WaitUntilAsync(() => peer.Log.HardStateWrites > writes, "the newer term to be on its way to the disk");
 
-        // It names this replica, which so stands for election every 10 ms, and was as free to vote as often.
+        // The transfer names this replica, which then stands for election every 10 ms. Each attempt must leave the lease intact.
         await peer.HandOverAsync(term: 2, heir: 1);
         peer.Log.ReleaseFlushes();
 
@@ -260,7 +260,7 @@ internal sealed class RaftFollowerTests
         await SendStateAsync(leader, transfer: 1);
         leader.Log.BeforeReset = () =>
         {
-            // Its entries are all here, and the leader says beside the snapshot that they are committed.
+            // The follower has all the snapshot's entries, and a heartbeat during the transfer says that they are committed.
             shipments.ShipBeat(term: 2, sentAt: 1, commit: 12);
             SpinWait.SpinUntil(() => leader.Group.AppliedIndex == new LogIndex(12), TimeSpan.FromSeconds(20));
         };
@@ -296,7 +296,7 @@ internal sealed class RaftFollowerTests
             Is.EqualTo(SnapshotResult.Rejected));
         Assert.That(files.DirectoryExists(second), Is.False);
 
-        // Others fill the disk while it comes.
+        // Other writers fill the disk during the transfer.
         Assert.That(
             await leader.BeginSnapshotAsync(term: 2, transfer: 2, index: 10, indexTerm: 2, bytes: 1_000),
             Is.EqualTo(SnapshotResult.Accepted));
@@ -308,7 +308,7 @@ internal sealed class RaftFollowerTests
         Assert.That(files.DirectoryExists(second), Is.False, "its room is there for others at once");
         files.CapacityBytes += free;
 
-        // What a leader that is gone has left behind does not keep another one's snapshot out.
+        // The partial snapshot of a former leader must not block the snapshot of another.
         await leader.BeginSnapshotAsync(term: 2, transfer: 3, index: 10, indexTerm: 2, bytes: 1_000);
         string third = leader.Machine.GetGenerationDirectory(3);
         Assert.That(files.DirectoryExists(third), Is.True);

@@ -1,13 +1,13 @@
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>The suite over the groups on DotNext.</summary>
+/// <summary>Runs the conformance suite on DotNext groups.</summary>
 internal sealed class DotNextGroupConformanceTests : RaftGroupConformance
 {
     protected override async ValueTask<RaftGroupHarness> CreateAsync(int count) =>
         await DotNextHarness.CreateAsync(count, preferredLeader: 0);
 }
 
-/// <summary>The suite over the groups on DotNext with the real links and the real log.</summary>
+/// <summary>Runs the conformance suite on DotNext groups with the real peer network and node log.</summary>
 internal sealed class NetworkedRaftGroupConformanceTests : RaftGroupConformance
 {
     protected override ValueTask<RaftGroupHarness> CreateAsync(int count) => NetworkedHarness.CreateAsync(count);

@@ -3,7 +3,7 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>The lease's arithmetic, with the clock in hand.</summary>
+/// <summary>Tests the arithmetic of the leader lease, with explicit times.</summary>
 internal sealed class RaftLeadershipTests
 {
     private const long LeaseTicks = 80;

@@ -5,9 +5,7 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>
-/// Leases over whole runs: nobody leads in a later term at a moment at which an earlier leader still says that it has its lease.
-/// </summary>
+/// <summary>Checks over whole runs that no replica leads in a later term while an earlier leader still claims its lease.</summary>
 internal sealed class RaftLeaseTests
 {
     [TestCase(1)]
@@ -87,7 +85,7 @@ internal sealed class RaftLeaseTests
     [Test]
     public async Task R04_The_lease_ends_before_the_first_frame_of_a_leadership_transfer_is_sent()
     {
-        // By time alone it would last for a quarter of a minute.
+        // Without the transfer, the lease would last about 15 seconds.
         RaftNodeOptions options = DotNextHarness
             .CreateOptions() with
         { ElectionTimeoutLower = TimeSpan.FromSeconds(20), ElectionTimeoutUpper = TimeSpan.FromSeconds(60) };
@@ -108,7 +106,7 @@ internal sealed class RaftLeaseTests
         Assert.That(hadLease, Has.Count.EqualTo(2).And.All.False);
     }
 
-    /// <summary>Looks all the time who says what, and writes down when the question was asked and when a leadership was seen.</summary>
+    /// <summary>Polls all replicas continuously, and records when each lease was claimed and when each leadership was first seen.</summary>
     private sealed class LeaseWatch(DotNextHarness group)
     {
         private readonly Dictionary<Term, long> _leaseAskedLast = [];        // latest start of a question that was answered "yes"

@@ -3,7 +3,7 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>Members that come and go (R39), one at a time.</summary>
+/// <summary>Tests single-server membership changes (R39).</summary>
 [Parallelizable(ParallelScope.Children)]
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 internal sealed class RaftMembershipTests
@@ -26,7 +26,7 @@ internal sealed class RaftMembershipTests
         await group.WaitForAppliedAsync(last);
         Assert.That(group.Group(0).Status.Members, Has.Count.EqualTo(3));
         await group.WaitUntilAsync(() => group.Group(2).Status.Members.Count == 3, "the last one to know all");
-        // What started as one survives the loss of one now.
+        // The group that started with one replica now survives the loss of one.
         await group.KillAsync(0);
         await group.WaitForAppliedAsync(await group.WriteAsync("without the first"));
         await group.RestartAsync(0);
@@ -57,7 +57,7 @@ internal sealed class RaftMembershipTests
         int leader = await group.WaitForLeaderAsync();
         int[] others = [(leader + 1) % 3, (leader + 2) % 3];
 
-        // Both ask for votes in vain, in the term that goes on.
+        // Both request votes without success, and the term does not change.
         foreach (int other in others)
         {
             group.Isolate(other);
@@ -71,7 +71,7 @@ internal sealed class RaftMembershipTests
         Assert.That(await ChangeAsync(group, leader, 3, MemberChange.Add), Is.True);
         await group.WaitForAppliedAsync(await group.WriteAsync("four"));
 
-        // Three of four: all that are left.
+        // A majority is three of four, which is every remaining replica.
         if (isBehind)
             group.Cut(leader, 3);
         LogIndex last = await group.WriteAsync("without the last one");
@@ -96,7 +96,7 @@ internal sealed class RaftMembershipTests
         Assert.That(group.Group(leader).Status.Term, Is.EqualTo(term), group.Describe());
         Assert.That(group.Group(gone).Status.IsLeader, Is.False);
         await group.WaitForAppliedAsync(await group.WriteAsync("two"), leader, left);
-        // Two of two are needed now: the removed one does not help.
+        // A majority is now two of two. The removed replica does not count.
         await group.KillAsync(left);
         await group.WaitUntilAsync(() => !group.Group(leader).Status.IsLeader, "the leader without a majority to step down");
         await group.RestartAsync(left);
@@ -153,7 +153,7 @@ internal sealed class RaftMembershipTests
         int leader = await group.WaitForLeaderAsync();
         Assert.That(await ChangeAsync(group, leader, leader, MemberChange.Remove), Is.False);
         using CancellationTokenSource stop = new();
-        // The newcomer is not open, so the first change is still catching up.
+        // The new replica is not open, so the first change is still waiting for it to catch up.
         Task<bool> first = group.Group(leader).ChangeMemberAsync(
             group.Group(leader).Status.Term, MemberOf(3), MemberChange.Add, stop.Token).AsTask();
         Assert.That(await ChangeAsync(group, leader, (leader + 1) % 3, MemberChange.Remove), Is.False);
@@ -173,12 +173,12 @@ internal sealed class RaftMembershipTests
         await group.OpenAsync(3, new RaftGroupOptions { IsNew = true });
         await group.WriteAsync("before");
         await group.WaitForAppliedAsync(group.Group(leader).AppliedIndex, behind, other);
-        // The addition reaches all but one; what comes after it only the newcomer.
+        // The addition reaches all replicas but one, and later entries reach only the new member.
         group.Cut(leader, behind);
         group.Cut(behind, other);
         group.Cut(behind, 3);
         Assert.That(await ChangeAsync(group, leader, 3, MemberChange.Add), Is.True);
-        // Hanging, so that the leader does not step down at once.
+        // The link hangs instead of failing, so that the leader does not step down immediately.
         group.Hub.Set($"n{leader}", $"n{other}", LinkFault.Hanging);
         await group.ProposeAsync("only the newcomer has it");
         await group.WaitUntilAsync(() => group.Log(3).LastIndex == group.Log(leader).LastIndex, "the newcomer to have it");

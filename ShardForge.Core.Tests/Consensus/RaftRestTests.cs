@@ -3,13 +3,15 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>What a group does while nobody writes: of hundreds on a node each would wake a thread many times a second.</summary>
+/// <summary>
+/// An idle group must do almost nothing, because a node may have hundreds that would each wake a thread many times a second.
+/// </summary>
 internal sealed class RaftRestTests
 {
     [Test]
     public async Task An_idle_group_answers_heartbeats_and_starts_no_replication_rounds()
     {
-        // Beats every 10 ms, and patience without end: so nothing that this machine delays is a reason for a round.
+        // Send heartbeats every 10 ms with very long timeouts, so that no delay on this machine triggers a round.
         TimeSpan patience = TimeSpan.FromMinutes(5);
         RaftNodeOptions options = DotNextHarness.CreateOptions() with
         {
@@ -30,7 +32,7 @@ internal sealed class RaftRestTests
         };
         await group.WaitForAppliedAsync(await group.WriteAsync("before the rest"));
 
-        // What the write left to do ends at some time; from then on there are beats alone.
+        // The work left over from the write ends eventually. After that there are only heartbeats.
         const int BeatsAtRest = 30;
         (long Lookups, int Requests) seen = default;
         int since = 0;

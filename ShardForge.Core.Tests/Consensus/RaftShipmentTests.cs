@@ -7,11 +7,14 @@ using ShardForge.Network;
 namespace ShardForge.Tests.Consensus;
 
 /// <summary>
-/// Entries and heartbeats that travel without rounds: what a follower takes, and what a group does when they are lost, late or doubled.
+/// Tests shipments, the pipelined entries and heartbeats outside DotNext's rounds: what a follower accepts, and how a group copes when they
+/// are lost, late or duplicated.
 /// </summary>
 internal sealed class RaftShipmentTests
 {
-    /// <summary>Enough for what can happen now; it may have to wait for whoever waits here.</summary>
+    /// <summary>
+    /// A short wait that is long enough for pending work. It is bounded because that work may itself be waiting for the test.
+    /// </summary>
     private static readonly TimeSpan s_moment = TimeSpan.FromMilliseconds(200);
 
     [Test]
@@ -57,7 +60,7 @@ internal sealed class RaftShipmentTests
         await group.WaitForAppliedAsync(await group.WriteAsync("by two"), 0, 1);
         group.Log(1).HoldFlushes();
         (LogIndex index, _) = await group.ProposeAsync("on one disk");
-        // So long that the leader no longer trusts the way of the shipments, and asks in rounds.
+        // Wait until the leader stops trusting shipments and falls back to rounds.
         for (int i = 0; i < 3 && group.Group(0).CommitIndex < index; i++)
             await group.WaitElectionAsync();
         Assert.That(group.Group(0).CommitIndex, Is.LessThan(index), group.Describe());
@@ -131,7 +134,8 @@ internal sealed class RaftShipmentTests
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 1, [2, 2, 2], sender: 2);
-        // Another leader has other entries from 3 on, and sends a part of its log: 2 agrees, 3 is yet to be cut off.
+        // Another leader has different entries from index 3 on, and sends part of its log. Entry 2 matches, and entry 3 is not truncated
+        // yet.
         await leader.AppendAsync(term: 3, previous: 1, previousTerm: 2, commit: 5, [2]);
         Assert.That(leader.Group.CommitIndex, Is.EqualTo(new LogIndex(2)));
         ShipmentRecorder shipments = new(leader);
@@ -172,7 +176,7 @@ internal sealed class RaftShipmentTests
         await leader.Harness.WaitForAppliedAsync(new LogIndex(1), 1);
         Assert.That((await leader.AskVoteAsync(term: 3, lastIndex: 9, lastTerm: 2)).IsGranted, Is.False);
         await leader.HandOverAsync(term: 2, heir: 2);
-        // One that was under way when the leader let go.
+        // This heartbeat was in flight when the leader released its lease.
         shipments.ShipBeat(2, sentAt: 18);
         shipments.ShipEntries(2, 1, 2, commit: 1, 2);
         Assert.That(await shipments.WaitTakenAsync(1), Is.EqualTo(new[] { 0L }));
@@ -186,7 +190,7 @@ internal sealed class RaftShipmentTests
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
         await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 0, [2]);
-        // The library's lock is held through an append's flush; the beat waits behind it.
+        // DotNext's lock is held during an append's fsync, so the heartbeat waits for it.
         leader.Log.HoldFlushes();
         Task append = leader.AppendAsync(term: 2, previous: 1, previousTerm: 2, commit: 0, [2]);
         await leader.Harness.WaitUntilAsync(() => leader.Log.LastIndex == new LogIndex(2), "the append under the lock");
@@ -229,7 +233,7 @@ internal sealed class RaftShipmentTests
         leader.Log.HoldFlushes();
         shipments.ShipEntries(2, 1, 2, commit: 1, 2, 2);
         await leader.Harness.WaitUntilAsync(() => leader.Log.LastIndex == new LogIndex(3), "the entries in the log");
-        // The same replica leads again, without them: in its new term they are not what it is told to have sent.
+        // The same replica leads again without those entries. They must not be acknowledged in its new term.
         Task<(Term Term, RaftAppendResult Result, LogIndex Last)> append = leader.AppendAsync(
             term: 3, previous: 1, previousTerm: 2, commit: 1, [3]);
         while (!append.IsCompleted)
@@ -259,7 +263,8 @@ internal sealed class RaftShipmentTests
         {
             if (Interlocked.Increment(ref looks) != 1)
                 return;
-            // The next leader's round cuts off 2 to 5; what it shipped before the round arrives late, and continues that.
+            // The next leader's round truncates entries 2 to 5. A shipment that it sent before the round arrives late and continues the new
+            // log.
             append = leader.AppendAsync(term: 3, previous: 1, previousTerm: 2, commit: 1, [3, 3]);
             SpinWait.SpinUntil(() => leader.Log.LastIndex == new LogIndex(3), s_moment);
             shipments.ShipEntries(3, 3, 3, commit: 1, 3, 3, 3);
@@ -280,7 +285,7 @@ internal sealed class RaftShipmentTests
     [Test]
     public async Task Entries_of_an_old_term_are_not_committed_by_counting_replicas()
     {
-        // Raft, section 5.4.2: a majority may have them, and still another leader may cut them off.
+        // Raft, section 5.4.2: even entries that a majority has can be overwritten by another leader.
         RaftNodeOptions options = DotNextHarness
             .CreateOptions() with
         {
@@ -357,7 +362,8 @@ internal sealed class RaftShipmentTests
     [Test]
     public async Task Compacting_the_log_past_the_last_round_does_not_depose_the_leader([Values] bool isOneDown)
     {
-        // Rounds are rare here, and the library knows the followers by the last one only: what it asks for in the next is compacted.
+        // Rounds are rare here, and DotNext knows the followers only from the last one. The entries that it wants for the next round have
+        // been compacted.
         RaftNodeOptions options = DotNextHarness
             .CreateOptions() with
         {

@@ -9,7 +9,7 @@ using ShardForge.Network;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>Followers whose entries are gone from the leader's log, and what of the log goes when.</summary>
+/// <summary>Tests snapshots for followers whose entries are gone from the leader's log, and when the log is compacted.</summary>
 [Parallelizable(ParallelScope.Children)]
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 internal sealed class RaftSnapshotTests
@@ -38,7 +38,7 @@ internal sealed class RaftSnapshotTests
         await group.WaitForAppliedAsync(more);
         await group.WaitUntilAsync(
             () => group.Options.FileSystem.ListDirectories(group.Options.TemporaryDirectory).Count == 0, "the copy to be removed");
-        // The generation counts after a crash too.
+        // The installed generation also survives a crash.
         await group.KillAsync(away);
         await group.RestartAsync(away);
         await group.WaitForAppliedAsync(more, away);
@@ -66,7 +66,7 @@ internal sealed class RaftSnapshotTests
         await begun.Task;
         while (!await group.Group(leader).TransferLeadershipAsync(null, CancellationToken.None))
         {
-            // The other one is not level yet.
+            // The other replica has not caught up yet.
         }
 
         goOn.SetResult();
@@ -96,7 +96,7 @@ internal sealed class RaftSnapshotTests
         await group.WaitUntilAsync(() => Volatile.Read(ref chunks) >= 2, "the snapshot to be on its way");
         Term term = group.Group(leader).Status.Term;
         LogIndex last = await WriteManyAsync(group, 50);
-        // What the follower will need next stays, although the state machine let go of it.
+        // The entries that the follower needs next are retained, although the state machine has released them.
         foreach (int replica in (int[])[leader, (leader + 2) % 3])
         {
             await group.WaitForAppliedAsync(last, replica);
@@ -132,7 +132,7 @@ internal sealed class RaftSnapshotTests
         Assert.That(signs, Is.GreaterThan(0), "a chunk waited for longer than a follower waits for its leader");
         Assert.That(group.Machine(away).Commands, Has.Count.EqualTo(50));
 
-        // Ends behind its file's name, the length of which comes last before that.
+        // An empty chunk ends with its file name, which directly follows the name's length.
         static bool IsEmptyChunk(ReadOnlyMemory<byte> message) =>
             RaftMessage.TryReadHeader(message.Span, out RaftHeader header) && header.Kind == RaftMessageKind.SnapshotChunk
             && message.Span[RaftMessage.HeaderBytes..] is var body
@@ -198,8 +198,7 @@ internal sealed class RaftSnapshotTests
         LogIndex more = await group.WriteAsync("more");
         await group.WaitForAppliedAsync(more, away);
 
-        // One; but on a machine that is late, others may have been elected meanwhile, and a new leader's copy covers more than the one
-        // before.
+        // Expect one snapshot, plus one for each election: on a slow machine a new leader may send a newer one.
         long elections = group.Group(away).Status.Term.Value - before.Value;
         Assert.That(group.Machine(away).SnapshotsInstalled, Is.InRange(1, 1 + elections), group.Describe());
         int sent = Volatile.Read(ref installs);
@@ -222,7 +221,7 @@ internal sealed class RaftSnapshotTests
         await group.WaitForAppliedAsync(last, away);
         Assert.That(group.Machine(leader).SnapshotsWritten, Is.Zero);
         Assert.That(group.Machine(away).Commands, Has.Count.EqualTo(50));
-        // Now that all have it, it goes.
+        // Now that all replicas have the entries, they are dropped.
         foreach (int replica in (int[])[leader, (leader + 2) % 3])
             await group.WaitUntilAsync(() => group.Log(replica).CompactedIndex.Value > 40, $"replica {replica} to drop what all have");
     }

@@ -4,7 +4,7 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Tests.Consensus;
 
-/// <summary>Times are made up.</summary>
+/// <summary>Tests the rate limit of snapshot transfers, with simulated times.</summary>
 [Parallelizable(ParallelScope.All)]
 internal sealed class TransferPaceTests
 {

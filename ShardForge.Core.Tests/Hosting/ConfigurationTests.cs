@@ -14,7 +14,7 @@ using ShardForge.Tests.Network;
 
 namespace ShardForge.Tests.Hosting;
 
-/// <summary>Settings from a file: by the reader of the library, and by the binder that applications have at hand.</summary>
+/// <summary>Tests settings from a file, read by the library's own reader and by the standard configuration binder.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class ConfigurationTests
 {
@@ -239,7 +239,7 @@ public sealed class ConfigurationTests
         Assert.That(options.Certificate().Subject, Is.EqualTo("CN=second"));
         Assert.That(options.Certificate().HasPrivateKey);
 
-        // Each write later than the one before, however coarse the file system's clock is.
+        // Gives each write a later modification time than the one before, however coarse the file system's clock is.
         void Write(string path, string text)
         {
             File.WriteAllText(path, text);

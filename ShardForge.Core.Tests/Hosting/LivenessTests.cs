@@ -9,7 +9,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Hosting;
 
-/// <summary>Alive and ready are two questions: a restart helps the one, and does not help the other.</summary>
+/// <summary>Liveness and readiness are separate checks: a restart helps a node that is not alive, but not one that is not ready.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class LivenessTests
 {
@@ -64,7 +64,7 @@ public sealed class LivenessTests
             new HealthCheckContext { Registration = new HealthCheckRegistration("live", check, HealthStatus.Unhealthy, null) });
     }
 
-    /// <summary>Of this machine, where nobody listens.</summary>
+    /// <summary>Returns a loopback address on which nothing listens.</summary>
     private static IPEndPoint FreeAddress()
     {
         using TcpListener listener = new(IPAddress.Loopback, 0);

@@ -4,7 +4,7 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Tests.Metadata;
 
-/// <summary>R37 as text-file scenarios, and by chance.</summary>
+/// <summary>Tests cluster formation (R37) with text scenarios and with random runs.</summary>
 [Parallelizable(ParallelScope.All)]
 internal sealed class FormationMachineTests
 {
@@ -29,8 +29,8 @@ internal sealed class FormationMachineTests
         string[] members = ["a", "b", "c"];
         FormationSimulation simulation = new(members);
         List<string> operations = [];
-        // Cut off from each other at first, the nodes have only the messages that are held back: the interesting orders are not rare then.
-        // One answer stays on its way for long.
+        // The nodes start partitioned and see only delayed messages, which makes the interesting orders common. One response is delayed for
+        // a long time.
         simulation.Cut("a", "b");
         simulation.Cut("a", "c");
         simulation.Cut("b", "c");
@@ -73,7 +73,7 @@ internal sealed class FormationMachineTests
         }
     }
 
-    /// <summary>An answer that stays on its way for long.</summary>
+    /// <summary>Creates a response that stays in flight for a long time.</summary>
     private static void HoldAnswer(FormationSimulation simulation)
     {
         if (simulation.Held.Contains("late"))

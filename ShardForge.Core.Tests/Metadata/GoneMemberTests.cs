@@ -4,7 +4,7 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Tests.Metadata;
 
-/// <summary>Members that a group has and group 0 does not name.</summary>
+/// <summary>Tests Raft members that a shard's group has but the metadata group does not list.</summary>
 internal sealed class GoneMemberTests
 {
     [Test]
@@ -24,14 +24,14 @@ internal sealed class GoneMemberTests
         await service.ProposeAsync(new EndChangeCommand(shard, added.Replica), limit.Token);
         await service.WaitForAsync(state => state.IsGone(added.Replica), limit.Token);
 
-        // A leader that had not heard of it has added the replica all the same.
+        // A leader that did not know of the cancellation has added the replica anyway.
         LeadingGroup raft = new(shard, [.. group.Replicas, added]);
         service.StartPlacement(asked => asked == shard ? raft : null, static (_, _, _) => Task.FromResult(false));
         await MetadataNodes.WaitAsync(() => raft.Status.Members.Count == group.Replicas.Count, "the member to be taken out");
         Assert.That(raft.Status.Members, Is.EqualTo(group.Replicas));
     }
 
-    /// <summary>Leads, and changes its members as it is told.</summary>
+    /// <summary>A fake group that is always the leader and changes its members on request.</summary>
     private sealed class LeadingGroup(ShardId shard, IReadOnlyList<RaftMember> members) : IRaftGroup
     {
         private volatile IReadOnlyList<RaftMember> _members = members;

@@ -5,7 +5,7 @@ using ShardForge.Metadata.Formation;
 
 namespace ShardForge.Tests.Metadata;
 
-/// <summary>Formats on disk and on the wire: the bytes in Scenarios/formats.txt are for ever.</summary>
+/// <summary>Tests the metadata formats on disk and on the wire. The bytes in Scenarios/formats.txt must never change.</summary>
 [Parallelizable(ParallelScope.All)]
 internal sealed class MetadataFormatTests
 {
@@ -102,7 +102,7 @@ internal sealed class MetadataFormatTests
             }
             catch (InvalidDataException)
             {
-                // Refused.
+                // Rejection is an acceptable result.
             }
         }
     }

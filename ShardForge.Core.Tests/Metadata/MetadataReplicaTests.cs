@@ -136,7 +136,7 @@ internal sealed class MetadataReplicaTests
         using GroupZero group = new();
         group.Elect(1);
         group.Elect(2, deposeOthers: false);
-        // Replica 1 still believes that it leads: what it appends is in a tail that nobody will see.
+        // Replica 1 still believes that it leads, so its entry goes into a tail that will be lost.
         Task<ProposalResult> proposed = group[1].ProposeAsync(States.Register("n4", 4, 1), default).AsTask();
         await group[2].ProposeAsync(States.Register("n5", 5, 1), default);
         group.Cluster.Depose(GroupZero.IdOf(1));

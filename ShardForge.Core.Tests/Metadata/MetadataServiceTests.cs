@@ -86,7 +86,7 @@ internal sealed class MetadataServiceTests
             Assert.That((await NextAsync(service)).Milliseconds, Is.GreaterThanOrEqualTo(time.WallMilliseconds));
     }
 
-    // The leader hears of the node through another one only, and for longer than it counts a node that is silent.
+    // The leader hears from the node only through another node, and for longer than the timeout for silent nodes.
     [Test]
     public async Task R28_a_snapshot_retains_history_although_the_link_to_the_oracle_is_broken_one_way()
     {
@@ -372,7 +372,7 @@ internal sealed class MetadataServiceTests
         for (int number = 1; number <= 3; number++)
             await nodes.KillAsync(number);
 
-        // Alone it can register nothing; meanwhile its log goes on.
+        // The node cannot register its run without a majority, and its log grows in the meantime.
         Interlocked.Exchange(ref end, 200);
         MetadataService again = await nodes.StartAsync(2);
         ConfigurationException? rejection = null;

@@ -141,7 +141,7 @@ internal sealed class OracleClockTests
         Assert.That(time.WallMilliseconds - clock.Milliseconds(), Is.GreaterThan(5 * 3_600_000 - 5_000));
     }
 
-    // As it is in a cluster that runs.
+    // Starts a clock as in a running cluster, where another leader has been seen.
     private static OracleClock Start(ScriptedTime time, long? known)
     {
         OracleClock clock = new(time);

@@ -4,7 +4,7 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Tests.Metadata;
 
-/// <summary>Placement without nodes: the planner's steps are recorded, and carried out at once, until it has none left.</summary>
+/// <summary>Tests placement without real nodes. The planner's steps are recorded and executed immediately, until none is left.</summary>
 [Parallelizable(ParallelScope.All)]
 internal sealed class PlacementPlannerTests
 {
@@ -198,7 +198,7 @@ internal sealed class PlacementPlannerTests
         world.Apply(new LeaveNodeCommand(free));
         world.Apply(new CancelAddCommand(shard.Shard, added));
 
-        // The group's leader had it in already, and says so now.
+        // The group's leader had already added the replica, and reports it now.
         world.Apply(new EndAddCommand(shard.Shard, added));
         Assert.That(world.State.Shards[0].Group.Change, Is.EqualTo(new ReplicaChange(MemberChange.Remove, new RaftMember(added, free))));
         Assert.That(world.State.IsGone(added), Is.False, "its data stays until it is out");
@@ -224,7 +224,9 @@ internal sealed class PlacementPlannerTests
 
         public IReadOnlyList<MetadataCommand> Plan() => PlacementPlanner.Plan(State, node => !Unreachable.Contains(node), changesMax: 3);
 
-        /// <summary>Whether every group keeps a majority with its data without a node's disk: what is lost can be placed nowhere.</summary>
+        /// <summary>
+        /// Returns whether every group keeps a majority with data if a node's disk is lost. Lost data cannot be placed anywhere.
+        /// </summary>
         public bool CanLose(string lost) => State.Shards.Select(static shard => shard.Group).Append(State.MetadataGroup)
             .All(group => PlacementPlanner.HasMajority(State, group.Replicas, node => node != lost));
 
@@ -238,7 +240,7 @@ internal sealed class PlacementPlannerTests
             return outcome;
         }
 
-        /// <summary>Until nothing is left to do, or for so many rounds.</summary>
+        /// <summary>Runs until nothing is left to do, or for at most <paramref name="steps"/> rounds.</summary>
         public void Settle(int steps = 500)
         {
             for (int i = 0; i < steps; i++)

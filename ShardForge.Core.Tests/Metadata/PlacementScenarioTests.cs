@@ -4,8 +4,10 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Tests.Metadata;
 
-/// <summary>Placement while nodes are down, told in text: what the planner records, what the groups' leaders carry out of it, and what
-/// waits.</summary>
+/// <summary>
+/// Text scenarios of placement while nodes are down. They show the steps that the planner records, those that the groups' leaders execute,
+/// and those that wait.
+/// </summary>
 /// <remarks><code>
 /// cluster NODES SHARDS FACTOR     nodes n1, n2, …
 /// down NODE | up NODE | join NODE | wipe NODE
@@ -15,7 +17,8 @@ namespace ShardForge.Tests.Metadata;
 /// settle                          steps are recorded and carried out until none is left
 /// group → members of each, a node that is down with !, one whose data is lost with ?
 /// </code>
-/// After each change of a group: it has a majority that is up, if it had one before.</remarks>
+/// After each change of a group: it has a majority that is up, if it had one before.
+/// </remarks>
 [Parallelizable(ParallelScope.All)]
 internal sealed class PlacementScenarioTests
 {
@@ -127,7 +130,7 @@ internal sealed class PlacementScenarioTests
 
         public int ActiveCount => State.Nodes.Count(static node => node.IsActive);
 
-        /// <summary>Nobody is on its way out, and group 0 and the groups know the same members, as many as there should be.</summary>
+        /// <summary>Whether no node is leaving, and the metadata and the groups agree on the right number of members.</summary>
         public bool IsAsItShouldBe => !State.Nodes.Any(static node => node.IsLeaving)
             && State.Shards.All(shard => shard.Group.Replicas.Count == Math.Min(3, ActiveCount))
             && Groups.All(group => _members[group].ToHashSet().SetEquals(State.FindGroup(group)!.Replicas));
@@ -185,7 +188,7 @@ internal sealed class PlacementScenarioTests
             return any;
         }
 
-        /// <summary>One that is up and stays, where there is one: leadership is handed over before a leader goes.</summary>
+        /// <summary>Prefers a replica that is up and not being removed, because leadership is transferred before a leader leaves.</summary>
         private ReplicaId LeaderOf(ShardId shard) => _members[shard].Where(member => IsUp(member.NodeId) && !IsLost(member))
             .OrderBy(member => State.FindGroup(shard)!.Change?.Replica.Replica == member.Replica ? 1 : 0).First().Replica;
 

@@ -51,7 +51,7 @@ internal sealed class TimestampClientTests
         Task<Timestamp>[] waiting = [client.NextAsync(default).AsTask()];
         for (int batch = 0; batch < 4; batch++)
         {
-            // They come while the request for those before them is on its way.
+            // These callers arrive while the previous request is in flight.
             Task<Timestamp>[] callers = [.. Enumerable.Range(0, 1_000).Select(_ => client.NextAsync(default).AsTask())];
             ulong first = 10_000 * (ulong)(batch + 1);
             sender.Requests[batch].Answer(new Timestamp(first));
@@ -141,7 +141,7 @@ internal sealed class TimestampClientTests
         TimestampClient? asking = null;
         await using TimestampClient client = asking = new(sender, () =>
         {
-            // None is open; then one is, at what is known by now, and others ask for timestamps.
+            // No snapshot is open at first. One is then opened at the last known timestamp, while other callers request timestamps.
             asking!.Learn(new Timestamp(20));
             return null;
         });

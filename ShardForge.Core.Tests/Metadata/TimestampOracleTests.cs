@@ -54,7 +54,7 @@ internal sealed class TimestampOracleTests
         using GroupZero group = new();
         group.Elect(1);
         Timestamp last = Timestamp.Zero;
-        // More than the window has room for: it is extended by the counter alone.
+        // Request more timestamps than the window holds, so that the logical counter alone extends it.
         for (int i = 0; i < 40; i++)
         {
             Timestamp first = (await group[1].Oracle.NextAsync(50_000_000, CancellationToken.None))!.Value;
@@ -80,14 +80,14 @@ internal sealed class TimestampOracleTests
         Assert.That(over.Milliseconds - after.Milliseconds, Is.LessThan(10_000));
     }
 
-    // Each node has clocks of its own: wall clocks jump by up to a day, leaders change, and replicas are opened anew, in any order.
+    // Each node has its own clocks. In random order, wall clocks jump by up to a day, leaders change and replicas are reopened.
     [Test]
     public async Task R01_timestamps_increase_and_history_ages_at_a_bounded_rate_across_leaders_with_jumping_clocks([Range(1, 20)] int seed)
     {
         Random random = new(seed);
         ScriptedTime[] clocks = [new(), new(), new()];
         using GroupZero group = new(timeOf: number => clocks[number - 1]);
-        // Each has known another leader: the first one after a start follows its clock.
+        // Let each replica see another leader first, because the first leader after a start follows its wall clock.
         group.Elect(2);
         group.Elect(1);
         int leader = 1, elections = 1;
@@ -172,7 +172,7 @@ internal sealed class TimestampOracleTests
         group.Cluster.HoldsCommits = true;
         while (group[1].Oracle.TryNext(1 << 18, out Timestamp _))
         {
-            // Until the window is used up.
+            // Continue until the window is used up.
         }
 
         Task<Timestamp?> waiting = group[1].Oracle.NextAsync(1 << 18, CancellationToken.None).AsTask();
@@ -234,7 +234,7 @@ internal sealed class TimestampOracleTests
         Assert.That(oracle.HistoryNeededFrom(group.Formation.Nodes, TimeSpan.Zero), Is.EqualTo(Timestamp.Zero));
     }
 
-    // A consumer of the change feed stopped in the evening, as everything did, and goes on in the morning.
+    // The whole cluster and a change feed consumer stop in the evening. The consumer must be able to resume in the morning.
     [Test]
     public async Task R28_a_long_downtime_does_not_age_the_history_written_before_it()
     {

@@ -2,7 +2,7 @@ using ShardForge.Metadata;
 
 namespace ShardForge.Tests.Metadata;
 
-/// <summary>Where replicas and leaders go by the labels of nodes: plans are carried out until there is none.</summary>
+/// <summary>Tests the placement of replicas and leaders by node labels. Plans are executed until none is left.</summary>
 [Parallelizable(ParallelScope.All)]
 internal sealed class ZonePlacementTests
 {
@@ -21,7 +21,7 @@ internal sealed class ZonePlacementTests
                 static zone => zone, zone => group.Replicas.Count(replica => state.FindNode(replica.NodeId)!.Labels == zone));
             foreach ((string zone, int count) in byZone)
             {
-                // A zone whose nodes all have one takes no more.
+                // A zone in which every node has a replica cannot take more.
                 int free = state.Nodes.Count(node => node.Labels == zone && !group.IsOn(node.NodeId));
                 Assert.That(free == 0 || byZone.Values.Max() - count < 2, $"seed {seed}: {string.Join(' ', byZone)}");
             }

@@ -4,7 +4,7 @@ using ShardForge.Mvcc;
 
 namespace ShardForge.Tests.Mvcc;
 
-/// <summary>Bytes of values: for ever, as data of every released version has them.</summary>
+/// <summary>The bytes of MVCC values must never change, because the data of every released version contains them.</summary>
 internal sealed class MvccFormatTests
 {
     private static readonly OperationId s_id = new(0x0102030405060708, 0x090A0B0C0D0E0F10);

@@ -6,10 +6,10 @@ namespace ShardForge.Tests.Mvcc;
 
 internal sealed class MvccKeyTests
 {
-    // Bytes around which the escape could go wrong, and any others.
+    // Generates bytes near those that need escaping, and arbitrary others.
     private static readonly Gen<byte[]> s_keys = Gen.OneOf(Gen.Int[0, 4].Select(i => (byte)(i < 3 ? i : 251 + i)), Gen.Byte).Array[0, 6];
 
-    // For ever: data of every released version has these bytes.
+    // These bytes must never change, because the data of every released version contains them.
     [TestCase("", 1UL, "40" + "0001" + "FFFFFFFFFFFFFFFE")]
     [TestCase("61", 0x0102030405060708UL, "40" + "61" + "0001" + "FEFDFCFBFAF9F8F7")]
     [TestCase("6100", 0UL, "40" + "6100FF" + "0001" + "FFFFFFFFFFFFFFFF")]
@@ -67,7 +67,7 @@ internal sealed class MvccKeyTests
         {
             byte[] encoded = Version(key, new(timestamp));
             bool expected = key.AsSpan().StartsWith(prefix);
-            // A prefix can be asked for by its own bounds, and as the range of user keys that it is.
+            // A prefix can be queried by its own bounds, or as the equivalent range of user keys.
             return MvccKey.PrefixRange(KeySpace.Version, prefix).Contains(encoded) == expected
                 && MvccKey.VersionRange(KeyRange.Prefix(prefix)).Contains(encoded) == expected;
         });

@@ -5,7 +5,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Mvcc;
 
-/// <summary>Point reads and scans at a timestamp against a sorted dictionary of histories.</summary>
+/// <summary>Compares point reads and scans at a timestamp with a model of key histories.</summary>
 internal sealed class MvccReadTests
 {
     private static readonly Gen<byte[]> s_keys = Gen.Int[0, 3].Select(i => "\0\u0001a\u00FF"[i]).Select(c => (byte)c).Array[0, 3];

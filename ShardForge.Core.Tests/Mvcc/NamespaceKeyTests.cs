@@ -5,12 +5,14 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Mvcc;
 
-/// <summary>Keys of the library's own name spaces: their bytes, and that no range reaches from one name space into another.</summary>
+/// <summary>
+/// Tests the keys of the library's own namespaces: their bytes, and that no range reaches from one namespace into another.
+/// </summary>
 internal sealed class NamespaceKeyTests
 {
     private static readonly Gen<byte[]> s_bytes = Gen.OneOf(Gen.Int[0, 4].Select(i => (byte)(i < 3 ? i : 251 + i)), Gen.Byte).Array[0, 6];
 
-    // Keys and bounds all around the place at which the name spaces lie among the user's keys.
+    // Generates keys and bounds around the position of the reserved namespaces among the user's keys.
     private static readonly Gen<byte[]> s_userKeys = Gen.OneOf(
         s_bytes,
         Gen.Int[0, 6].Select(length => NamespaceKey.Reserved.Start[..length].ToArray()),
@@ -19,7 +21,7 @@ internal sealed class NamespaceKeyTests
     private static readonly Gen<byte[]> s_rows =
         Gen.Select(s_bytes, Gen.UShort, static (bytes, slot) => NamespaceKey.Create(KeyNamespace.Tables, bytes, new Slot(slot)));
 
-    // For ever: accounts(42) of the design has these bytes, in requests and in an engine.
+    // These bytes must never change. They are the key of row 42 of table 108, in requests and in an engine.
     [Test]
     public void A_table_key_matches_the_golden_bytes()
     {
@@ -52,7 +54,7 @@ internal sealed class NamespaceKeyTests
     public void A_malformed_version_key_is_rejected() =>
         Gen.Select(Gen.Byte, s_bytes, s_bytes).Sample((space, first, second) =>
         {
-            // Cut anywhere, and with escapes that are none: an answer, and no way out of the buffer.
+            // Truncated keys and invalid escapes must give a result without reading out of bounds.
             byte[] key = [0x80, 1, space, .. first, .. second];
             bool isOne = MvccKey.TryReadVersion(key, new byte[key.Length], out _, out _);
             return !isOne || space == (byte)KeySpace.Version;
@@ -98,7 +100,7 @@ internal sealed class NamespaceKeyTests
         Assert.That(Walk(engine, "80014063"), Is.EqualTo(versions[4..]));
     }
 
-    // In memory and in the engine alike.
+    // Checks that the range gives the same answer for the key in memory and for its engine key.
     private static bool Holds(KeyRange range, byte[] key)
     {
         bool holds = range.ContainsOfNamespace(key);

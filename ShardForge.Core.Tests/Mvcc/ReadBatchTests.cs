@@ -5,7 +5,7 @@ using ShardForge.Tests.Storage.Lsm;
 
 namespace ShardForge.Tests.Mvcc;
 
-/// <summary>Many keys read together, against a dictionary of histories.</summary>
+/// <summary>Compares batched reads with a model of key histories.</summary>
 internal sealed class ReadBatchTests
 {
     private const int KeyCount = 400;
@@ -24,7 +24,7 @@ internal sealed class ReadBatchTests
         List<(ulong At, byte[]? Value)>[] histories = [.. Enumerable.Range(0, KeyCount).Select(static _ => new List<(ulong, byte[]?)>())];
         for (ulong now = 1; now <= 2_500; now++)
         {
-            // For a while all writes go to one corner, so that whole places lie beside the keys that are read.
+            // At times all writes go to one narrow key range, so that whole SSTables lie outside the keys that are read.
             int key = now / 500 % 2 == 1 ? ((int)now / 500 * 70) + random.Next(30) : random.Next(KeyCount);
             StorageBatch write = new();
             Change(write, key, histories[key], now, random, mayDeleteRange: seed == 2 && now > 2_000);
@@ -98,7 +98,7 @@ internal sealed class ReadBatchTests
         value.CopyTo(version[header.Write(version)..]);
     }
 
-    // Of several lengths, with zeros, and some the beginning of others.
+    // The keys have several lengths, contain zeros, and some are prefixes of others.
     private static byte[] UserKeyOf(int key) => [(byte)(key / 8), .. new byte[key % 8 * 3]];
 
     private static byte[] EngineKeyOf(int key, ulong at)

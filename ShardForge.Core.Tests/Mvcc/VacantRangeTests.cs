@@ -5,7 +5,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Mvcc;
 
-/// <summary>Scans that step over what is deleted, against scans that do not.</summary>
+/// <summary>Compares scans that skip fully deleted (vacant) ranges with scans that do not.</summary>
 internal sealed class VacantRangeTests
 {
     private static byte[] Key(int number) => [(byte)'q', (byte)(number >> 8), (byte)number];
@@ -115,7 +115,7 @@ internal sealed class VacantRangeTests
         Write(engine, vacant, 10, Enumerable.Range(0, 4_000).Select(static i => (i, new VersionHeader { IsDeleted = true })));
         for (ulong at = 20; at < 220; at += 2)
         {
-            // The same few keys many times, so that it takes long until the last one has left the range.
+            // Repeat the same few keys many times, so that removing them from the range takes long.
             IEnumerable<int> numbers = Enumerable.Repeat(3_000, 4_000).Append(500);
             using ManualResetEventSlim watches = new();
             Task<VacantRange[]> first = Task.Factory.StartNew(

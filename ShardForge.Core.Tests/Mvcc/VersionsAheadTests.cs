@@ -3,7 +3,9 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Mvcc;
 
-/// <summary>Long scans of the default engine, which reads ahead, against those of the engine in memory, which steps.</summary>
+/// <summary>
+/// Compares long scans of the LSM engine, which reads ahead, with those of the in-memory engine, which steps one entry at a time.
+/// </summary>
 internal sealed class VersionsAheadTests
 {
     private const int KeyCount = 600, TimestampMax = 12;
@@ -33,7 +35,7 @@ internal sealed class VersionsAheadTests
             await tables.WriteAsync(batch, StorageDurability.Buffered);
             await model.WriteAsync(batch, StorageDurability.Buffered);
 
-            // A snapshot keeps what is replaced or deleted later in the same table.
+            // A snapshot keeps replaced and deleted entries in the same SSTable as their successors.
             snapshots.Add((tables.CreateSnapshot(), model.CreateSnapshot()));
             if (random.Next(3) > 0)
                 await tables.FlushAsync();
@@ -75,7 +77,7 @@ internal sealed class VersionsAheadTests
         Assert.That(skips.UnknownVacancy, Is.Null);
     }
 
-    // In order. They share a long head or a long tail, or neither, and a few are far longer than the others.
+    // Returns sorted keys that share a long prefix, a long suffix or neither. A few are far longer than the others.
     private static byte[][] CreateKeys(Random random)
     {
         byte[] head = new byte[random.Next(3) * 9], tail = new byte[random.Next(3) * 9];

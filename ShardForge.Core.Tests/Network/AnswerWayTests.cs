@@ -3,7 +3,9 @@ using ShardForge.Network;
 
 namespace ShardForge.Tests.Network;
 
-/// <summary>Two nodes that are linked both ways: each writes all that it has for the other to its own link.</summary>
+/// <summary>
+/// When two nodes have links in both directions, each sends both its requests and its responses on its own outgoing link.
+/// </summary>
 [TestFixture(TransportKind.InMemory)]
 [TestFixture(TransportKind.Tcp)]
 internal sealed class AnswerWayTests(TransportKind kind)
@@ -15,7 +17,7 @@ internal sealed class AnswerWayTests(TransportKind kind)
         PeerNetwork node = world.Add("node-1");
         await using RawPeer asking = await RawPeer.DialAsync(world.Transport(0), node.ListenEndPoint!);
 
-        // Without such a link it comes back where the question came from.
+        // Without an outgoing link, the response uses the connection of the request.
         await asking.WriteAsync(asking.Frame(FrameKind.Request, "a"u8, correlation: 1));
         Assert.That((await asking.ReadAsync())!.Value.Header.Correlation, Is.EqualTo(1));
 
@@ -60,7 +62,7 @@ internal sealed class AnswerWayTests(TransportKind kind)
         }
         while (asked.Flags == FrameFlags.Whole);
 
-        // It may have answered there, and nobody would know.
+        // The response may have been sent on the closed connection, so the request counts as possibly handled.
         await answering.DisposeAsync();
         PeerUnavailableException lost = Assert.ThrowsAsync<PeerUnavailableException>(() => call)!;
         Assert.That((lost.Failure, lost.MayHaveLeft), Is.EqualTo((PeerFailure.LinkLost, true)));

@@ -123,7 +123,7 @@ public sealed class ConnectionSetupTests
                 }
                 catch (PeerUnavailableException)
                 {
-                    // The other side went first.
+                    // The other side closed first.
                 }
             }
         }
@@ -142,7 +142,7 @@ public sealed class ConnectionSetupTests
             Written.Enqueue($"{logLevel}: {formatter(state, exception)}");
     }
 
-    /// <summary>A stand-in for TLS: turns every bit over.</summary>
+    /// <summary>A stand-in for TLS that inverts every bit.</summary>
     private sealed class Masks : IConnectionSecurity
     {
         public ConcurrentQueue<LinkDirection> Directions { get; } = new();

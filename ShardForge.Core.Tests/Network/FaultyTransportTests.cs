@@ -57,7 +57,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
             }
         }
 
-        // Those not named are one more group.
+        // The nodes that are not named form one more group.
         world.Faults.Partition([0], [1, 2]);
         Assert.That(Blocked(world.Faults), Is.EqualTo("01 02 03 10 13 20 23 30 31 32"));
         Assert.That(await nodes[1].AskAsync("n2", "x"u8.ToArray()), Is.EqualTo("x"u8.ToArray()));
@@ -107,7 +107,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
         time.Advance(TimeSpan.FromSeconds(4));
         Assert.That(arrived, Is.Empty);
 
-        // The frames have set out at different moments, of which the clock of the test knows only some.
+        // The frames were sent at different times, so keep advancing the test clock until all have arrived.
         await PeerWorld.UntilAsync(() =>
         {
             time.Advance(TimeSpan.FromMilliseconds(500));
@@ -156,7 +156,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
         }), options => options with { ReconnectDelayMax = TimeSpan.FromMilliseconds(20), HeartbeatInterval = TimeSpan.FromMilliseconds(20) });
         world.Faults.DamageFrames(dropProbability: 0.05, duplicateProbability: 0.2);
 
-        // A lost last frame shows only by what follows it, so the callers go on side by side.
+        // A lost frame is detected only by a later one, so the callers run concurrently.
         int answered = 0;
         await Task.WhenAll(Enumerable.Range(0, 8).Select(async caller =>
         {

@@ -66,7 +66,7 @@ public sealed class FrameFormatTests
                 int read = 0;
                 for (int arrived = 1; arrived <= pieces.Count; arrived++)
                 {
-                    // As a pipe gives it: all that has arrived and was not consumed, in its pieces.
+                    // Present the bytes as a pipe does: everything received and not consumed, in its original segments.
                     ReadOnlySequence<byte> buffer = Sequence([.. pieces.Take(arrived)]).Slice(frames.Take(read).Sum(FrameBytes));
                     while (FrameFormat.TryRead(
                         ref buffer, Seed, 1, FrameBytesMax, out FrameHeader header, out ReadOnlySequence<byte> payload))
@@ -106,7 +106,7 @@ public sealed class FrameFormatTests
             byte[] damaged = [.. frame];
             damaged[bit / 8] ^= (byte)(1 << (bit % 8));
 
-            // A larger length waits for bytes that are not there; given those of a following frame, it fails too.
+            // A corrupt, larger length waits for missing bytes. Once later frames supply them, the frame is rejected too.
             ReadOnlySequence<byte> alone = new(damaged);
             ReadOnlySequence<byte> followed = new([.. damaged, .. Enumerable.Repeat(frame, 70).SelectMany(bytes => bytes)]);
             Assert.That(Outcome(ref alone), Is.EqualTo(RefusalCode.Corruption).Or.EqualTo(RefusalCode.None), $"bit {bit}");

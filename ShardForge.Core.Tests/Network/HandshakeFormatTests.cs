@@ -103,7 +103,7 @@ public sealed class HandshakeFormatTests
         Gen.Select(Gen.Byte.Array[0, 300], Gen.Int[0, 3]).Sample(
             (body, kind) =>
             {
-                // Behind a right magic, kind and version, so that the parser of the rest is what is tried.
+                // Use a valid magic number, kind and version, so that the random bytes reach the parser of the body.
                 byte[] message = [0, 0, 0, 0, 0, 0, 0, 0, 0x53, 0x46, 0x50, 0x4C, (byte)kind, 2, 0, 2, 0, .. body];
                 BitConverter.TryWriteBytes(message, message.Length - 8);
                 uint crc = ShardForge.Common.Crc32C.Append(ShardForge.Common.Crc32C.Compute(message.AsSpan(0, 4)), message.AsSpan(8));

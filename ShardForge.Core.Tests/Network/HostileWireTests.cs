@@ -6,7 +6,7 @@ using ShardForge.Network;
 
 namespace ShardForge.Tests.Network;
 
-/// <summary>A node against peers and strangers that say what they should not.</summary>
+/// <summary>Tests a node against peers and unknown clients that violate the protocol.</summary>
 [TestFixture(TransportKind.InMemory)]
 [TestFixture(TransportKind.Tcp)]
 [Parallelizable(ParallelScope.All)]
@@ -272,7 +272,7 @@ public sealed class HostileWireTests(TransportKind kind)
         await using RawPeer peer = await RawPeer.AcceptAsync(listener, "raw");
         using CancellationTokenSource cancelled = new();
 
-        // Larger than all buffers between: it cannot have left while nobody reads.
+        // The request is larger than all buffers on the way, so it cannot be sent completely while the peer does not read.
         Task<byte[]> asked = node.AskAsync("raw", new byte[64 * 1024 * 1024], cancellationToken: cancelled.Token);
         await peer.ReadAsync();
         await cancelled.CancelAsync();
@@ -319,7 +319,7 @@ public sealed class HostileWireTests(TransportKind kind)
         node.SetAddress("raw", listener.EndPoint);
         await using RawPeer peer = await RawPeer.AcceptAsync(listener, "raw");
 
-        // Nobody reads: the buffers between fill, then the queue does.
+        // The peer does not read, so the transport's buffers fill and then the queue does.
         Task<byte[]> large = node.AskAsync("raw", new byte[64 * 1024 * 1024]);
         OverloadedException error = Assert.ThrowsAsync<OverloadedException>(() => node.AskAsync("raw", new byte[1_000]))!;
 
@@ -357,7 +357,7 @@ public sealed class HostileWireTests(TransportKind kind)
         }
         catch (IOException)
         {
-            // So quickly that the connect itself failed.
+            // The connection was closed so quickly that the connect itself failed.
         }
     }
 

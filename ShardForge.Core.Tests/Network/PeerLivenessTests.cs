@@ -4,7 +4,7 @@ using ShardForge.Network;
 
 namespace ShardForge.Tests.Network;
 
-/// <summary>Time limits, heartbeats and reconnects, on a clock of the test.</summary>
+/// <summary>Tests timeouts, heartbeats and reconnects on a fake clock.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class PeerLivenessTests
 {
@@ -17,7 +17,7 @@ public sealed class PeerLivenessTests
             with: options => options with { SilenceAlarm = TimeSpan.FromSeconds(1) });
         await PeerWorld.UntilAsync(() => server.ConnectedHellos("node-1").Count == 1);
 
-        // What the client says arrives; what the server answers does not.
+        // The client's messages arrive, but the server's responses do not.
         world.Faults.BlockLink(1, 0);
         Task<byte[]> asked = client.AskAsync("node-2", default);
         await AdvanceUntilAsync(time, () => asked.IsCompleted);

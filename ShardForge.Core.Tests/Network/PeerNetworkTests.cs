@@ -87,7 +87,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
             await using PeerWorld world = new(kind);
             PeerNetwork first = world.Add("node-1"), second = world.Add("node-2");
             first.SetAddress("node-2", second.ListenEndPoint!);
-            // Again and again until it is open: some look in the moment in which it opens.
+            // Send requests until the link is open, so that some race with its opening.
             await Task.WhenAll(Enumerable.Range(0, 4).Select(_ => Task.Run(async () =>
             {
                 List<Task> asking = [];
@@ -114,7 +114,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
             return new(PeerReply.Empty);
         }));
 
-        // The small ones are queued behind it, in the same priority and in others, before the first fragment can be all that is written.
+        // The small messages are queued right after the large one, at the same and at other priorities.
         Task large = client.AskAsync("node-2", new byte[16 * Mebibyte], PeerPriority.Request);
         Task[] small = [.. Enumerable.Range(0, 40).Select(i => (Task)client.AskAsync("node-2", new byte[10], (PeerPriority)(i % 4)))];
         await Task.WhenAll([large, .. small]);
@@ -178,7 +178,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
         await gone.DisposeAsync();
         client.SetAddress("node-2", address);
 
-        // The first waits for the attempt that is under way, the next fails at once.
+        // The first request waits for the connection attempt in progress, and the next fails immediately.
         PeerUnavailableException waited = Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-2", default))!;
         PeerUnavailableException atOnce = Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-2", default))!;
         PeerUnavailableException unknown = Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-9", default))!;

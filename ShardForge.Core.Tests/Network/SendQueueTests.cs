@@ -138,7 +138,9 @@ public sealed class SendQueueTests
         return string.Join(' ', frames);
     }
 
-    /// <summary>"correlation", of a fragment "correlation:flags:bytes"; null at the end.</summary>
+    /// <summary>
+    /// Describes the next frame as "correlation", or as "correlation:flags:bytes" for a fragment. Returns null if the queue is empty.
+    /// </summary>
     private static string? Next(SendQueue queue)
     {
         if (!queue.TryNext(out OutgoingFrame frame))

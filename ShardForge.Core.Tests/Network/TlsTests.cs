@@ -55,10 +55,10 @@ internal sealed class TlsTests
         };
         await ExpectNoTrustAsync(other, server);
 
-        // And the other way round: it does not talk to a server that it cannot trust.
+        // In the other direction, a node does not talk to a server that it cannot trust.
         await ExpectNoTrustAsync(server, other);
 
-        // Both sides hear why, whoever dialled.
+        // Both sides learn the reason, whichever of them dialled.
         static async Task ExpectNoTrustAsync(PeerNetwork from, PeerNetwork to)
         {
             TaskCompletionSource<PeerRefusal> heard = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -112,11 +112,11 @@ internal sealed class TlsTests
             }
             catch (IOException)
             {
-                // Turned away before it knew that it was connected: there was no place.
+                // No slot was free, so the connection was closed before the connect completed.
             }
         }
 
-        // Their time is over soon, and then there is a place again.
+        // The silent connections time out soon, which frees their slots.
         client.SetAddress("node-2", server.ListenEndPoint!);
         await PeerWorld.UntilAsync(() => client.IsConnected("node-2"));
         Assert.That(await client.AskAsync("node-2", new byte[3]), Has.Length.EqualTo(3));

@@ -4,7 +4,7 @@ namespace ShardForge.Tests.Primitives;
 
 public sealed class PartitionRuleTests
 {
-    // Slots are for ever: a change here loses every key of every cluster.
+    // Slots must never change, or every existing cluster would lose its keys.
     [TestCase("", 0x2D06)]
     [TestCase("a", 0xE6C6)]
     [TestCase("user/1", 42000)]

@@ -2,16 +2,16 @@ using System.Diagnostics;
 
 namespace ShardForge.Tests.Processes;
 
-/// <summary>A host whose threads all wait for the database. In a process of its own, since there is one pool a process.</summary>
+/// <summary>Tests a host whose thread pool is exhausted. Each test uses its own process, because a process has only one pool.</summary>
 [Category("Slow")]
 [Category("Processes")]
 internal sealed class BlockedPoolTests
 {
-    // The runtime alone adds some eight threads a second to a pool that is blocked: far too few for these before the calls' time is over.
+    // On its own the runtime adds about eight threads a second to a blocked pool, far too few to serve these calls before they time out.
     [Test]
     public Task Writes_succeed_though_their_callers_block_every_thread_of_the_pool() => RunAsync("blocking", 600);
 
-    // To a pool that is busy it adds one in a second or less.
+    // To a busy pool the runtime adds at most about one thread a second.
     [Test]
     public Task Writes_succeed_though_readers_occupy_every_pool_thread() => RunAsync("reading", Environment.ProcessorCount + 30);
 
@@ -19,7 +19,7 @@ internal sealed class BlockedPoolTests
     public Task Writes_succeed_though_the_host_computes_on_every_thread_of_the_pool() =>
         RunAsync("computing", Environment.ProcessorCount + 12);
 
-    // The pool cannot grow there.
+    // The pool cannot grow in this test.
     [TestCase("select count(*) from t where {0} = ''")]
     [TestCase("create index on t (({0}))")]
     public Task Writes_succeed_alongside_a_statement_with_slow_rows(string statement) => RunAsync(

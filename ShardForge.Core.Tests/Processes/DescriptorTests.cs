@@ -3,7 +3,7 @@ using System.Diagnostics;
 namespace ShardForge.Tests.Processes;
 
 /// <summary>
-/// A host that leaks file descriptors until none is left. In a process of its own, since it is the process that the runtime would end.
+/// Tests a host that leaks all its file descriptors. It uses its own process, because the runtime might abort that process.
 /// </summary>
 [Category("Processes")]
 internal sealed class DescriptorTests

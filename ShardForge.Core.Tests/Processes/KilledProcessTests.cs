@@ -7,13 +7,11 @@ using NUnit.Framework.Interfaces;
 namespace ShardForge.Tests.Processes;
 
 /// <summary>
-/// Real processes, real files, TCP, and SIGKILL in the middle of writes: every write that was acknowledged is there afterwards, through
-/// every node.
+/// Kills real processes with SIGKILL during writes, with real files and TCP. Afterwards every node must return every acknowledged write.
 /// </summary>
 /// <remarks>
-/// The acknowledged writes are kept by this process. Three rounds by default; the long form:
-/// <c>SHARDFORGE_ROUNDS=20 dotnet test --filter FullyQualifiedName~KilledProcess</c>. What varies between runs is drawn from a seed,
-/// which is printed; <c>SHARDFORGE_SEED</c> sets it.
+/// The acknowledged writes are kept by this process. Three rounds by default; the long form: <c>SHARDFORGE_ROUNDS=20 dotnet test --filter
+/// FullyQualifiedName~KilledProcess</c>. What varies between runs is drawn from a seed, which is printed; <c>SHARDFORGE_SEED</c> sets it.
 /// </remarks>
 [Category("Slow")]
 [TestFixture]
@@ -107,7 +105,7 @@ public sealed class KilledProcessTests : IDisposable
                 await Task.WhenAll(records.Select(WaitForMoreAsync));
                 await nodes[victim].KillAsync();
 
-                // The others go on without it, and while it comes back.
+                // The other nodes keep writing without the victim, and while it restarts.
                 await Task.WhenAll(records.Where((_, at) => at != victim).Select(WaitForMoreAsync));
                 await nodes[victim].DisposeAsync();
                 nodes[victim] = StartNode(records[victim], ports);
@@ -135,7 +133,7 @@ public sealed class KilledProcessTests : IDisposable
     private NodeProcess StartNode(WriteRecord record, IReadOnlyDictionary<string, int> ports) =>
         NodeProcess.Start(record, Path.Combine(_root, record.NodeId), record.NodeId, ShardCount, ports);
 
-    /// <summary>Somewhere in the middle: a number of further acknowledged writes drawn from the seed.</summary>
+    /// <summary>Waits for a seeded random number of further acknowledged writes.</summary>
     private async Task WaitForMoreAsync(WriteRecord record)
     {
         int more;
@@ -162,7 +160,7 @@ public sealed class KilledProcessTests : IDisposable
     }
 
     /// <summary>
-    /// Ports that are free now and below the range from which systems hand out ports of their own, so that they stay free.
+    /// Returns ports that are free now. They are below the ephemeral port range, so the operating system will not hand them out.
     /// </summary>
     private static Dictionary<string, int> FindPorts(IEnumerable<WriteRecord> records)
     {

@@ -6,7 +6,7 @@ using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>Values that expire (R27), with an oracle whose answers the test chooses.</summary>
+/// <summary>Tests expiry (TTL, R27) with a scripted oracle.</summary>
 internal sealed class ExpiryTests
 {
     private ScriptedShard _shard = null!;
@@ -56,7 +56,8 @@ internal sealed class ExpiryTests
         Task<ShardResponse> writing = _shard.Leader.ExecuteAsync(CompareAndSet("lease", "me", "me again"), CancellationToken.None).AsTask();
         _shard.Oracle.Holds = false;
 
-        // The answer is below the expiry, and late: a read above it comes first, and the write lands above that.
+        // The write's timestamp is below the expiry but arrives late. A read above the expiry comes first, so the write commits above that
+        // read.
         _shard.Oracle.AdvanceTo(expiry.Next);
         await Execute(Scan(expiry.Next.Value, KeyRange.Prefix(Requests.Bytes("other"))), ShardStatus.Ok);
         _shard.Oracle.Answer();
@@ -95,7 +96,7 @@ internal sealed class ExpiryTests
         await Execute(
             byRange with { Id = NewId(), Writes = [new KeyWrite(Requests.Bytes("e"), Requests.Bytes("3"))] }, ShardStatus.Conflict);
 
-        // Who has read it as absent has read what is still so.
+        // A transaction that read the key as absent is still valid.
         await Execute(
             byKey with { Id = NewId(), Start = expiry, Writes = [new KeyWrite(Requests.Bytes("d"), Requests.Bytes("3"))] }, ShardStatus.Ok);
         await Execute(
@@ -144,7 +145,7 @@ internal sealed class ExpiryTests
                     Is.EqualTo(key < 10 && key != 3), $"k{key:00}");
         }
 
-        // The others are looked for when they are due, by the next leader too.
+        // The remaining keys are cleaned up when they expire, even by a new leader.
         _shard.Group.Elect(ScriptedShard.ReplicaOf(new(1), 2));
         _shard.Oracle.AdvanceTo(After(commit, 50));
         await Execute(Get("k03"), ShardStatus.Ok);

@@ -5,7 +5,7 @@ using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>A packed write latches its first key only. The others are in order with scans and writes all the same.</summary>
+/// <summary>A packed write latches only its first key. Its other keys must still be ordered correctly against scans and writes.</summary>
 internal sealed class PackedWriteTests
 {
     [Test]

@@ -4,7 +4,7 @@ using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>What a pessimistic lock shows, and the moment that it says it is of, while others write.</summary>
+/// <summary>Tests the value and the timestamp that a pessimistic lock returns during concurrent writes.</summary>
 internal sealed class PessimisticLockReadTests
 {
     [Test]
@@ -64,7 +64,7 @@ internal sealed class PessimisticLockReadTests
         Assert.That(shard.Leader.PessimisticLockCount, Is.Zero);
     }
 
-    /// <summary>Does something when it is looked at for the n-th time.</summary>
+    /// <summary>A timestamp source that runs a hook on its n-th use.</summary>
     private sealed class HookedSource(ITimestampSource inner) : ITimestampSource
     {
         private int _left;

@@ -3,7 +3,7 @@ using ShardForge.Replication;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>Who holds a key for its update, and who is next (R20), on a clock that stands still.</summary>
+/// <summary>Tests the holders and the queue order of pessimistic locks (R20), on a frozen clock.</summary>
 internal sealed class PessimisticLockTableTests
 {
     private static readonly byte[] s_key = [1], s_other = [2];
@@ -53,7 +53,7 @@ internal sealed class PessimisticLockTableTests
         Assert.That(Enter(table, s_key, 2).IsHeld);
         table.Release(Id(2), s_key);
 
-        // Its transaction went on, and asks for the same key again.
+        // The transaction has continued, and requests the same key again.
         Assert.That(table.EnterUnlessReleased(s_key, Id(1), default, default, out wasReleased)?.IsHeld, Is.True);
         Assert.That(wasReleased, Is.False);
         Assert.That(table.EnterUnlessReleased(s_other, Id(1), default, default, out _)?.IsHeld, Is.True);

@@ -4,7 +4,7 @@ using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>The order of runs after a conflict, and the graph of waits, on a clock that stands still.</summary>
+/// <summary>Tests the queue of retries after a conflict, and the wait-for graph, on a frozen clock.</summary>
 internal sealed class RetryOrderTests
 {
     private readonly FakeTimeProvider _time = new();
@@ -64,7 +64,7 @@ internal sealed class RetryOrderTests
         Assert.That(third.IsGranted);
         Assert.That(table.Count, Is.EqualTo(1));
 
-        // Given to one that does not come back for it.
+        // The admission is granted to a client that never returns for it.
         Admission left = table.Enter(Id(4), [1])!;
         table.Leave(left);
         table.End(Id(3));
@@ -73,7 +73,7 @@ internal sealed class RetryOrderTests
         Assert.That(table.Enter(Id(5), [1])!.IsGranted);
     }
 
-    // Thousands ask again four times a second: what each costs must not grow with all that wait for other keys.
+    // Thousands of waiters poll four times a second, so the cost of a poll must not grow with the waiters for other keys.
     [Test]
     public void Thousands_of_waiters_for_a_few_keys_are_admitted_in_FIFO_order()
     {
@@ -122,7 +122,7 @@ internal sealed class RetryOrderTests
         await TestData.UntilAsync(() => second.IsCompleted, "its answer");
         Assert.That((await second).Status, Is.EqualTo(ShardStatus.Waiting));
 
-        // One that comes between is behind it all the same, and a run that ends wakes the next at once.
+        // A request that arrives between two polls still queues behind the waiter, and a finished attempt wakes the next one immediately.
         Task<ShardResponse> third = AskAsync(3);
         second = AskAsync(2);
         await AskAsync(1, isOver: true);

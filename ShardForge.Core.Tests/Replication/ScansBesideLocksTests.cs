@@ -6,7 +6,7 @@ using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>Scans and validations go by the locks that are there, not by what the engine still has of those that ended.</summary>
+/// <summary>Scans and validations consult only the current locks, not the engine's leftovers of released ones.</summary>
 internal sealed class ScansBesideLocksTests
 {
     [Test]
@@ -44,7 +44,7 @@ internal sealed class ScansBesideLocksTests
         Assert.That(walks.Where(range => range.Contains(aLock.AsSpan(0, MvccKey.WriteLock(aLock, "b"u8)))), Is.Empty);
     }
 
-    // Locked rows lie among the locked keys, in their order.
+    // In byte order, locked rows lie among the locked user keys.
     [Test]
     public async Task Scans_meet_only_the_locks_of_their_own_namespace([Values] bool reverse)
     {
@@ -66,7 +66,7 @@ internal sealed class ScansBesideLocksTests
         Assert.That((await Execute(shard, Scan(now, KeyRange.From(Bytes("b")), reverse))).Lock?.Transaction, Is.EqualTo(other.Id));
     }
 
-    // It may still commit above the start, although the bound of the row's versions is below it.
+    // The lock's transaction may still commit above the start, although the upper bound of the row's versions is below it.
     [Test]
     public async Task R16_Validation_of_a_read_row_fails_on_a_lock_from_before_the_start()
     {

@@ -4,8 +4,8 @@ using NUnit.Framework;
 namespace ShardForge.Tests.Replication;
 
 /// <summary>
-/// Every file in Scenarios, played twice: with all rules on, and with the rules off that it names, where the anomaly that they prevent
-/// appears. `SHARDFORGE_REWRITE=folder of the sources` writes the transcripts anew; read the difference like code.
+/// Plays every file in Scenarios twice: with all rules enabled, and with its named rules disabled so that their anomaly appears.
+/// <c>SHARDFORGE_REWRITE</c>, set to the source folder, rewrites the transcripts. Review the diff like code.
 /// </summary>
 internal sealed class ScenarioTests
 {
@@ -44,7 +44,8 @@ internal sealed class ScenarioTests
             .SelectMany(line => line["off: ".Length..].Split([',', ' '], StringSplitOptions.RemoveEmptyEntries))];
         string[] rules = [.. typeof(ShardForge.Replication.ReplicationRules).GetProperties()
             .Where(property => property.PropertyType == typeof(bool)).Select(property => property.Name)];
-        // R18's horizon is in milliseconds, which the small timestamps of scenarios have not: ShardReplicaTests has it.
+        // R18's horizon is measured in milliseconds, which the small timestamps of scenarios do not reach. ShardReplicaBoundsTests covers
+        // it.
         Assert.That(rules.Except(covered), Is.EqualTo(new[] { nameof(ShardForge.Replication.ReplicationRules.R18RefusesTooOld) }));
     }
 }

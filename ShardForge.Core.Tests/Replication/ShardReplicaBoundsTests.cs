@@ -10,7 +10,7 @@ using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>Queues, limits, faults, snapshots and full disks of a replica.</summary>
+/// <summary>Tests a replica's queues, limits, faults, snapshots and full-disk handling.</summary>
 internal sealed class ShardReplicaBoundsTests
 {
     [Test]
@@ -276,7 +276,8 @@ internal sealed class ShardReplicaBoundsTests
         Assert.That(Text((await shard[3].ExecuteAsync(Get("b"), CancellationToken.None)).Value), Is.EqualTo("2"));
     }
 
-    // It has the snapshot's closed timestamp before it has its locks: a read would miss what becomes a version below that timestamp.
+    // The follower has the snapshot's closed timestamp before it has its locks. A read would miss a lock that becomes a version below that
+    // timestamp.
     [Test]
     public async Task R13_A_follower_serves_no_reads_while_it_installs_a_snapshot()
     {
@@ -473,7 +474,7 @@ internal sealed class ShardReplicaBoundsTests
             Assert.That(shard[1].ExecuteAsync(request, CancellationToken.None).IsCompletedSuccessfully, Is.True);
         long get = Allocated(() => _ = shard[1].ExecuteAsync(request, CancellationToken.None).Result);
         long read = Allocated(() => _ = MvccReader.Read(shard[1].Engine, request.Key.Span, Timestamp.Max));
-        // Beyond what the read of the engine takes, which has the array of the value in it: the response.
+        // Apart from the engine's read, which allocates the value's array, only the response is allocated.
         Assert.That(get - read, Is.LessThanOrEqualTo(96));
     }
 

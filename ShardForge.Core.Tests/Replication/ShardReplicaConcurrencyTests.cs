@@ -6,7 +6,7 @@ using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>Many threads on one leader: what the scripted runs, on one thread, cannot meet.</summary>
+/// <summary>Runs many threads against one leader, to find races that the single-threaded scripted runs cannot.</summary>
 internal sealed class ShardReplicaConcurrencyTests
 {
     private const int WorkerCount = 8, OperationCount = 300;

@@ -3,7 +3,7 @@ using ShardForge.Replication;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>The end of a replica gives back what it holds, whatever ended before it.</summary>
+/// <summary>Disposing a replica releases its resources, even if the services that it uses were stopped first.</summary>
 public sealed class ShardReplicaEndTests
 {
     [Test]

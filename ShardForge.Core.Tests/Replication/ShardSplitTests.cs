@@ -9,13 +9,16 @@ using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>R40 on a scripted group: what a leader serves, what its entry does on each replica, what the child begins with.</summary>
+/// <summary>
+/// Tests splits (R40) on a scripted group: what the leader serves, what the split entry does on each replica, and the child's initial
+/// state.
+/// </summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class ShardSplitTests
 {
     private const int Middle = 0x8000;
 
-    // Two keys of each half, in one order: low, high, low, high.
+    // Three keys of each half of the slot range.
     private static readonly string[] s_low = [.. Keys(isHigh: false).Take(3)], s_high = [.. Keys(isHigh: true).Take(3)];
 
     private static SplitSpec Spec { get; } = new(
@@ -237,12 +240,12 @@ public sealed class ShardSplitTests
         Assert.That(
             (await child.ExecuteAsync(AfterSplit(scan), CancellationToken.None)).Status, Is.EqualTo(ShardStatus.Locked), "there it is");
 
-        // A program that needs no keys sees no more than a scan.
+        // A pushdown that reads no keys must not see more entries than a scan.
         EntryCount count = new();
         await shard[1].ExecuteAsync(AfterSplit(scan with { Program = count }), CancellationToken.None);
         Assert.That(count.Value, Is.EqualTo(s_low.Length));
 
-        // R16: what was written in the other half since the transaction began is the other half's affair.
+        // R16: writes to the other half since the transaction began are validated by the other half.
         ValidateRequest validate = new()
         { Transaction = NewId(), Start = new(start), Age = new(start), Commit = shard.Oracle.Last, ReadRanges = [KeyRange.All] };
         Assert.That((await shard[1].ExecuteAsync(AfterSplit(validate), CancellationToken.None)).Status, Is.EqualTo(ShardStatus.Ok));

@@ -4,13 +4,13 @@ using ShardForge.Routing;
 
 namespace ShardForge.Tests.Routing;
 
-/// <summary>What follows each answer, as a table: a row an answer, a column a kind of request.</summary>
+/// <summary>Table-driven tests of the router's next step. Each row is a response status, and each column is a kind of request.</summary>
 internal sealed class RoutedCallTests
 {
     private const string Node = "n2";
     private static readonly string[] s_nodes = ["n2", "n3"];
 
-    // A write in doubt: an earlier attempt left, and was not answered.
+    // A write is in doubt if an earlier attempt was sent and got no response.
     private const string Table = """
         answer                 read          validate      lock          admission     write              write in doubt
         Ok                     Answered      Answered      Answered      Answered      Answered           Answered

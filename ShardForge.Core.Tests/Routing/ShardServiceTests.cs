@@ -15,7 +15,7 @@ public sealed class ShardServiceTests
         FakeReplica replica = new();
         using PeerBuffer? answer = (await replica.AskAsync(PeerRequestKind.Request)).Payload;
 
-        // Else a read at that timestamp would be above all that is known here, and cost a question.
+        // Otherwise a read at that timestamp would be above every timestamp known here, and would cost a request to the oracle.
         Assert.That(replica.KnownWhenExecuted, Is.EqualTo(s_known));
         Assert.That(ShardCodec.ReadResponse(answer!.Span).Status, Is.EqualTo(ShardStatus.Ok));
     }

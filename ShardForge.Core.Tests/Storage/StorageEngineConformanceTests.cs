@@ -4,7 +4,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Storage;
 
-/// <summary>Every engine of the library, on disk and in memory, through every case of the suite.</summary>
+/// <summary>Runs every conformance case on every built-in engine, on disk and in memory.</summary>
 [Parallelizable(ParallelScope.Children)]
 internal sealed class StorageEngineConformanceTests
 {

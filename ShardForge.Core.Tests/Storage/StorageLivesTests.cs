@@ -6,8 +6,8 @@ using ShardForge.Tests.Storage.Lsm;
 namespace ShardForge.Tests.Storage;
 
 /// <summary>
-/// One directory over several lives that end by a close, a kill or a power cut, with a failed file operation now and then: there is always
-/// a prefix with all that was flushed.
+/// Reopens one directory several times after a close, a kill or a power cut, with occasional failed file operations. It must always hold a
+/// prefix of the writes that includes all flushed ones.
 /// </summary>
 /// <remarks>SHARDFORGE_LONG=1 runs many more seeds.</remarks>
 [Parallelizable(ParallelScope.Children)]
@@ -69,7 +69,7 @@ internal sealed class StorageLivesTests
             }
             catch (Exception error) when (error is IOException or ShardForgeException and not CorruptionException)
             {
-                // The next open is what counts.
+                // The error does not matter here, because the next open is checked.
             }
 
             files.FailNothing();
@@ -99,13 +99,14 @@ internal sealed class StorageLivesTests
                 }
                 catch (OutcomeUnknownException)
                 {
-                    // Of this write, or of a flush behind it: then it is counted already, and one more does no harm.
+                    // The unknown outcome belongs to this write or to a flush after it. In the second case the write is already counted,
+                    // and counting one more is harmless.
                     _written++;
                     return;
                 }
                 catch (ShardForgeException)
                 {
-                    // Not written: the next step tries the same one.
+                    // Nothing was written, so the next step retries the same write.
                 }
             }
         }
@@ -124,7 +125,7 @@ internal sealed class StorageLivesTests
 
         private FileFault RandomFault() => _random.Next(2) == 0 ? FileFault.Error : FileFault.DiskFull;
 
-        /// <summary>How many writes are there; they must be the first ones.</summary>
+        /// <summary>Counts the writes that are present, and asserts that they are the first ones.</summary>
         private int Count(IStorageEngine engine)
         {
             int count = 0;

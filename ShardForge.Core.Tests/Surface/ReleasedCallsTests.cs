@@ -5,8 +5,8 @@ using ShardForge.Tests.Architecture;
 namespace ShardForge.Tests.Surface;
 
 /// <summary>
-/// A program of the first release means the same after an update: that it compiles is shown by <see cref="ReleasedCalls"/>, what its calls
-/// are bound to here.
+/// A program of the first release must mean the same after an update. <see cref="ReleasedCalls"/> shows that it compiles, and this class
+/// checks which members its calls bind to.
 /// </summary>
 public sealed class ReleasedCallsTests
 {

@@ -3,7 +3,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Surface;
 
-/// <summary>What people type by habit compiles, and does what it says.</summary>
+/// <summary>The calls that people write by habit must compile and do what they appear to do.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class SurfaceTests
 {
@@ -115,7 +115,7 @@ public sealed class SurfaceTests
         foreach (int node in new[] { leader, (leader + 1) % 3 })
         {
             await using ShardForgeTransaction transaction = await cluster[node].BeginTransactionAsync();
-            // the lock of the round before is let go in the background
+            // The lock of the previous round is released in the background.
             await UntilServedAsync(async () => await transaction.GetForUpdateAsync("a"));
             Assert.That(
                 async () => await transaction.GetForUpdateAsync("b"),
@@ -123,7 +123,7 @@ public sealed class SurfaceTests
         }
     }
 
-    /// <summary>A store that a test writes itself.</summary>
+    /// <summary>A store that a user's test might implement itself.</summary>
     private sealed class Recorded(IKeyValueStore inner) : ITransactionalStore
     {
         public int Transactions { get; private set; }

@@ -3,7 +3,7 @@ using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Surface;
 
-/// <summary>Text becomes bytes without a loss, or is refused.</summary>
+/// <summary>A string is converted to bytes without loss, or is rejected.</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class TextTests
 {

@@ -5,7 +5,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Testing;
 
-/// <summary>What a power cut of the faulty file system may and may not do.</summary>
+/// <summary>Tests what a simulated power cut of the fault-injecting file system may and may not do.</summary>
 [TestFixture(false)]
 [TestFixture(true)]
 public sealed class FaultyFileSystemTests(bool overRealFiles)
@@ -197,7 +197,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
         Assert.That(outcomes, Is.SupersetOf(new[] { "new", "old", "new with g" }));
     }
 
-    // What lies in a deleted directory is forgotten with it, and nothing else is.
+    // The contents of a deleted directory are discarded with it, and nothing else is.
     [Test]
     public void An_fsync_that_makes_a_directory_deletion_durable_does_the_same_for_its_siblings()
     {
@@ -367,7 +367,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
         return bytes;
     }
 
-    // Prepares, cuts the power, checks; the seed of a failure is in its message.
+    // For each seed, prepares the files, cuts the power and runs the check. A failure message includes its seed.
     private void ForEachSeed(Func<FaultyFileSystem, string, int, Action> prepare)
     {
         for (int seed = 1; seed <= SeedCount; seed++)

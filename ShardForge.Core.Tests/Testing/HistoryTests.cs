@@ -3,7 +3,9 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Testing;
 
-/// <summary>The check itself: each anomaly is found under the levels that forbid it, and allowed under the others.</summary>
+/// <summary>
+/// Tests the history checker itself: each anomaly is detected at the isolation levels that forbid it, and allowed at the others.
+/// </summary>
 internal sealed class HistoryTests
 {
     private const bool Both = true, OnlySerializable = false;

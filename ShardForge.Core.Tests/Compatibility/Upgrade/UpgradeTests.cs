@@ -1,8 +1,8 @@
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
 /// <summary>
-/// Nodes of the released build are upgraded one after another while clients work: nothing that was acknowledged is lost, and no client sees
-/// an error that does not pass.
+/// Tests a rolling upgrade from the released build under load. No acknowledged write may be lost, and clients may see only transient
+/// errors.
 /// </summary>
 [Category("Upgrade")]
 public sealed class UpgradeTests
@@ -18,7 +18,7 @@ public sealed class UpgradeTests
             await cluster.WorkAsync(node);
         await cluster.WaitForWorkAsync(Operations);
 
-        // One of three is new: leaders of each build have followers of the other.
+        // One of three nodes is upgraded, so leaders of each build have followers of the other.
         await UpgradeAsync(cluster, "n1", Build.Present);
         foreach (string node in s_nodes)
             await cluster.UntilAsync(node, static report => report.Led > 0, "leads a shard");
@@ -27,7 +27,7 @@ public sealed class UpgradeTests
         await cluster["n2"].AskAsync<int>("split put/n2/01");
         await cluster.WaitForWorkAsync(Operations);
 
-        // The others write more than their logs keep for one that is away: it gets snapshots.
+        // The other nodes write more than their logs retain for the stopped node, so it needs snapshots.
         await cluster.StopAsync("n2");
         await cluster["n1"].AskAsync<bool>($"fill {FillCount} {FillBytes}");
         await cluster.RestartAsync("n2", Build.ReleasedProgram);

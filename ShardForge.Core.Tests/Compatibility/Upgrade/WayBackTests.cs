@@ -3,7 +3,7 @@ using System.Diagnostics;
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
 /// <summary>
-/// The released build on a directory that today's build has written: it works, or refuses it clearly and has changed nothing.
+/// Tests a downgrade: the released build either works on a directory of the current build, or refuses it clearly and changes nothing.
 /// </summary>
 [Category("Upgrade")]
 public sealed class WayBackTests

@@ -6,7 +6,7 @@ using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Consensus.NodeLog;
 
-/// <summary>Whose a data directory is, and who may open it.</summary>
+/// <summary>Tests the identity and the locking of a data directory.</summary>
 public sealed class DataDirectoryTests
 {
     private static readonly NodeLogOptions s_options = new() { FirstSegmentBytes = 64 * 1024, PreparesInBackground = false };
@@ -72,7 +72,7 @@ public sealed class DataDirectoryTests
         long free = _files.GetFreeBytes("/data");
         Assert.That(directory.HasRoomFor(free - (2 * Reserve)), Is.True);
         Assert.That(directory.HasRoomFor(free), Is.False);
-        // Too little for the reserve and its margins, so that it stays full.
+        // Leave too little space for the reserve and its margins, so that the disk stays full.
         _files.CapacityBytes -= 3 * Reserve;
         directory.Reserve!.ReportFull();
         Assert.That(directory.HasRoomFor(Reserve / 2), Is.False);

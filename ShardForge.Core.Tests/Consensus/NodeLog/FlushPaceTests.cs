@@ -3,7 +3,7 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Tests.Consensus.NodeLog;
 
-/// <summary>When the log thread lets more records come.</summary>
+/// <summary>Tests when the log thread delays an fsync to collect more records (group commit).</summary>
 public sealed class FlushPaceTests
 {
     private const long TicksPerSecond = 1_000_000;      // so a tick is a microsecond

@@ -4,7 +4,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Consensus.NodeLog;
 
-/// <summary>R57: entries of several replicas that are appended jointly are found after a crash all, or none.</summary>
+/// <summary>Entries of several replicas that are appended together survive a crash all or not at all (R57).</summary>
 [Parallelizable(ParallelScope.All)]
 public sealed class JointAppendTests
 {
@@ -91,8 +91,8 @@ public sealed class JointAppendTests
         fixture.Files.BeforeOperation = null;
     }
 
-    // Everything is queued while the log's thread is held, so that batches and segments end anywhere between the records.
-    // False: the power did not go, since there are fewer operations.
+    // Everything is queued while the log's thread is blocked, so that batches and segments can end between any two records. Returns false
+    // if the run had too few operations for the power cut.
     private static async Task<bool> CutPowerAsync(int seed, int cutAt)
     {
         await using LogFixture fixture = new(s_small);
@@ -104,7 +104,7 @@ public sealed class JointAppendTests
         List<Task> firstOfEach = [];
         for (int number = 1; number <= Appends; number++)
         {
-            // A long entry of one replica is cut, and holds up what follows it there.
+            // A long entry of one replica is fragmented, and delays that replica's later entries.
             if (random.Next(4) == 0)
                 logs[random.Next(ReplicaCount)].TryAppend(s_term, RaftEntryKind.Command, new byte[random.Next(12_000) + 1], out _);
             byte mark = (byte)number;

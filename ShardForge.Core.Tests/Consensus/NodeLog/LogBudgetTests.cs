@@ -5,15 +5,14 @@ using ShardForge.Consensus.NodeLog;
 namespace ShardForge.Tests.Consensus.NodeLog;
 
 /// <summary>
-/// R30: whatever keeps a replica from compacting, the log stays within its budget, or within twice what the replicas need where that is
-/// more.
+/// Whatever keeps a replica from compacting, the log stays within its budget, or within twice what the replicas need if that is more (R30).
 /// </summary>
 public sealed class LogBudgetTests
 {
     private const int SegmentBytes = 64 * 1024, BudgetBytes = 8 * SegmentBytes, EntryBytes = 3000;
 
     /// <summary>
-    /// A shard at rest whose follower is away, a replica that has stopped, one that was never opened: for the log they are one.
+    /// The log treats three cases alike: an idle shard with an absent follower, a stopped replica, and a replica that was never opened.
     /// </summary>
     [Test]
     public async Task R30_an_idle_replica_that_fills_whole_segments_does_not_pin_later_segments([Values(1, 3)] int resting)
@@ -61,7 +60,7 @@ public sealed class LogBudgetTests
         await using LogFixture fixture = Create();
         IReplicaLog[] groups = await Task.WhenAll(Enumerable.Range(1, 6).Select(id => fixture.CreateAsync((ulong)id)));
         long most = 0;
-        // Each keeps all it can for a follower, as a group does; one after the other is written and then rests.
+        // Each replica retains as much as it can for a follower, as a group does. They are written one after another and then go idle.
         for (int round = 0; round < 3; round++)
         {
             foreach (IReplicaLog group in groups)
@@ -104,7 +103,7 @@ public sealed class LogBudgetTests
             most = Math.Max(most, fixture.Log.RetainedBytes);
         }
 
-        // An entry that is written alone takes a block.
+        // An entry that is written alone takes a whole block.
         Assert.That(most, Is.LessThanOrEqualTo(Math.Max(BudgetBytes, 2 * needed * 4096 / EntryBytes) + (4 * SegmentBytes)));
         await fixture.KillAndReopenAsync();
         LogFixture.AssertPayloads(fixture.Replica(1), EntryBytes);

@@ -5,7 +5,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Consensus.NodeLog;
 
-/// <summary>A crash, or a failing disk, at every operation; and long random runs against a model.</summary>
+/// <summary>Injects a crash or a disk failure at every file operation, and checks long random runs against a model.</summary>
 public sealed class LogCrashTests
 {
     private static readonly NodeLogOptions s_small = new()
@@ -22,7 +22,7 @@ public sealed class LogCrashTests
     {
         const int steps = 60;
         long operations = await RunAsync(seed, steps, failAt: long.MaxValue, FileFault.PowerOff);
-        // Each operation of the first run once; the play of the power cut differs each time.
+        // Cut the power at the operations of the first run. Each cut loses different data.
         for (long n = seed % 3; n <= operations; n += 3)
             await RunAsync(seed, steps, n + 1, FileFault.PowerOff);
     }
@@ -46,7 +46,7 @@ public sealed class LogCrashTests
         }, iter: 25, threads: 1);
     }
 
-    /// <summary>On Windows a removed name may come back, the end of a log that was closed cleanly among them.</summary>
+    /// <summary>On Windows a deleted file may reappear, including the end file of a cleanly closed log.</summary>
     [Category("Slow")]
     [Test]
     public async Task Power_cuts_lose_nothing_on_any_platform([Values("Linux", "MacOS", "Windows")] string platform)
@@ -61,7 +61,7 @@ public sealed class LogCrashTests
         }
     }
 
-    // Runs the script until an operation fails, then looks at what is left, goes on, and cuts the power once more.
+    // Runs the script until an operation fails, checks the recovered log, continues, and cuts the power once more.
     private static async Task<long> RunAsync(int seed, int steps, long failAt, FileFault fault, bool cutsPower = true)
     {
         LogFixture fixture = new(s_small);

@@ -8,7 +8,7 @@ using ShardForge.Consensus.NodeLog;
 namespace ShardForge.Tests.Consensus.NodeLog;
 
 /// <summary>
-/// The bytes of format version 1, for ever. <c>SHARDFORGE_REWRITE=1</c> writes the files anew; their difference is read like code.
+/// The bytes of log format version 1 must never change. <c>SHARDFORGE_REWRITE=1</c> rewrites the golden files. Review their diff like code.
 /// </summary>
 public sealed class LogFormatTests
 {

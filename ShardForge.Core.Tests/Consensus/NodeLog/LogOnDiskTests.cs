@@ -7,7 +7,9 @@ using Log = ShardForge.Consensus.NodeLog.NodeLog;
 
 namespace ShardForge.Tests.Consensus.NodeLog;
 
-/// <summary>The log as a node runs it: real files, segments made ready in the background, idle promises.</summary>
+/// <summary>
+/// Tests the log as a node runs it, with real files, segments prepared in the background, and durability promises written when idle.
+/// </summary>
 public sealed class LogOnDiskTests
 {
     private static readonly NodeLogOptions s_options = new()
@@ -47,7 +49,7 @@ public sealed class LogOnDiskTests
                     log.TryAppend(
                         new(1), RaftEntryKind.Command, LogFixture.Payload((int)log.LastIndex.Value + 1, 3000), out LogIndex index);
                     await log.WaitDurableAsync(index);
-                    // The first replica never compacts, and is rewritten forward in the end.
+                    // The first replica never compacts, so its entries are eventually rewritten into newer segments.
                     if (number > 1 && index.Value > 10)
                         log.Compact(new(index.Value - 10));
                 }

@@ -6,7 +6,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Consensus.NodeLog;
 
-/// <summary>The rules of the log (R29 to R36), each with the history that it forbids.</summary>
+/// <summary>Tests the rules of the log (R29 to R36), each with the history that it forbids.</summary>
 public sealed class LogRuleTests
 {
     private const string First = LogFixture.Directory + "/0000000000000001.seg";
@@ -20,8 +20,8 @@ public sealed class LogRuleTests
         long end = fixture.Log.DurablePosition;
         await fixture.Log.KillAsync();
 
-        // A batch nobody was told of: a state, then a vote for 10 in term 7 in the next sector. The disk wrote only that second sector
-        // whole.
+        // Build an unacknowledged batch with a state record, and a vote for 10 in term 7 in the next sector. Only that second sector
+        // reached the disk intact.
         byte[] segment = fixture.ReadAll(First);
         uint seed = LogFormat.Seed(LogFormat.ReadHeader(segment, First).LogId, 1);
         byte[] torn = new byte[2 * 4096];
@@ -42,7 +42,7 @@ public sealed class LogRuleTests
         Assert.That((log.Term, log.VotedFor, log.LastIndex), Is.EqualTo((new Term(6), new ReplicaId(0), new LogIndex(0))));
         Assert.That(fixture.ReadAll(First).AsSpan((int)end).ContainsAnyExcept((byte)0), Is.False, "nothing is left of it");
 
-        // The next life writes a batch of the same shape there and loses the power: only one vote can be found.
+        // The next run writes a batch of the same shape at that offset and loses power. Only one vote may be found.
         for (int seedOfCut = 1; seedOfCut < 10; seedOfCut++)
         {
             Assert.That(log.TryAppend(new(6 + seedOfCut - 1), RaftEntryKind.Command, new byte[voteAt - 37 - 34], out _));
@@ -60,7 +60,7 @@ public sealed class LogRuleTests
         IReplicaLog log = await fixture.CreateAsync(1);
         long start = fixture.Log.DurablePosition;
 
-        // The value is long enough to hold a block boundary; there lies a promise that is valid in another place, and promises all of this
+        // The value spans a block boundary. At the boundary it holds a promise record that would be valid elsewhere and covers this whole
         // log.
         byte[] value = new byte[8192];
         int boundary = 4096 - 37 - 34;
@@ -142,7 +142,7 @@ public sealed class LogRuleTests
         }
 
         await fixture.Log.KillAsync();
-        // Idle promises may lie between: the entry's batch is the one that has its bytes.
+        // Idle promises may lie in between, so find the entry's batch by its bytes.
         long entryAt = fixture.ReadAll(First).AsSpan().IndexOf(LogFixture.Payload(1, 100));
         fixture.Flip(First, entryAt);
         if (fallsIdle)
@@ -166,7 +166,7 @@ public sealed class LogRuleTests
         Assert.ThrowsAsync<IOException>(async () => await log.SetHardStateAsync(new(2), new(5)));
         await fixture.Log.KillAsync();
 
-        // The process starts again; the page with the vote reads back, although no flush will ever bring it to the disk.
+        // The process restarts. The page with the vote is readable from the cache, although no fsync will ever write it to the disk.
         fixture.Reopen();
         Assert.That((fixture.Replica(1).Term, fixture.Replica(1).VotedFor), Is.EqualTo((new Term(2), new ReplicaId(5))));
         await fixture.CutPowerAndReopenAsync(seed: 1);
@@ -191,7 +191,7 @@ public sealed class LogRuleTests
         if (!fixture.Log.WasCreated(new(2)))
             await fixture.Log.CreateReplicaAsync(new(2), new byte[] { 2 }, new byte[] { 1, 0, 0 }, new LogIndex(41), new Term(3));
 
-        // Durable now; and again once its first segment is gone.
+        // Check the state now that it is durable, and again after its first segment is gone.
         await fixture.CutPowerAndReopenAsync(seed: 6);
         for (int round = 0; round < 2; round++)
         {
@@ -231,7 +231,7 @@ public sealed class LogRuleTests
         LogIndex last = default;
         async Task WriteAsync(int segments)
         {
-            // An entry is a batch, and takes a block: the header leaves room for 15 in each segment.
+            // Each entry is its own batch and takes a block. After the header, a segment has room for 15.
             for (int i = 0; i < segments * 15; i++)
             {
                 Assert.That(replica.TryAppend(new(1), RaftEntryKind.Command, LogFixture.Payload(1, 3000), out last));
@@ -280,7 +280,7 @@ public sealed class LogRuleTests
         Assert.That(fixture.Log.RetainedBytes, Is.LessThan(512 * 1024));
         Assert.That(fixture.Files.FileExists(First), Is.False);
         Assert.That(LogFixture.Describe(slow), Is.EqualTo("4:5 4:6 4:7"));
-        // In the order of the disk entry 5 now stands behind others; it fills its place and is no truncation.
+        // On disk, entry 5 now comes after later entries. It fills its own index and is not a truncation.
         await slow.AppendAsync(new(8), LogFixture.Entries((4, 8)), default);
         await fixture.CutPowerAndReopenAsync(seed: 3);
         slow = fixture.Replica(1);
@@ -362,7 +362,7 @@ public sealed class LogRuleTests
             fixture.Write(LogFixture.Directory + "/end", 0, end);
         if (isDamaged)
         {
-            // The vote was durable, and the batch behind it says so.
+            // The vote was durable, as the batch after it promises.
             fixture.Flip(First, voteAt + 50);
             Assert.Throws<CorruptionException>(fixture.Reopen);
             fixture.Flip(First, voteAt + 50);
@@ -440,7 +440,7 @@ public sealed class LogRuleTests
         Assert.That(fixture.Replica(1).LastIndex, Is.EqualTo(last));
     }
 
-    /// <summary>Peers take a log that ends before what they were told for a restored copy.</summary>
+    /// <summary>Peers would treat a log that ends before its reported end as a restored copy.</summary>
     [Test]
     public async Task R38_after_a_power_cut_the_log_reaches_at_least_its_reported_end()
     {
@@ -483,7 +483,7 @@ public sealed class LogRuleTests
         }, Throws.InstanceOf<OverloadedException>());
         Assert.That(log.HasRoomForElections, Is.True);
 
-        // One after the other, each of which writes a term: first none should be begun, then none can be.
+        // Each election writes a term. First the log reports that none should start, and later it refuses them.
         long term = 2;
         for (; log.HasRoomForElections; term++)
             await log.SetHardStateAsync(new(term), new(1));

@@ -6,7 +6,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Consensus.NodeLog;
 
-/// <summary>What a node log does while nothing goes wrong.</summary>
+/// <summary>Tests the node log without faults.</summary>
 public sealed class NodeLogTests
 {
     [Test]
@@ -37,7 +37,7 @@ public sealed class NodeLogTests
         await WaitAsync(4);
         Assert.That(log.TryAppendNext(new(3), new(0), default, entries), Is.True, "all of it is there");
         Assert.That(LogFixture.Describe(log), Is.EqualTo("2:1 3:2 3:3 3:4"));
-        // A vote on its way binds at once, also before it is durable.
+        // A vote is binding immediately, even before it is durable.
         ValueTask vote = log.SetHardStateAsync(new(4), new(7));
         Assert.That(log.TryAppendNext(new(3), new(4), new(3), LogFixture.Entries((3, 9))), Is.False);
         await vote;
@@ -269,7 +269,7 @@ public sealed class NodeLogTests
         for (int i = 0; i < replicas; i++)
             logs[i] = await fixture.CreateAsync((ulong)i + 1);
         int flushes = 0, appended = 0;
-        // The first flush takes until all entries are there: what waits meanwhile shares the next ones.
+        // The first fsync blocks until all entries are queued, so the waiting entries share the next ones.
         fixture.Files.BeforeOperation = operation =>
         {
             if (operation.Kind == FileOperationKind.Flush && Interlocked.Increment(ref flushes) == 1)

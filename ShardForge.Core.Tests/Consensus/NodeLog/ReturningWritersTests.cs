@@ -2,7 +2,7 @@ using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Tests.Consensus.NodeLog;
 
-/// <summary>When the log thread waits for those whom it has just told.</summary>
+/// <summary>Tests when the log thread waits for the writers that it has just acknowledged to write again.</summary>
 public sealed class ReturningWritersTests
 {
     [TestCase(1, 0, 0, TestName = "No_other_writer_is_expected_with_a_single_writer")]

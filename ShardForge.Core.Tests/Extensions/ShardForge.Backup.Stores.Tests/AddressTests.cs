@@ -5,7 +5,7 @@ using ShardForge.Backup;
 
 namespace ShardForge.Tests.ObjectStores;
 
-/// <summary>Stores from an address alone.</summary>
+/// <summary>Tests object stores that are created from just an address.</summary>
 public sealed class AddressTests
 {
     [Test]
@@ -13,7 +13,7 @@ public sealed class AddressTests
     {
         Uri server = Servers.S3;
 
-        // Before anything is sent: it must not go to Amazon.
+        // Check the endpoint before anything is sent, so that no request goes to Amazon.
         using (AmazonS3Client client = S3ObjectStore.CreateClient())
         {
             string url = client.DetermineServiceOperationEndpoint(new PutObjectRequest { BucketName = Servers.Bucket }).URL;

@@ -6,7 +6,7 @@ using ShardForge.Backup;
 
 namespace ShardForge.Tests.ObjectStores;
 
-/// <summary>Objects that are longer than a buffer can be.</summary>
+/// <summary>Tests objects that are larger than the largest possible buffer.</summary>
 public sealed class LongObjectTests
 {
     private const long ObjectBytes = (5L * 1024 * 1024 * 1024 / 2) + 1;

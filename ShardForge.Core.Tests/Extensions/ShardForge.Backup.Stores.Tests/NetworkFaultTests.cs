@@ -3,7 +3,10 @@ using ShardForge.Backup;
 
 namespace ShardForge.Tests.ObjectStores;
 
-/// <summary>A network that fails, is slow, repeats and loses: what may pass is not seen by a backup, and what stays is said.</summary>
+/// <summary>
+/// Tests a network that fails, stalls, duplicates and loses requests. Transient faults must be hidden from the backup, and persistent ones
+/// reported.
+/// </summary>
 [TestFixture(StoreKind.S3)]
 [TestFixture(StoreKind.Azure)]
 [Parallelizable(ParallelScope.All)]
@@ -81,7 +84,7 @@ public sealed class NetworkFaultTests(StoreKind kind)
             async () => await _test.Store.ListAsync("a/b").ToListAsync(),
         ];
 
-        // All calls wait alike, and long.
+        // Every call would wait equally long for the timeout, so test only one.
         foreach (Func<Task> call in calls.Take(fault == Fault.Silence ? 1 : calls.Length))
             CheckMessage(Assert.CatchAsync<IOException>(call)!, cause, "a/b");
         _test.Network.Plan = static _ => Fault.None;
@@ -94,7 +97,7 @@ public sealed class NetworkFaultTests(StoreKind kind)
         int before = _test.Network.Requests;
         using MemoryStream content = new(new byte[3 * PartBytes]);
 
-        // The second part fails for as long as it is tried. What comes then removes the first.
+        // Every attempt to upload the second part fails. The request after that removes the first part.
         int tries = kind == StoreKind.S3 ? 10 : 6, good = kind == StoreKind.S3 ? 2 : 1;
         _test.Network.Plan = request => request - before > good && request - before <= good + tries ? Fault.SlowDown : Fault.None;
         Assert.That(() => _test.Store.PutAsync("a", content), Throws.InstanceOf<IOException>().With.Message.Contain("SlowDown"));

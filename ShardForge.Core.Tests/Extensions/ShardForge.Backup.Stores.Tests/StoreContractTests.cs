@@ -4,7 +4,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.ObjectStores;
 
-/// <summary>What a backup relies on, for every store alike.</summary>
+/// <summary>Tests the contract that backups rely on, for every kind of store.</summary>
 [TestFixture(StoreKind.Folder)]
 [TestFixture(StoreKind.S3)]
 [TestFixture(StoreKind.Azure)]

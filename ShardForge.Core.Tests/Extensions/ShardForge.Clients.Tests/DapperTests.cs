@@ -5,7 +5,7 @@ using Npgsql;
 
 namespace ShardForge.Tests.Clients;
 
-/// <summary>One piece of Dapper code on PostgreSQL, on the listener, and in the process.</summary>
+/// <summary>Runs the same Dapper code on PostgreSQL, over the wire protocol, and in process.</summary>
 public sealed class DapperTests
 {
     private sealed record Item(int Id, string Name, decimal Price, Guid Code, DateTime Added);

@@ -1,6 +1,6 @@
 namespace ShardForge.Tests.Clients;
 
-/// <summary>Clients that are programs of their own print the same for a node as for PostgreSQL.</summary>
+/// <summary>External client programs must print the same output for a node as for PostgreSQL.</summary>
 public sealed class ProgramTests
 {
     private ServerPair _servers = null!;
@@ -98,7 +98,7 @@ public sealed class ProgramTests
 
     private static Task<string> RunAsync(Server server, string file) => server.RunAsync("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-f", file);
 
-    /// <summary>Without the lines that name versions or a random key.</summary>
+    /// <summary>Runs pg_dump, and removes the lines that contain versions or a random key.</summary>
     // Some builds of the reference server put an option of their own, pg_attver, on every column.
     private static async Task<string> DumpAsync(Server server, params string[] options) =>
         string.Join('\n', (await server.RunAsync([RequireInstalled("pg_dump"), .. options])).Split('\n')

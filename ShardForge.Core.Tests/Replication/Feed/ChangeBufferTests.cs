@@ -7,7 +7,7 @@ using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication.Feed;
 
-/// <summary>What a replica keeps for feeds: in memory, and from the engine.</summary>
+/// <summary>Tests how a replica serves change feeds, from its in-memory buffer and from the engine.</summary>
 internal sealed class ChangeBufferTests
 {
     private static readonly ChangeFilter s_all = new(KeyRange.All, SlotRange.All, PartitionRule.WholeKey);

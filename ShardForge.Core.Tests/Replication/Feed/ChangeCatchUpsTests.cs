@@ -6,7 +6,7 @@ using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication.Feed;
 
-/// <summary>Who walks through the engine for a feed, and who waits.</summary>
+/// <summary>Tests which feeds may run a catch-up scan of the engine, and which have to wait.</summary>
 [Parallelizable(ParallelScope.All), FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 internal sealed class ChangeCatchUpsTests
 {

@@ -24,7 +24,7 @@ internal sealed class RandomRunTests
         }
     }
 
-    // The clients and the checker would be worth nothing if they found nothing.
+    // These cases prove that the clients and the checker can detect an anomaly at all.
     [TestCase(nameof(ReplicationRules.R06AboveHighestRead))]
     [TestCase(nameof(ReplicationRules.R07WaitsForRegistered))]
     [TestCase(nameof(ReplicationRules.R07ReadsAfterTheWait))]

@@ -123,7 +123,7 @@ public sealed class LoginTests
         foreach (byte[] bytes in broken)
             Assert.That(await ReadToEndAsync(await SendAsync(node, bytes, isAll: true)), Is.Not.Null);
 
-        // Logged in, then a statement of 2 GiB is announced, one that never comes.
+        // Log in, and then announce a statement of 2 GiB that never arrives.
         byte[] startup = [0, 0, 0, 0, 0, 3, 0, 0, .. Encoding.ASCII.GetBytes("user\0shardforge\0\0")];
         BinaryPrimitives.WriteInt32BigEndian(startup, startup.Length);
         string answer = await ReadToEndAsync(await SendAsync(node, [.. startup, (byte)'Q', 0x7F, 0xFF, 0xFF, 0xFF, (byte)'s']));

@@ -3,7 +3,7 @@ using ShardForge.Storage.Lsm.Memtables;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>Native memory of memtables: shared in pieces while they are small, and nobody's bytes are another's.</summary>
+/// <summary>Tests the native memory of memtables. Small arenas share a chunk in pieces, and no two arenas overlap.</summary>
 internal sealed unsafe class ArenaTests
 {
     [Test]

@@ -5,13 +5,13 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>The cache over cells of the test's own.</summary>
+/// <summary>Tests the block cache with cells that the test allocates.</summary>
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 internal sealed unsafe class BlockCacheTests
 {
     private const int Blocks = 4000, ContentBytes = 1000;
 
-    // Not freed: a cache that is disposed clears its cells when no reader of the process is left, which may be after the test.
+    // The cells are never freed. A disposed cache clears them once no reader is left in the process, which may be after the test.
     private readonly nint* _cells = (nint*)NativeMemory.AllocZeroed(Blocks, (nuint)sizeof(nint));
 
     [Test]
@@ -97,7 +97,7 @@ internal sealed unsafe class BlockCacheTests
         cache.Free(block);
     }
 
-    // Alone: readers of other tests keep blocks that were let go for as long as they read.
+    // This test runs alone, because readers in other tests keep evicted blocks alive while they read.
     [Test]
     [NonParallelizable]
     public void Blocks_of_different_sizes_share_one_budget()
@@ -109,7 +109,7 @@ internal sealed unsafe class BlockCacheTests
         long most = 0;
         for (int round = 0; round < 4; round++)
         {
-            // Every second one is used: what goes first lies between what stays.
+            // Every second block is reused, so the evicted blocks lie between those that stay.
             int bytes = round % 2 == 0 ? OneSize : OtherSize;
             for (int number = 0; number < count; number++)
             {
@@ -132,7 +132,7 @@ internal sealed unsafe class BlockCacheTests
         Assert.That(cache.UsedBytes, Is.Zero);
     }
 
-    // As one that the system takes off the processor in the middle of a read.
+    // The reader stands for a thread that is preempted in the middle of a read.
     [Test]
     public void A_long_lived_reader_does_not_make_the_cache_grow()
     {

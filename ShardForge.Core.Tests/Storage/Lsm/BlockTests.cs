@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Storage.Lsm;
 
 internal sealed unsafe class BlockTests
 {
-    // Few letters, both ends of the range: keys collide and are prefixes of each other.
+    // Keys use a few byte values, including both extremes, so that they collide and are prefixes of each other.
     private static readonly Gen<byte[]> s_key = Gen.OneOf(
         Gen.Const<byte>(0x00), Gen.Const<byte>(0x01), Gen.Const<byte>(0x61), Gen.Const<byte>(0xFF)).Array[0, 6]
         .Select(Gen.Frequency((9, Gen.Const(0)), (1, Gen.Int[1, 300])), (key, zeros) => (byte[])[.. key, .. new byte[zeros]]);
@@ -38,7 +38,7 @@ internal sealed unsafe class BlockTests
     [Test]
     public void Tag_lookups_match_a_sorted_list([Values(0, 1, 2)] int suffixBytes, [Values(1, 8)] int interval)
     {
-        // Versions of a key have one length, and nothing else lies between them.
+        // All versions of a key have the same length, and no other key sorts between them.
         Gen<(byte[] Key, ulong Trailer)> entry = suffixBytes == 0
             ? s_entry
             : Gen.Select(Gen.OneOf(Gen.Const<byte>(0x00), Gen.Const<byte>(0x61), Gen.Const<byte>(0xFF)).Array[4, 4], Gen.ULong[1, 60]);
@@ -67,7 +67,7 @@ internal sealed unsafe class BlockTests
                 cursor.Seek(block, key, trailer);
                 for (int at = expected < 0 ? sorted.Length : expected; at < sorted.Length; at++)
                 {
-                    // Plain comparisons: millions of them.
+                    // Use plain comparisons instead of constraints, because there are millions.
                     if (!cursor.Key.SequenceEqual(sorted[at].Key) || cursor.Trailer != sorted[at].Trailer
                         || cursor.MoveNext() != (at + 1 < sorted.Length))
                         Assert.Fail($"step {at} of {sorted.Length} from {Convert.ToHexString(key)}@{trailer}");

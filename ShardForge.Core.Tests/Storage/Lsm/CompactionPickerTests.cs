@@ -8,13 +8,13 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>What is compacted next, from levels written as <c>number:first-last:bytes</c>.</summary>
+/// <summary>Tests which compaction is picked next. Each SSTable of a level is written as <c>number:first-last:bytes</c>.</summary>
 internal sealed class CompactionPickerTests
 {
     private static readonly LsmOptions s_options = new() { LevelZeroTables = 2, LevelBaseBytes = 10_000, LevelMultiplier = 10, TableBytes = 4000 };
     private static readonly LsmOptions s_runs = s_options with { LevelZeroTables = 3, MemtableBytes = 4096 };
 
-    // Level 0 youngest first; levels separated by |.
+    // Levels are separated by |, and level 0 is listed newest first.
     [TestCase("", ExpectedResult = "nothing")]
     [TestCase("3:a-z:500", ExpectedResult = "nothing")]
     [TestCase("4:a-z:500 3:a-z:500", ExpectedResult = "0 [4 3] + 1 [] to 1")]
@@ -31,7 +31,7 @@ internal sealed class CompactionPickerTests
         return pick is null ? "nothing" : Show(pick);
     }
 
-    // With time to spare level 0 goes down earlier, where there is something to win.
+    // An idle engine compacts level 0 early if that brings a benefit.
     [TestCase("4:a-z:500", ExpectedResult = "nothing")]
     [TestCase("4:d-f:500 3:a-c:500", ExpectedResult = "nothing")]
     [TestCase("4:c-f:500 3:a-c:500", ExpectedResult = "0 [4 3] + 1 [] to 1")]
@@ -45,7 +45,7 @@ internal sealed class CompactionPickerTests
         return pick is null ? "nothing" : Show(pick);
     }
 
-    // Level 1 to 2 runs beside level 0 to 1; two results in one level must not overlap.
+    // A compaction from level 1 to 2 may run in parallel with one from 0 to 1, but two outputs in one level must not overlap.
     [TestCase(
         "9:a-b:1 8:a-b:1 4:d-f:500 3:a-c:500 | 1:a-b:6000 2:x-z:6000 | 5:x-z:10",
         ExpectedResult = "0 [9 8 4 3] + 1 [1] to 1; 1 [2] + 2 [5] to 2")]
@@ -53,7 +53,7 @@ internal sealed class CompactionPickerTests
     [TestCase(" | 1:a-c:9500 2:d-f:9000 3:g-i:9000 | 5:b-e:9000 6:h-h:100", ExpectedResult = "1 [3] + 2 [6] to 2; 1 [1] + 2 [5] to 2")]
     public string Side_by_side(string levels) => PickAll(levels, s_options);
 
-    // Runs, young to old: neighbours of level 0 that do not overlap are one.
+    // Sorted runs are listed from newest to oldest. Adjacent level 0 tables that do not overlap count as one run.
     [TestCase("3:a-z:900 2:a-z:1000", ExpectedResult = "nothing")]
     [TestCase("4:a-z:900 3:a-z:900 2:a-z:900", ExpectedResult = "0 [4] + 0 [3] + 0 [2] to 6")]
     [TestCase("4:a-z:900 3:a-z:900 | | | 2:a-z:90000 ", ExpectedResult = "0 [4] + 0 [3] to 2")]
@@ -73,8 +73,8 @@ internal sealed class CompactionPickerTests
     [Test]
     public void Versions_of_one_key_are_compacted_together()
     {
-        // Two tables of level 1 cannot share a key group; the next level's table with other versions of the same key is merged, although no
-        // key is in both.
+        // Two tables of level 1 cannot share a key group. The next level's table with other versions of the same key is included, although
+        // no full key is in both.
         LsmVersion version = Parse(" | 1:key_05-key_04:20000 | 2:key_09-key_07:500 3:kez_01-kez_01:500", suffixBytes: 2);
         Assert.That(Show(CompactionPicker.Pick(version, s_options, [], isCalm: false)!), Is.EqualTo("1 [1] + 2 [2] to 2"));
     }

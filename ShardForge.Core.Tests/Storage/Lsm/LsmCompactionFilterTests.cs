@@ -6,9 +6,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>
-/// What an owner's filter may drop: versions below a limit that is durable, under no snapshot that is older than the limit.
-/// </summary>
+/// <summary>A compaction filter may drop versions only below a durable limit, and only if no snapshot is older than that limit.</summary>
 internal sealed class LsmCompactionFilterTests
 {
     private static readonly byte[] s_limitKey = [0, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -108,7 +106,7 @@ internal sealed class LsmCompactionFilterTests
         return versions;
     }
 
-    /// <summary>The rule of versions: above the limit all stay, at or below it the newest.</summary>
+    /// <summary>A filter that keeps all versions above the limit, and the newest one at or below it.</summary>
     private sealed class VersionLimit : ICompactionFilterSource, ICompactionFilter
     {
         private readonly byte[] _group = new byte[64];

@@ -4,12 +4,14 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>How compactions run: beside flushes and each other, with progress, until they are stopped.</summary>
+/// <summary>
+/// Tests how compactions run: in parallel with flushes and with each other, with progress reports, and with cancellation.
+/// </summary>
 internal sealed class LsmCompactionTests
 {
     private static readonly TimeSpan s_patience = TimeSpan.FromSeconds(60);
 
-    // So slow that what is asserted beside a compaction happens long before it ends by itself.
+    // The rate is so slow that a compaction is still running when the test makes its assertions.
     private const long SlowBytesPerSecond = 2000;
 
     [Test]
@@ -103,7 +105,7 @@ internal sealed class LsmCompactionTests
             await engine.FlushAsync();
             await FillAsync(engine, 0, 100);
 
-            // The flush that it begins with leaves level 0 worth an early merge, which would be one of all that there is, too.
+            // The initial flush also qualifies level 0 for an early compaction, which would rewrite all data a second time.
             await engine.CompactAsync();
             Assert.That(
                 engine.GetStatistics(),
@@ -187,7 +189,7 @@ internal sealed class LsmCompactionTests
 
     private static Task FillAsync(IStorageEngine engine, int first, int count) => FillAsync(engine, Enumerable.Range(first, count));
 
-    /// <summary>Keys all over a range, so that every table overlaps every other.</summary>
+    /// <summary>Writes keys scattered over a range, so that every SSTable overlaps every other.</summary>
     private static Task FillScatteredAsync(IStorageEngine engine, int first, int count) =>
         FillAsync(engine, Enumerable.Range(first, count).Select(number => number * 787 % 2000));
 
@@ -214,7 +216,7 @@ internal sealed class LsmCompactionTests
         }
     }
 
-    /// <summary>Takes reports on the thread that gives them.</summary>
+    /// <summary>Collects progress reports synchronously.</summary>
     private sealed class Reports : IProgress<StorageCompactionProgress>
     {
         public List<StorageCompactionProgress> All { get; } = [];

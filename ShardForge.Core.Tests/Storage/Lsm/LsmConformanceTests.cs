@@ -4,7 +4,9 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>The shared suite over engines that flush and compact all the time; the defaults run with the other engines.</summary>
+/// <summary>
+/// Runs the conformance suite on engines that flush and compact constantly. The default options are tested with the other engines.
+/// </summary>
 [Parallelizable(ParallelScope.Children)]
 internal sealed class LsmConformanceTests
 {
@@ -26,7 +28,7 @@ internal sealed class LsmConformanceTests
     {
         foreach ((string name, IStorageEngineFactory factory) in s_engines)
         {
-            // A time to live is for engines of their own, and that case is a node's.
+            // Only standalone engines support a TTL, and the skipped case describes an engine inside a node.
             foreach (StorageEngineConformanceCase conformanceCase in StorageEngineConformance.Cases.Where(
                 one => name != TimeToLive || !one.Name.StartsWith("Without a log", StringComparison.Ordinal)))
                 yield return new TestCaseData(factory, conformanceCase).SetArgDisplayNames(name, conformanceCase.Name);

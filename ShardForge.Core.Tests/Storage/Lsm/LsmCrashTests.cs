@@ -9,8 +9,8 @@ using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>What is left of a short run when the power goes, or a file operation fails, at each place of it.</summary>
-/// <remarks>SHARDFORGE_LONG=1 tries every operation with several seeds; else a part of them.</remarks>
+/// <summary>Checks recovery after a power cut or a failed file operation at each point of a short workload.</summary>
+/// <remarks>SHARDFORGE_LONG=1 tries every operation with several seeds. By default only a sample is tried.</remarks>
 [Parallelizable(ParallelScope.Children)]
 internal sealed class LsmCrashTests
 {
@@ -109,7 +109,7 @@ internal sealed class LsmCrashTests
     [Test]
     public async Task A_write_that_did_not_fit_in_the_log_does_not_reappear()
     {
-        // The half of it that was written is whole: behind it come zeros, in the value as in the file.
+        // The half-written record looks complete, because both the value and the file continue with zeros.
         FaultyFileSystem files = new();
         StorageEngineContext context = new() { Directory = "/db", FileSystem = files };
         await using IStorageEngine engine = await TinyLsm.Factory.OpenAsync(context);
@@ -214,7 +214,7 @@ internal sealed class LsmCrashTests
             byte[]? written = await engine.GetAsync("written"u8.ToArray()), both = await engine.GetAsync("both"u8.ToArray()),
                 taken = await engine.GetAsync("taken"u8.ToArray());
 
-            // The write was not flushed: it may be lost, but then nothing that came after it is there.
+            // The write was not synced, so it may be lost, but then nothing written after it may be present.
             Assert.That(
                 both, Is.EqualTo(taken is not null ? "new"u8.ToArray() : written is not null ? "old"u8.ToArray() : null),
                 $"log={log} fault={fault} at={at}");
@@ -236,7 +236,7 @@ internal sealed class LsmCrashTests
                 writer.Finish();
             }
 
-            // Brought here by something that does not flush.
+            // Copy the file without an fsync.
             using (IFile from = files.Open("/made.sst", FileOpenMode.Read))
             using (IFile to = files.Open("/in.sst", FileOpenMode.CreateNew))
             {
@@ -297,7 +297,7 @@ internal sealed class LsmCrashTests
             TaskScheduler.UnobservedTaskException -= Keep;
         }
 
-        // Of this engine only: other tests run beside this one.
+        // Consider only exceptions of this engine, because other tests run in parallel.
         Assert.That(unobserved.Where(static error => error.ToString().Contains("left alone", StringComparison.Ordinal)), Is.Empty);
 
         [MethodImpl(MethodImplOptions.NoInlining)]
@@ -339,7 +339,7 @@ internal sealed class LsmCrashTests
     [Test]
     public void A_manifest_edit_is_in_doubt_only_after_it_has_failed()
     {
-        // A compaction that meets a full disk beside it asks.
+        // A concurrent compaction that hits a full disk checks whether an edit is in doubt.
         FaultyFileSystem files = new();
         using ManifestWriter manifest = ManifestWriter.Create(files, "/MANIFEST-000001", 1, new VersionEdit { LastSequence = 1 });
         List<bool> seen = [];
@@ -371,13 +371,13 @@ internal sealed class LsmCrashTests
         }, fault);
         files.BeforeOperation = next =>
         {
-            // The disk stays full for a next try.
+            // The disk stays full for the next attempt.
             if (isNamed && next.Kind == FileOperationKind.Open
                 && Path.GetFileName(next.Path).StartsWith("MANIFEST-", StringComparison.Ordinal))
                 throw DiskErrors.DiskFull(next.Path, 1, 0);
         };
 
-        // Keys so long that the manifest, which has two of each table, soon is, too, and a new one begins.
+        // The manifest stores two keys for each SSTable. With keys this long it soon grows enough to be rotated.
         int written = 0;
         using CancellationTokenSource deadline = new(TimeSpan.FromSeconds(30));
         try
@@ -410,7 +410,7 @@ internal sealed class LsmCrashTests
         static byte[] LongKey(int number) => [(byte)number, .. new byte[60_000]];
     }
 
-    /// <returns>The files, and the operations of the ingestion.</returns>
+    /// <returns>The file system, and the number of file operations that the ingestion made.</returns>
     private static async Task<(FaultyFileSystem Files, long Operations)> IngestAsync(bool log, FileFault? fault, long failAt)
     {
         FaultyFileSystem files = new();
@@ -445,7 +445,7 @@ internal sealed class LsmCrashTests
         if (fault is null)
             Assert.That(await engine.GetAsync("both"u8.ToArray()), Is.EqualTo("new"u8.ToArray()));
 
-        // The power goes while it is open: nothing that the dispose does counts.
+        // Cut the power while the engine is open, so that disposing it writes nothing.
         files.PowerOff();
         await engine.DisposeAsync();
         return (files, end - first);

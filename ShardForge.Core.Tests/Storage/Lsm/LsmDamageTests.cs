@@ -7,9 +7,10 @@ using ShardForge.Storage.Lsm.Wal;
 namespace ShardForge.Tests.Storage.Lsm;
 
 /// <summary>
-/// Every byte of a small database changed, every file cut at every length: the right answer or a typed error, never a wrong one.
+/// Corrupts every byte of a small database, and truncates every file at every length. The result must be the right answer or a typed error,
+/// never a wrong answer.
 /// </summary>
-/// <remarks>SHARDFORGE_LONG=1 takes every byte; else every few, with another start in each file.</remarks>
+/// <remarks>SHARDFORGE_LONG=1 tries every byte. By default every few bytes are tried, from a different offset in each file.</remarks>
 [Parallelizable(ParallelScope.Children)]
 internal sealed class LsmDamageTests
 {
@@ -26,7 +27,7 @@ internal sealed class LsmDamageTests
         int noticed = 0, tried = 0;
         foreach ((string name, byte[] bytes) in files)
         {
-            // Behind a log's records anything may lie: a file that is used again is not cleared.
+            // Anything may follow a log's records, because a recycled file is not cleared.
             long end = name.EndsWith(".log", StringComparison.Ordinal)
                 ? Math.Min(bytes.Length, FindEnd(name, bytes).End + 64)
                 : bytes.Length;
@@ -101,7 +102,7 @@ internal sealed class LsmDamageTests
         }
         catch (ShardForgeException error) when (error.InnerException is CorruptionException)
         {
-            // The background met it first.
+            // Background work detected the corruption first.
             return false;
         }
         catch (Exception error) when (error is not AssertionException)
@@ -164,7 +165,7 @@ internal sealed class LsmDamageTests
                 }
             }
 
-            // The promise behind the last flush comes when the log falls idle.
+            // The durability promise after the last fsync is written when the log goes idle.
             using CancellationTokenSource deadline = new(TimeSpan.FromSeconds(20));
             while (!fileSystem.ListFiles(Root).Any(
                 path => path.EndsWith(".log", StringComparison.Ordinal)
@@ -197,7 +198,7 @@ internal sealed class LsmDamageTests
         await engine.IngestAsync(["/out/table.sst"]);
     }
 
-    /// <summary>Where the records of a log end, and of what kind the last one is. What comes behind was never written.</summary>
+    /// <summary>Returns the end offset of a log's records and the kind of the last one. The bytes after that were never written.</summary>
     private static (long End, LogRecordKind? LastKind) FindEnd(string path, byte[] bytes)
     {
         ulong number = ulong.Parse(Path.GetFileNameWithoutExtension(path), System.Globalization.CultureInfo.InvariantCulture);

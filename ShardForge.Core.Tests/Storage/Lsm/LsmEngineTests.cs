@@ -6,7 +6,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>What only this engine promises.</summary>
+/// <summary>Tests the guarantees that are specific to the LSM engine.</summary>
 internal sealed class LsmEngineTests
 {
     [Test]
@@ -106,7 +106,7 @@ internal sealed class LsmEngineTests
         int second = batch.Encoded.Length;
         batch.Put("second"u8, new byte[1]);
 
-        // As if memory had run out there.
+        // Corrupt the batch, so that the write fails halfway as if memory had run out.
         MemoryMarshal.AsMemory(batch.EncodedMemory).Span[second] = 99;
         Assert.ThrowsAsync<OutcomeUnknownException>(async () => await engine.WriteAsync(batch, StorageDurability.Buffered));
         Assert.ThrowsAsync<ShardForgeException>(async () => await engine.PutAsync("after"u8.ToArray(), new byte[1]));
@@ -127,7 +127,7 @@ internal sealed class LsmEngineTests
             await engine.WriteAsync(batch, StorageDurability.Buffered);
         }
 
-        // Writers wait for flushes once three of them are full.
+        // Writers wait for flushes once three memtables are full.
         Assert.That(engine.GetStatistics().Flushes, Is.GreaterThan(10));
     }
 
@@ -156,7 +156,7 @@ internal sealed class LsmEngineTests
     [Test]
     public async Task Level_0_is_compacted_early_only_when_no_owner_requests_flushes([Values] bool hasOwnLog)
     {
-        // One thread: the second engine's job comes after what the first one began by itself.
+        // With one background thread, the second engine's job runs after any job that the first engine started by itself.
         using StorageResources resources = new(new StorageResourceOptions { BackgroundJobs = 1 });
         StorageEngineContext context = new() { Directory = "/db", FileSystem = new InMemoryFileSystem(), Resources = resources, WriteAheadLog = hasOwnLog };
         await using IStorageEngine engine = await StorageEngines.Lsm().OpenAsync(context), other = await StorageEngines.Lsm().OpenAsync(

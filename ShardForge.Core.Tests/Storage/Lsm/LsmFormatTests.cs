@@ -10,8 +10,8 @@ using ShardForge.Storage.Lsm.Wal;
 namespace ShardForge.Tests.Storage.Lsm;
 
 /// <summary>
-/// The bytes of each format, held against <c>Formats.txt</c>. SHARDFORGE_REWRITE=path of the folder writes it anew; read the difference
-/// like code.
+/// Compares the bytes of each format with <c>Formats.txt</c>. SHARDFORGE_REWRITE, set to the path of the folder, rewrites the file. Review
+/// the diff like code.
 /// </summary>
 internal sealed class LsmFormatTests
 {
@@ -70,7 +70,7 @@ internal sealed class LsmFormatTests
             Assert.That(text.ToString(), Is.EqualTo(File.ReadAllText(expectedPath)));
     }
 
-    /// <summary>A title, a line per field of so many bytes, and what is left in lines of 32.</summary>
+    /// <summary>Appends a title, one line for each field of the given size, and the remaining bytes in lines of 32.</summary>
     private static void Add(StringBuilder text, string title, byte[] bytes, params ReadOnlySpan<int> fields)
     {
         text.Append("# ").Append(title).Append('\n');

@@ -4,7 +4,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>Sorted tables from outside: one write of all their entries, whatever is there already.</summary>
+/// <summary>Tests the ingestion of external SSTables, which acts as one atomic write of all their entries over the existing data.</summary>
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 internal sealed class LsmIngestTests
 {

@@ -6,7 +6,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>Iterators in both directions against a sorted map.</summary>
+/// <summary>Compares iterators in both directions with a sorted map.</summary>
 internal sealed class LsmIteratorTests
 {
     [Test]
@@ -34,7 +34,7 @@ internal sealed class LsmIteratorTests
             if (at % 100 == 0)
                 moments.Add((engine.CreateSnapshot(), [.. model]));
 
-            // One key for a while, then another one.
+            // Mostly overwrite one key for a while, and then move on to the next.
             int key = random.Next(3) == 0 ? random.Next(KeyCount) : at / 90 % KeyCount, kind = random.Next(40);
             batch.Clear();
             if (kind == 0)

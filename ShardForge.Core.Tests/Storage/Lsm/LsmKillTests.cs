@@ -8,10 +8,10 @@ using ShardForge.Storage;
 namespace ShardForge.Tests.Storage.Lsm;
 
 /// <summary>
-/// A process that writes, flushes and compacts is killed with SIGKILL at a random moment, again and again: what is left is a prefix with
-/// all that was acknowledged.
+/// Repeatedly kills a process that writes, flushes and compacts, with SIGKILL at a random time. What remains must be a prefix of the writes
+/// that includes all acknowledged ones.
 /// </summary>
-/// <remarks>SHARDFORGE_ROUNDS sets the rounds of each style; the moments are drawn from SHARDFORGE_SEED, which is printed.</remarks>
+/// <remarks>SHARDFORGE_ROUNDS sets the rounds for each compaction style. The times come from SHARDFORGE_SEED, which is printed.</remarks>
 [Category("Processes")]
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 internal sealed class LsmKillTests : IDisposable

@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Storage.Lsm;
 
 /// <summary>
 /// Memory stays within the budgets, however much is loaded and read. SHARDFORGE_LONG=1 loads 10 million keys with the default budgets and
-/// looks at the process.
+/// measures the process.
 /// </summary>
 [NonParallelizable]
 internal sealed class LsmMemoryTests
@@ -41,12 +41,12 @@ internal sealed class LsmMemoryTests
             $"working set {before >> 20} MiB before, {process.WorkingSet64 >> 20} MiB after, peak {process.PeakWorkingSet64 >> 20} MiB; "
             + $"gen-2 collections of the load {collections}, managed heap {GC.GetGCMemoryInfo().TotalCommittedBytes >> 20} MiB");
 
-        // Above the budgets: maps of logs, indexes and filters.
+        // The allowance above the budgets is for mapped log files, indexes and filters.
         Assert.That(process.PeakWorkingSet64 - before, Is.LessThan(budgets.BlockCacheBytes + budgets.WriteBufferBytes + (64L << 20)));
         Assert.That(collections, Is.Zero, "tables are written from native memory");
     }
 
-    /// <returns>The most that memtables and cached blocks had, and the gen-2 collections while it loaded.</returns>
+    /// <returns>The peak bytes of memtables and of cached blocks, and the number of generation 2 collections during the load.</returns>
     private static async Task<(long Memtables, long Blocks, int Collections)> LoadAndReadAsync(StorageResourceOptions budgets, int keys)
     {
         string directory = Directory.CreateTempSubdirectory("shardforge-lsm-memory-").FullName;
@@ -87,7 +87,7 @@ internal sealed class LsmMemoryTests
         }
     }
 
-    /// <summary>All of them, in an order that is none.</summary>
+    /// <summary>Maps the numbers to all keys, in a scrambled order.</summary>
     private static byte[] Key(byte[] target, int number, int keys)
     {
         BitConverter.TryWriteBytes(target, (ulong)((number * 2_654_435_761L) % keys) * 0x9E3779B97F4A7C15);

@@ -8,7 +8,7 @@ using ShardForge.Storage;
 namespace ShardForge.Tests.Storage.Lsm;
 
 /// <summary>
-/// Random operations of every kind against a sorted map, under every style of compaction; a failure is shrunk to few operations.
+/// Compares random operations of every kind with a sorted map, under every compaction style. A failure is shrunk to a few operations.
 /// </summary>
 /// <remarks>SHARDFORGE_LONG=1 runs many more. CsCheck prints the seed of a failure; <c>CsCheck_Seed</c> runs it again.</remarks>
 [Parallelizable(ParallelScope.Children)]

@@ -5,7 +5,10 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>Values that expire: for readers at their moment, for the disk with the next compaction.</summary>
+/// <summary>
+/// Tests expiry (TTL) in a standalone engine. Readers stop seeing a value when it expires, and the next compaction removes it from the
+/// disk.
+/// </summary>
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 internal sealed class LsmTimeToLiveTests
 {

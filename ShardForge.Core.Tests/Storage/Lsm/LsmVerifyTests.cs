@@ -5,9 +5,11 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>What verification reports, with file and offset, and what a repair saves.</summary>
-/// <remarks>Alone: a reader anywhere in the process may keep a merged table past the close of its engine, and these tests take every table
-/// that is there for one that counts.</remarks>
+/// <summary>Tests what verification reports, with file and offset, and what a repair salvages.</summary>
+/// <remarks>
+/// These tests run alone because they treat every SSTable on disk as live. A reader anywhere in the process could keep a compacted SSTable
+/// past the close of its engine.
+/// </remarks>
 [NonParallelizable]
 internal sealed class LsmVerifyTests
 {
@@ -70,7 +72,7 @@ internal sealed class LsmVerifyTests
         engine.GetStatistics();
     }
 
-    /// <summary>A merge that ends while the engine closes leaves nothing behind: every table that is there counts.</summary>
+    /// <summary>A compaction that finishes while the engine closes leaves no obsolete SSTable behind.</summary>
     [Test]
     public async Task A_closed_directory_has_no_obsolete_SSTables()
     {
@@ -82,7 +84,7 @@ internal sealed class LsmVerifyTests
         using ManualResetEventSlim isMerging = new(), isClosing = new();
         files.BeforeOperation = operation =>
         {
-            // The engine's own thread, behind the merge's first table.
+            // This runs on the engine's own thread, after the compaction's first SSTable.
             if (operation.Kind != FileOperationKind.Flush || !operation.Path.EndsWith(".sst", StringComparison.Ordinal))
                 return;
             isMerging.Set();
@@ -131,7 +133,7 @@ internal sealed class LsmVerifyTests
         file.Write(one, offset);
     }
 
-    /// <summary>Tables in several levels, and a log with the last 50 keys.</summary>
+    /// <summary>Builds SSTables in several levels, and a log with the last 50 keys.</summary>
     private static async Task<InMemoryFileSystem> BuildAsync(bool closed)
     {
         InMemoryFileSystem files = new();
@@ -153,7 +155,7 @@ internal sealed class LsmVerifyTests
             return files;
         }
 
-        // As a killed process leaves it, between two changes of the background.
+        // Copy the files as a killed process would leave them, between two changes by background work.
         using CancellationTokenSource deadline = new(TimeSpan.FromSeconds(30));
         InMemoryFileSystem? copy;
         while ((copy = TryCopy(files)) is null)
@@ -166,7 +168,7 @@ internal sealed class LsmVerifyTests
         return copy;
     }
 
-    /// <summary>Null: a file came, went or grew meanwhile.</summary>
+    /// <summary>Copies the files, or returns null if one was created, deleted or extended meanwhile.</summary>
     private static InMemoryFileSystem? TryCopy(InMemoryFileSystem files)
     {
         InMemoryFileSystem copy = new();

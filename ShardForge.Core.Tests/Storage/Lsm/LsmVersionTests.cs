@@ -7,7 +7,8 @@ using ShardForge.Storage;
 namespace ShardForge.Tests.Storage.Lsm;
 
 /// <summary>
-/// The point read of a version against a model: versions of a key are written in ascending order, some are deleted, snapshots look back.
+/// Compares point reads of versions with a model. The versions of a key are written in ascending order, some are deleted, and snapshots
+/// read older states.
 /// </summary>
 internal sealed class LsmVersionTests
 {
@@ -43,7 +44,7 @@ internal sealed class LsmVersionTests
                     state[(key, version)] = value;
                     break;
                 case 15:
-                    // Collected: an old version goes.
+                    // Delete an old version, as garbage collection does.
                     (int Key, ulong Version)[] own = [.. state.Keys.Where(entry => entry.Key == key)];
                     if (own.Length > 1)
                     {

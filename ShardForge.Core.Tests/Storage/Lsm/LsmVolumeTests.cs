@@ -4,7 +4,9 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>An engine alone on volumes where its log must not be mapped: copy-on-write ones, and those of Windows and macOS.</summary>
+/// <summary>
+/// Tests a standalone engine on volumes where its log must not be memory-mapped: copy-on-write volumes, and those of Windows and macOS.
+/// </summary>
 public sealed class LsmVolumeTests
 {
     private static readonly byte[] s_value = new byte[1000];

@@ -8,7 +8,7 @@ using ShardForge.Testing;
 namespace ShardForge.Tests.Storage.Lsm;
 
 /// <summary>
-/// Several writers at once: batches are whole, each writer's are in its order, and what was written survives the end of the process.
+/// With concurrent writers, batches are atomic, each writer's batches stay in order, and written data survives the end of the process.
 /// </summary>
 internal sealed class LsmWriterTests
 {
@@ -30,7 +30,7 @@ internal sealed class LsmWriterTests
             {
                 batch.Clear();
 
-                // The writer's own pair, one that all writers fight for, and one new key.
+                // Each batch has the writer's own pair of keys, a pair that all writers contend for, and one new key.
                 batch.Put([(byte)writer, 1], Value(round, writer));
                 batch.Put([200, 1], Value(round, writer));
                 batch.Put([200, 2], Value(round, writer));
@@ -49,7 +49,7 @@ internal sealed class LsmWriterTests
         Check(engine, last);
         Assert.That(last, Is.All.EqualTo(Rounds));
 
-        // The threads of a process end with it: the engine is disposed of without reaching the disk.
+        // Simulate the end of the process by disposing the engine while nothing can reach the disk.
         files.PowerOff();
         await engine.DisposeAsync();
         files.EndProcess();
@@ -78,7 +78,7 @@ internal sealed class LsmWriterTests
         for (int number = 0; number < 2000; number++)
             Write(number);
 
-        // What a write allocates is in every round. What is allocated once, on the way to the steady state, is not.
+        // An allocation by each write would show in every round. One-time allocations during warm-up do not.
         long[] rounds = new long[3];
         foreach (ref long bytes in rounds.AsSpan())
         {

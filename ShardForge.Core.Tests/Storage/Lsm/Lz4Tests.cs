@@ -70,7 +70,7 @@ internal sealed class Lz4Tests
         return Lz4Decoder.TryDecode(encoded, decoded) && decoded.AsSpan().SequenceEqual(block);
     }
 
-    // Random bytes, in turn with copies of earlier ones that may overlap themselves.
+    // Alternates random bytes with copies of earlier bytes, which may overlap themselves.
     private static byte[] Make(Random random, int length, int runMax)
     {
         byte[] block = new byte[length];

@@ -5,7 +5,7 @@ using ShardForge.Storage.Lsm.Memtables;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>Lookups among range tombstones, against a look at each of them.</summary>
+/// <summary>Compares lookups among range tombstones with a linear search.</summary>
 internal sealed class RangeTombstoneSetTests
 {
     private const int KeyCount = 24;

@@ -13,7 +13,7 @@ internal sealed class ReadEpochTests
         Retired item = new();
         ReadEpoch.Retire(item);
 
-        // Tests beside this one may be reading: then the last of them gives it back.
+        // Parallel tests may be reading. In that case the last of them releases the item.
         Assert.That(item.Gone.Wait(s_deadline));
     }
 

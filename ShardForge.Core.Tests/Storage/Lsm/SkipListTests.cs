@@ -6,7 +6,9 @@ using ShardForge.Storage.Lsm.Memtables;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>The memtable's list against a sorted one, for keys of many shapes, and with readers beside the writer.</summary>
+/// <summary>
+/// Compares the memtable's skip list with a sorted list, for keys of many shapes and with readers concurrent with the writer.
+/// </summary>
 internal sealed class SkipListTests
 {
     private static readonly string[] s_shapes = ["random", "binary", "decimal", "user", "ascending", "descending", "short", "prefixes",
@@ -195,7 +197,7 @@ internal sealed class SkipListTests
             case "one key":
                 return "key"u8.ToArray();
             default:
-                // More and more of a long prefix goes away.
+                // The shared part of a long prefix gets shorter and shorter.
                 byte[] prefix = new byte[200];
                 prefix.AsSpan().Fill(0xAB);
                 prefix[199 - Math.Min(190, number / 25)] = (byte)mixed;

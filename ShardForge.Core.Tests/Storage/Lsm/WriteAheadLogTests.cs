@@ -9,7 +9,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>The log on its own: files that are mapped and used again, under a file system that loses what was not flushed.</summary>
+/// <summary>Tests the write-ahead log in isolation, with mapped and recycled files, on a file system that loses unsynced data.</summary>
 internal sealed class WriteAheadLogTests
 {
     private const string Root = "/log";
@@ -22,7 +22,7 @@ internal sealed class WriteAheadLogTests
             using Run run = new();
             WriteAheadLog log = run.Open();
 
-            // Files are of one page: 30 records fill several, and those are used again.
+            // Each file has one page, so 30 records fill several files, which are then recycled.
             run.Append(30, log);
             run.Flush(log);
             run.RollAndRelease(log);
@@ -130,7 +130,7 @@ internal sealed class WriteAheadLogTests
         pool.WantFile();
         Assert.That(asked.Wait(TimeSpan.FromSeconds(20)), "nobody prepared a file");
 
-        // The thread that prepares would have ended the process here.
+        // An exception on the thread that prepares files would have ended the process here.
         pool.StopThread();
         LogFile file = pool.Take(2, 100);
         Assert.That(file.Capacity, Is.GreaterThanOrEqualTo(100));
@@ -170,7 +170,7 @@ internal sealed class WriteAheadLogTests
         run.CheckRecovers("long batches", all: true);
     }
 
-    /// <summary>A log, what was appended to it, and what must come back.</summary>
+    /// <summary>A log with a record of what was appended and what must be recovered.</summary>
     private sealed class Run : IDisposable
     {
         private readonly object _latch = new();
@@ -217,7 +217,7 @@ internal sealed class WriteAheadLogTests
             _flushed = appended;
         }
 
-        /// <summary>As the flush of a memtable does: all before is in tables.</summary>
+        /// <summary>Starts a new log file and releases the earlier ones, as a memtable flush does.</summary>
         public void RollAndRelease(WriteAheadLog log)
         {
             lock (_latch)
@@ -231,10 +231,10 @@ internal sealed class WriteAheadLogTests
             log.Release(_firstLog);
         }
 
-        /// <summary>The process ends, and with it its threads; or the power goes.</summary>
+        /// <summary>Simulates the end of the process or, with a seed, a power cut.</summary>
         public void End(WriteAheadLog? log, int? powerCutSeed)
         {
-            // Nothing of the dispose reaches a disk without power.
+            // Cut the power first, so that disposing writes nothing.
             Files.PowerOff();
             log?.Dispose();
             if (powerCutSeed is { } seed)

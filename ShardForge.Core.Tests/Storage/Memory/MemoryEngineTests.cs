@@ -5,7 +5,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Tests.Storage.Memory;
 
-/// <summary>What of the engine in memory is still there after a power cut, a kill, a failed file operation and damage.</summary>
+/// <summary>Tests what the in-memory engine recovers after a power cut, a kill, a failed file operation or corruption.</summary>
 internal sealed class MemoryEngineTests
 {
     private const string Folder = "/data/engine";
@@ -346,7 +346,7 @@ internal sealed class MemoryEngineTests
         await StorageEngines.InMemory(new MemoryOptions { RedoLogBytesMax = redoBytesMax })
             .OpenAsync(new StorageEngineContext { Directory = Folder, FileSystem = files, WriteAheadLog = log });
 
-    /// <summary>Write n puts key n and removes a filler, so that a state that is no prefix has a hole.</summary>
+    /// <summary>Write n puts key n, so a state that is not a prefix of the writes has a hole.</summary>
     private static StorageBatch Next(int number)
     {
         StorageBatch batch = new();
@@ -354,7 +354,7 @@ internal sealed class MemoryEngineTests
         return batch;
     }
 
-    /// <summary>How many writes are there; they must be the first ones.</summary>
+    /// <summary>Counts the writes that are present, and asserts that they are the first ones.</summary>
     private static async Task<int> CountAsync(IStorageEngine engine)
     {
         int count = 0;

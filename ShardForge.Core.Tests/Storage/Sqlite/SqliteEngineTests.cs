@@ -78,7 +78,7 @@ internal sealed class SqliteEngineTests
         int noticed = 0;
         for (int round = 0; round < 20; round++)
         {
-            // A row, or a copy of one that was left in the free space of a page: then there is nothing to notice.
+            // This hits a row, or a stale copy of one in a page's free space. In the second case there is nothing to detect.
             byte[] damaged = [.. whole];
             int at = whole.AsSpan().IndexOf(Key(random.Next(Count))) + random.Next(8);
             damaged[at] ^= (byte)(1 << random.Next(8));
@@ -395,7 +395,7 @@ internal sealed class SqliteEngineTests
 
     private static async Task OpenAndCloseAsync(string folder) => await (await StorageEngines.Sqlite().OpenAsync(folder)).DisposeAsync();
 
-    /// <summary>What the operating system has of the open engine's files: what is left after a kill.</summary>
+    /// <summary>Copies the open engine's files as the operating system sees them, which is what a kill would leave.</summary>
     private string CopyOfOpenFolder(string name)
     {
         string copy = Path.Combine(_root, name);

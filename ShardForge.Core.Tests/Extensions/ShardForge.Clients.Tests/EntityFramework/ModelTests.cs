@@ -99,7 +99,7 @@ public sealed class ModelTests
             await db.Customers.CountAsync(), await db.Customers.MaxAsync(c => c.Profile.Level));
     });
 
-    /// <summary>What <c>dotnet ef dbcontext scaffold</c> reads, a line for each object.</summary>
+    /// <summary>Returns the model that <c>dotnet ef dbcontext scaffold</c> reads, with one line for each object.</summary>
     private static string Scaffold(DbContext db, Server server)
     {
         DatabaseModel model = new NpgsqlDatabaseModelFactory(db.GetService<IDiagnosticsLogger<DbLoggerCategory.Scaffolding>>())
