@@ -2,7 +2,7 @@ using System.Net;
 using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Node;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Transactions;
 
 namespace ShardForge;

@@ -1,6 +1,7 @@
 using ShardForge.Admin;
-using ShardForge.Consensus;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Tests.Metadata;
 
 namespace ShardForge.Tests.Admin;

@@ -1,11 +1,13 @@
 using System.Buffers;
 using ShardForge.Backup;
-using ShardForge.Metadata;
+using ShardForge.Metadata.History;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Upkeep;
 using ShardForge.Storage;
 using ShardForge.Tests.Cluster;
-using ShardForge.Transactions;
+using ShardForge.Transactions.History;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Backup;
@@ -24,7 +26,7 @@ public sealed class HoldTests
         held = held.After(new HeldHistory(2, new Timestamp(50)), new Timestamp(50), ref limit);
         Assert.That(limit, Is.EqualTo(new Timestamp(10)), "what was computed before the confirmation came too late");
         held = held.After(new HeldHistory(3, new Timestamp(20)), new Timestamp(50), ref limit);
-        Assert.That((limit, held.DeletesLimitAt(limit)), Is.EqualTo((new Timestamp(50), new Timestamp(20))));
+        Assert.That((limit, held.TombstoneLimitAt(limit)), Is.EqualTo((new Timestamp(50), new Timestamp(20))));
     }
 
     [Test]

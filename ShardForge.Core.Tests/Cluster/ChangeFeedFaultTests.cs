@@ -1,5 +1,6 @@
 using System.Globalization;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Testing;
 using static ShardForge.Tests.Cluster.TestData;
 
@@ -160,7 +161,7 @@ public sealed class ChangeFeedFaultTests
             Age = age,
             Start = age,
             Writes = [new KeyWrite(primary, Bytes("never committed"))],
-            Prewrite = new PrewriteSpec { Primary = primary.ToArray(), Others = [other.ToArray()] },
+            Prewrite = new PrewriteSpec { Primary = primary.ToArray(), SecondaryKeys = [other.ToArray()] },
         }), CancellationToken.None);
         Assert.That(response.Status, Is.EqualTo(ShardStatus.Ok));
         await cluster[0].PutAsync(other, Bytes("behind it"));

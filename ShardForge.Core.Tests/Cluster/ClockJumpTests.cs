@@ -20,7 +20,7 @@ public sealed class ClockJumpTests
         for (int node = 0; node < 3; node++)
         {
             if (cluster[node].NodeId == first)
-                await cluster[node].Node.HandOverAsync();
+                await cluster[node].Node.TransferLeadershipAsync();
         }
 
         FeedPosition last = FeedPosition.Beginning;
@@ -30,7 +30,7 @@ public sealed class ClockJumpTests
         for (int round = 0; round < jumps.Length; round++)
         {
             clocks[round % 3].JumpWall(jumps[round]);
-            await cluster[round % 3].Node.HandOverAsync();
+            await cluster[round % 3].Node.TransferLeadershipAsync();
             for (int node = 0; node < 3; node++)
             {
                 await PutAsync(cluster[node], $"{round}/{node}");

@@ -1,5 +1,4 @@
 using NUnit.Framework;
-using ShardForge.Common;
 using ShardForge.Node;
 using ShardForge.Storage;
 using ShardForge.Testing;

@@ -1,11 +1,13 @@
 using System.Diagnostics.CodeAnalysis;
-using ShardForge.Consensus;
+using ShardForge.Consensus.Entries;
 using ShardForge.Node;
-using ShardForge.Replication;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Writes;
 using ShardForge.Routing;
 using ShardForge.Testing;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
@@ -143,7 +145,7 @@ public sealed class JointCommitTests
     public async Task R57_The_commit_timestamp_is_above_every_read_and_above_the_closed_timestamp()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        JointPart part = Hold(node);
+        OnePhasePart part = Hold(node);
         Timestamp early = node.Node.Timestamps.NextAtOnce();
         Assert.That(await ScanAsync(node, KeyRange.All), Is.Empty, "a snapshot does not wait for a write that is open");
 
@@ -161,8 +163,8 @@ public sealed class JointCommitTests
     public async Task R57_A_split_is_ordered_after_an_entry_being_appended_and_rejects_a_later_one()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        JointPart first = Hold(node), second = Hold(node, "l");
-        foreach (JointPart part in (JointPart[])[first, second])
+        OnePhasePart first = Hold(node), second = Hold(node, "l");
+        foreach (OnePhasePart part in (OnePhasePart[])[first, second])
             Assert.That(part.Shard.TryFixAt(part, node.Node.Timestamps.NextAtOnce()), Is.True);
         Assert.That(first.Shard.TryBeginAppend(first, out JointEntry entry), Is.True);
         Task<int> split = node.Node.SplitShardAsync(1, firstSlot: 1, CancellationToken.None);
@@ -179,12 +181,12 @@ public sealed class JointCommitTests
     public async Task R57_No_entry_with_the_range_of_a_pending_split_is_appended_before_the_split()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        JointPart first = Hold(node);
+        OnePhasePart first = Hold(node);
         Assert.That(first.Shard.TryFixAt(first, node.Node.Timestamps.NextAtOnce()), Is.True);
         Assert.That(first.Shard.TryBeginAppend(first, out JointEntry entry), Is.True);
         Task<int> split = node.Node.SplitShardAsync(1, firstSlot: ushort.MaxValue, CancellationToken.None);
         await UntilAsync(() => first.Write!.Leader.ToPropose.Count > 0 || split.IsCompleted, "the split is queued");
-        JointPart second = Hold(node, "l");
+        OnePhasePart second = Hold(node, "l");
         Assert.That(second.Shard.TryFixAt(second, node.Node.Timestamps.NextAtOnce()), Is.True);
 
         bool isAppending = second.Shard.TryBeginAppend(second, out _);
@@ -201,7 +203,7 @@ public sealed class JointCommitTests
         await node.PutAsync("ready", "now");
         Timestamp early = node.Node.Timestamps.NextAtOnce();
         await node.PutAsync("k", "newer");
-        JointPart part = Hold(node);
+        OnePhasePart part = Hold(node);
 
         bool isFixed = part.Shard.TryFixAt(part, early);
         part.Shard.EndAppend(part, index: null);
@@ -212,14 +214,14 @@ public sealed class JointCommitTests
     public async Task R57_Keys_read_by_a_commit_block_earlier_writes_only_while_the_replica_is_leader()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        JointPart reader = Hold(node, "k", read: "l"), writer = Hold(node, "l");
+        OnePhasePart reader = Hold(node, "k", read: "l"), writer = Hold(node, "l");
         Timestamp early = node.Node.Timestamps.NextAtOnce();
         Assert.That(reader.Shard.TryFixAt(reader, node.Node.Timestamps.NextAtOnce()), Is.True);
 
         bool isFixed = writer.Shard.TryFixAt(writer, early), hadRight = reader.Shard.HasReadRight(reader);
         reader.Shard.Stop(new InsufficientMemoryException("planned"));
         bool hasRight = reader.Shard.HasReadRight(reader);
-        foreach (JointPart part in (JointPart[])[reader, writer])
+        foreach (OnePhasePart part in (OnePhasePart[])[reader, writer])
             part.Shard.EndAppend(part, index: null);
         Assert.That((isFixed, hadRight, hasRight), Is.EqualTo((false, true, false)));
     }
@@ -231,7 +233,7 @@ public sealed class JointCommitTests
     public async Task R16_A_write_commits_above_a_validation_of_its_key_however_the_key_was_read(int keyCount, bool hasRange, bool isAbove)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        JointPart writer = Hold(node, "l0");
+        OnePhasePart writer = Hold(node, "l0");
         Timestamp early = node.Node.Timestamps.NextAtOnce();
         WriteRequest validated = writer.Request with
         {
@@ -253,7 +255,7 @@ public sealed class JointCommitTests
         Timestamp early = node.Node.Timestamps.NextAtOnce();
         await using (ShardForgeTransaction locker = await node.BeginTransactionAsync())
             await locker.GetForUpdateAsync(Bytes("l"));
-        JointPart writer = Hold(node, "l");
+        OnePhasePart writer = Hold(node, "l");
 
         Timestamp lowest = writer.Write!.Leader.AboveReadsLocked(writer.Write, early);
 
@@ -265,14 +267,14 @@ public sealed class JointCommitTests
     public async Task R57_A_batch_shares_no_key_with_a_put_in_flight()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        JointPart first = Hold(node), second = PartOf(node, "k");
+        OnePhasePart first = Hold(node), second = PartOf(node, "k");
 
-        Assert.That(second.Shard.TryHold(second, new AwaitedFate(TaskCreationOptions.RunContinuationsAsynchronously)), Is.False);
+        Assert.That(second.Shard.TryHold(second, new AwaitedCommandOutcome(TaskCreationOptions.RunContinuationsAsynchronously)), Is.False);
         first.Shard.EndAppend(first, index: null);
         Assert.That(node.Node.Replicas.Single().WritesUnderWay, Is.Zero);
     }
 
-    private static JointPart PartOf(ShardForgeCluster node, string key, string? read = null)
+    private static OnePhasePart PartOf(ShardForgeCluster node, string key, string? read = null)
     {
         TransactionContext context = node.Node.Transactions;
         Timestamp now = context.Timestamps.NextAtOnce();
@@ -280,17 +282,17 @@ public sealed class JointCommitTests
         if (read is not null)
             spec = spec with { Start = now, ReadKeys = [Bytes(read)] };
         ShardMap map = context.Router.Maps.Current!;
-        return JointPlan.TryCreate(spec, map, context.FindLoneReplica!)!.Single();
+        return OnePhasePlan.TryCreate(spec, map, context.FindLocalReplica!)!.Single();
     }
 
-    private static JointPart Hold(ShardForgeCluster node, string key = "k", string? read = null)
+    private static OnePhasePart Hold(ShardForgeCluster node, string key = "k", string? read = null)
     {
-        JointPart part = PartOf(node, key, read);
-        Assert.That(part.Shard.TryHold(part, new AwaitedFate(TaskCreationOptions.RunContinuationsAsynchronously)), Is.True);
+        OnePhasePart part = PartOf(node, key, read);
+        Assert.That(part.Shard.TryHold(part, new AwaitedCommandOutcome(TaskCreationOptions.RunContinuationsAsynchronously)), Is.True);
         return part;
     }
 
-    private static void Append(JointPart part, JointEntry entry)
+    private static void Append(OnePhasePart part, JointEntry entry)
     {
         JointEntry[] entries = [entry];
         Assert.That(JointProposal.TryPropose(entries), Is.True);

@@ -1,6 +1,5 @@
 using System.Globalization;
 using ShardForge.Consensus;
-using ShardForge.Metadata;
 using ShardForge.Testing;
 using static ShardForge.Tests.Cluster.TestData;
 

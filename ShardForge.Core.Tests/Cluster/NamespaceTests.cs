@@ -1,6 +1,7 @@
 using ShardForge.Metadata;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Upkeep;
 using ShardForge.Storage;
 using ShardForge.Testing;
 using ShardForge.Transactions;

@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Node;
 using ShardForge.Storage;
 using static ShardForge.Tests.Cluster.TestData;

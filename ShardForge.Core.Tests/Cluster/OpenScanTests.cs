@@ -1,6 +1,6 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Tests.Cluster.Chaos;
-using ShardForge.Transactions;
+using ShardForge.Transactions.History;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
@@ -45,13 +45,13 @@ public sealed class OpenScanTests
             moving = node.ScanAsync(KeyRange.All).GetAsyncEnumerator();
         Assert.That(await still.MoveNextAsync() && await moving.MoveNextAsync());
         Assert.That(node.GetStatus().Problems, Is.Empty);
-        for (TimeSpan passed = default; passed < OpenScan.StillMax; passed += OpenScan.StillNoted)
+        for (TimeSpan passed = default; passed < OpenScan.IdleMax; passed += OpenScan.IdleWarning)
         {
-            clock.JumpMonotonic(OpenScan.StillNoted + TimeSpan.FromSeconds(1));
+            clock.JumpMonotonic(OpenScan.IdleWarning + TimeSpan.FromSeconds(1));
             Assert.That(await moving.MoveNextAsync());
             await UntilAsync(
                 () => node.GetStatus().Problems.Any(static problem => problem.Contains("stand still: 1,", StringComparison.Ordinal))
-                || passed > OpenScan.StillMax / 2, "the status tells of it");
+                || passed > OpenScan.IdleMax / 2, "the status tells of it");
         }
 
         await UntilAsync(() => node.GetStatus().Problems.Count == 0, "it keeps nothing any more");

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Runtime.CompilerServices;
+using ShardForge.Replication;
 using ShardForge.Storage;
 using static ShardForge.Tests.Cluster.TestData;
 
@@ -111,7 +112,7 @@ public sealed class SingleNodeTests
         await UntilAsync(() =>
         {
             time.Advance(TimeSpan.FromSeconds(5));
-            return node.Node.QuietShards.CollectionCount > 0;
+            return node.Node.IdleShardMaintenance.CollectionCount > 0;
         }, "a collection");
         Assert.That(
             node.Node.Replicas.Single().EngineStatistics!.DiskBytes, Is.LessThan(2 * 1024 * 1024), "ten values of 64 KiB, of two hundred");
@@ -126,7 +127,7 @@ public sealed class SingleNodeTests
             await node.PutAsync(Bytes("small"), Bytes($"{i}"));
         }
 
-        Assert.That(node.Node.QuietShards.CollectionCount, Is.EqualTo(1));
+        Assert.That(node.Node.IdleShardMaintenance.CollectionCount, Is.EqualTo(1));
     }
 
     // Readers learn a new history limit slightly before the engine does. A compaction in between drops nothing and must not count.
@@ -134,7 +135,7 @@ public sealed class SingleNodeTests
     public async Task R28_A_compaction_waits_until_the_engine_has_its_history_limit()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1, HistoryWindow = TimeSpan.Zero });
-        ShardForge.Replication.ShardReplica shard = node.Node.Replicas.Single();
+        ShardReplica shard = node.Node.Replicas.Single();
         for (int i = 0; i < 3; i++)
             await node.PutAsync(Bytes("k"), Bytes($"{i}"));
         await UntilAsync(() => shard.HistoryLimit > default(Timestamp), "a limit of history");
@@ -156,14 +157,14 @@ public sealed class SingleNodeTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new() { ShardCount = 1, TimeProvider = time, HistoryWindow = TimeSpan.FromSeconds(windowSeconds) });
         await node.PutAsync(Bytes("k"), Bytes("v"));
-        long before = node.Node.QuietShards.LookCount;
+        long before = node.Node.IdleShardMaintenance.LookCount;
         for (int look = 1; look <= 8; look++)
         {
             time.Advance(TimeSpan.FromSeconds(lookSeconds));
-            await UntilAsync(() => node.Node.QuietShards.LookCount >= before + look, $"look {look}");
+            await UntilAsync(() => node.Node.IdleShardMaintenance.LookCount >= before + look, $"look {look}");
         }
 
-        Assert.That(node.Node.QuietShards.LookCount, Is.EqualTo(before + 8));
+        Assert.That(node.Node.IdleShardMaintenance.LookCount, Is.EqualTo(before + 8));
     }
 
     [Test]

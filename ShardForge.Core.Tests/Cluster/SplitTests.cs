@@ -1,3 +1,4 @@
+using ShardForge.Replication;
 using ShardForge.Storage;
 using ShardForge.Testing;
 using static ShardForge.Tests.Cluster.TestData;
@@ -407,12 +408,12 @@ public sealed class SplitTests
 
         for (int node = 0; node < 2; node++)
         {
-            foreach (ShardForge.Replication.ShardReplica replica in cluster[node].Node.Replicas)
+            foreach (ShardReplica replica in cluster[node].Node.Replicas)
                 await replica.ReleaseLogAsync(CancellationToken.None);
         }
     }
 
-    private static bool IsLevel(ShardForgeTestCluster cluster, ShardForge.Replication.ShardReplica replica) =>
+    private static bool IsLevel(ShardForgeTestCluster cluster, ShardReplica replica) =>
         replica.Status.Members.Any(member => member.Replica == replica.Replica)
         && cluster[0].Node.Replicas.Any(
             other => other.Shard == replica.Shard && other.AppliedIndex.Value <= replica.AppliedIndex.Value + 100);

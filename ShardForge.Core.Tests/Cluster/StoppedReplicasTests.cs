@@ -8,10 +8,10 @@ public sealed class StoppedReplicasTests
 {
     private static readonly ShardId s_shard = new(3);
     private static readonly ReplicaId s_replica = new(7);
-    private StoppedReplicas _stopped = null!;
+    private ReopenSchedule _stopped = null!;
 
     [SetUp]
-    public void Begin() => _stopped = new StoppedReplicas();
+    public void Begin() => _stopped = new ReopenSchedule();
 
     [Test]
     public void Reopen_delays_double_up_to_half_a_minute_while_the_replica_keeps_stopping()

@@ -21,7 +21,7 @@ internal static class TestData
     public static ShardForgeCluster WithLocks(this ShardForgeCluster node, bool takesLocks = true)
     {
         if (takesLocks)
-            node.Node.Transactions.FindLoneReplica = null;
+            node.Node.Transactions.FindLocalReplica = null;
         return node;
     }
 

@@ -1,3 +1,4 @@
+using ShardForge.Replication;
 using ShardForge.Storage;
 using static ShardForge.Tests.Cluster.TestData;
 
@@ -198,7 +199,7 @@ public sealed class TransactionFeatureTests
         DateTimeOffset early = await LaterAsync(node, DateTimeOffset.UtcNow);
         await node.DeleteAsync(Bytes("b"));
         await node.PutAsync(Bytes("a"), Bytes("last"));
-        ShardForge.Replication.ShardReplica replica = node.Node.Replicas.Single();
+        ShardReplica replica = node.Node.Replicas.Single();
         Assert.That(CountVersions(replica), Is.EqualTo(53));
         await LaterAsync(node, DateTimeOffset.UtcNow);
         Timestamp now = await node.Node.Timestamps.NextAsync(CancellationToken.None);
@@ -218,7 +219,7 @@ public sealed class TransactionFeatureTests
         Assert.ThrowsAsync<HistoryGoneException>(async () => await node.GetAsync(Bytes("a"), new ReadOptions { At = early }));
     }
 
-    private static int CountVersions(ShardForge.Replication.ShardReplica replica)
+    private static int CountVersions(ShardReplica replica)
     {
         using IStorageIterator versions = replica.Engine.Scan(ShardForge.Mvcc.MvccKey.VersionRange(KeyRange.All));
         int count = 0;

@@ -27,7 +27,7 @@ public sealed class TransactionTests(bool sendsRequests)
         await writing.PutAsync(Bytes("written"), Bytes("1"));
         await locking.GetForUpdateAsync(Bytes("locked"));
         using Deadline deadline = new(TimeSpan.FromMinutes(1), TimeProvider.System, CancellationToken.None);
-        CallGate calls = node.Node.Transactions.Gates.Of(0);
+        AdmissionGate calls = node.Node.Transactions.Gates.Of(0);
         await calls.EnterAsync(MoreThanIsLetIn, deadline);
         Task<ShardForgeTransaction> beginning = node.BeginTransactionAsync(options).AsTask();
         Task[] steps = [beginning, reading.GetAsync(Bytes("read")).AsTask(), reading.GetManyAsync([Bytes("read")]).AsTask(), writing.CommitAsync().AsTask()];

@@ -14,7 +14,7 @@ internal sealed class CallGateTests
     [Test]
     public async Task Calls_are_admitted_in_FIFO_order()
     {
-        using CallGate gate = new();
+        using AdmissionGate gate = new();
         using Deadline deadline = NewDeadline();
         await gate.EnterAsync(HalfOfTheBytes, deadline);
         await gate.EnterAsync(HalfOfTheBytes, deadline);
@@ -29,7 +29,7 @@ internal sealed class CallGateTests
     [Test]
     public async Task A_single_call_is_admitted_however_large_it_is()
     {
-        using CallGate gate = new();
+        using AdmissionGate gate = new();
         using Deadline deadline = NewDeadline();
         Assert.That(gate.EnterAsync(100 * HalfOfTheBytes, deadline).IsCompletedSuccessfully);
         Task small = gate.EnterAsync(1, deadline).AsTask();
@@ -40,7 +40,7 @@ internal sealed class CallGateTests
     [Test]
     public async Task A_call_that_leaves_the_queue_gets_the_reason_and_blocks_no_others()
     {
-        using CallGate gate = new();
+        using AdmissionGate gate = new();
         using Deadline deadline = NewDeadline(), shortOne = NewDeadline(TimeSpan.FromMilliseconds(1));
         await gate.EnterAsync(2 * HalfOfTheBytes, deadline);
         using CancellationTokenSource cancelled = new();
@@ -58,7 +58,7 @@ internal sealed class CallGateTests
     [Test]
     public async Task A_call_is_not_admitted_after_its_deadline_even_if_its_timer_has_not_fired()
     {
-        using CallGate gate = new();
+        using AdmissionGate gate = new();
         ScriptedTime time = new();
         using Deadline deadline = NewDeadline(), passed = new(TimeSpan.FromMinutes(1), time, CancellationToken.None);
         await gate.EnterAsync(2 * HalfOfTheBytes, deadline);
@@ -72,7 +72,7 @@ internal sealed class CallGateTests
     [Test]
     public async Task A_call_of_a_running_transaction_goes_first_and_does_not_starve_others()
     {
-        using CallGate gate = new();
+        using AdmissionGate gate = new();
         using Deadline deadline = NewDeadline();
         await gate.EnterAsync(2 * HalfOfTheBytes, deadline);
         Task[] beginning = [.. Enumerable.Range(0, 2).Select(_ => gate.EnterAsync(2 * HalfOfTheBytes, deadline).AsTask())];
@@ -93,7 +93,7 @@ internal sealed class CallGateTests
     [Test]
     public async Task Stalled_calls_do_not_block_the_others_forever()
     {
-        using CallGate gate = new();
+        using AdmissionGate gate = new();
         using Deadline deadline = NewDeadline();
         for (int i = 0; i < Full; i++)
             Assert.That(gate.EnterAsync(0, deadline).IsCompletedSuccessfully);

@@ -10,7 +10,7 @@ internal sealed class PoolGrowthTests
     {
         PoolGrowth growth = new(usualThreads: 4);
         for (int look = 0; look < 10; look++)
-            Assert.That(growth.Look(isStuck: look % PoolGrowth.StuckLooksMin != 0, threads: 40), Is.False, $"look {look}");
+            Assert.That(growth.Sample(isStuck: look % PoolGrowth.StuckLooksMin != 0, threads: 40), Is.False, $"look {look}");
         Assert.That(growth.MinimumThreads, Is.EqualTo(4));
     }
 
@@ -21,11 +21,11 @@ internal sealed class PoolGrowthTests
         int looks = 0;
         for (int threads = 2; growth.MinimumThreads < PoolGrowth.ThreadsMax; threads = growth.MinimumThreads)
         {
-            growth.Look(isStuck: true, threads);
+            growth.Sample(isStuck: true, threads);
             Assert.That(++looks, Is.LessThan(PoolGrowth.StuckLooksMin + 20), "looks until the bound");
         }
 
-        Assert.That(growth.Look(isStuck: true, threads: 5000), Is.False);
+        Assert.That(growth.Sample(isStuck: true, threads: 5000), Is.False);
         Assert.That(growth.MinimumThreads, Is.EqualTo(PoolGrowth.ThreadsMax));
     }
 
@@ -34,13 +34,13 @@ internal sealed class PoolGrowthTests
     {
         PoolGrowth growth = new(usualThreads: 2);
         for (int look = 0; look < PoolGrowth.StuckLooksMin; look++)
-            growth.Look(isStuck: true, threads: 2);
+            growth.Sample(isStuck: true, threads: 2);
         for (int look = 1; look < PoolGrowth.CalmLooks; look++)
-            growth.Look(isStuck: false, threads: 18);
-        growth.Look(isStuck: true, threads: 18);
+            growth.Sample(isStuck: false, threads: 18);
+        growth.Sample(isStuck: true, threads: 18);
         for (int look = 1; look < PoolGrowth.CalmLooks; look++)
-            Assert.That(growth.Look(isStuck: false, threads: 18), Is.False, $"look {look}");
-        Assert.That(growth.Look(isStuck: false, threads: 18), Is.True);
+            Assert.That(growth.Sample(isStuck: false, threads: 18), Is.False, $"look {look}");
+        Assert.That(growth.Sample(isStuck: false, threads: 18), Is.True);
         Assert.That(growth.MinimumThreads, Is.EqualTo(2));
     }
 
@@ -51,7 +51,7 @@ internal sealed class PoolGrowthTests
         int told = 0;
         for (int look = 0; look <= 2 * PoolGrowth.StuckLooksMin + 5; look++)
         {
-            growth.Look(isStuck: look != PoolGrowth.StuckLooksMin + 2, threads: 2);
+            growth.Sample(isStuck: look != PoolGrowth.StuckLooksMin + 2, threads: 2);
             told += growth.IsWorthTelling ? 1 : 0;
         }
 
@@ -63,11 +63,12 @@ internal sealed class PoolGrowthTests
     {
         PoolGrowth growth = new(usualThreads: 2);
         for (int look = 1; look < PoolGrowth.ComputingLooksMin; look++)
-            Assert.That(growth.Look(isStuck: true, threads: 2, computes: look % 3 != 0) || growth.IsWorthTelling, Is.False, $"look {look}");
-        Assert.That(growth.Look(isStuck: true, threads: 2, computes: true), Is.True);
+            Assert.That(growth.Sample(isStuck: true, threads: 2, computes: look % 3 != 0)
+                || growth.IsWorthTelling, Is.False, $"look {look}");
+        Assert.That(growth.Sample(isStuck: true, threads: 2, computes: true), Is.True);
         for (int look = 0; look < 100; look++)
         {
-            growth.Look(isStuck: true, growth.MinimumThreads, computes: true);
+            growth.Sample(isStuck: true, growth.MinimumThreads, computes: true);
             Assert.That(growth.IsWorthTelling, Is.False);
         }
 
@@ -79,7 +80,7 @@ internal sealed class PoolGrowthTests
     {
         PoolGrowth growth = new(usualThreads: 3000);
         for (int look = 0; look < 2 * PoolGrowth.StuckLooksMin; look++)
-            growth.Look(isStuck: true, threads: 3000);
+            growth.Sample(isStuck: true, threads: 3000);
         Assert.That(growth.MinimumThreads, Is.EqualTo(3000));
     }
 }

@@ -10,7 +10,7 @@ internal sealed class SharedQuestionTests
     [Test]
     public async Task A_request_already_in_flight_is_neither_joined_nor_awaited()
     {
-        SharedQuestion<int> question = new();
+        CoalescedRequest<int> question = new();
         Channel<TaskCompletionSource<int>> sent = Channel.CreateUnbounded<TaskCompletionSource<int>>();
         List<(Task<int> Asked, TaskCompletionSource<int> Answer)> open = [];
         for (int i = 0; i < 4; i++)

@@ -1,5 +1,5 @@
 using NUnit.Framework;
-using ShardForge.Consensus;
+using ShardForge.Consensus.Messages;
 
 namespace ShardForge.Tests.Consensus;
 

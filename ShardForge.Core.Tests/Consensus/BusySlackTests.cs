@@ -1,4 +1,4 @@
-using ShardForge.Consensus;
+using ShardForge.Consensus.Elections;
 
 namespace ShardForge.Tests.Consensus;
 

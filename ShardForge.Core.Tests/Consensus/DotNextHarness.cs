@@ -2,6 +2,7 @@ using System.Diagnostics;
 using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
 
 namespace ShardForge.Tests.Consensus;
 

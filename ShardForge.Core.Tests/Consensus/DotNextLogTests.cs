@@ -3,8 +3,11 @@ using DotNext.Net.Cluster.Consensus.Raft;
 using DotNext.Net.Cluster.Consensus.Raft.StateMachine;
 using NUnit.Framework;
 using ShardForge.Consensus;
-using ShardForge.Consensus.NodeLog;
+using ShardForge.Consensus.Apply;
+using ShardForge.Consensus.Entries;
+using ShardForge.Consensus.Members;
 using ShardForge.Consensus.OnDotNext;
+using ShardForge.Consensus.Snapshots;
 
 namespace ShardForge.Tests.Consensus;
 

@@ -1,5 +1,6 @@
 using NUnit.Framework;
-using ShardForge.Consensus;
+using ShardForge.Consensus.Elections;
+using ShardForge.Consensus.Messages;
 
 namespace ShardForge.Tests.Consensus;
 

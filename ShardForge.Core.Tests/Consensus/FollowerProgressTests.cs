@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text;
 using NUnit.Framework;
-using ShardForge.Consensus;
+using ShardForge.Consensus.Entries;
 
 namespace ShardForge.Tests.Consensus;
 

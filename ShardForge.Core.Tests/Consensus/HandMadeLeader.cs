@@ -3,6 +3,7 @@ using System.Text;
 using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Messages;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Network;
 

@@ -1,5 +1,5 @@
 using ShardForge.Common;
-using ShardForge.Consensus;
+using ShardForge.Consensus.Snapshots;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.Consensus;

@@ -1,4 +1,5 @@
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
 using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Tests.Consensus;

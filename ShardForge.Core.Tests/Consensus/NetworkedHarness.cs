@@ -3,6 +3,8 @@ using System.Net;
 using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
+using ShardForge.Consensus.Messages;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Network;
 using ShardForge.Testing.Network;

@@ -1,6 +1,8 @@
 using System.Buffers.Binary;
 using NUnit.Framework;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
+using ShardForge.Consensus.Messages;
 using ShardForge.Network;
 
 namespace ShardForge.Tests.Consensus;

@@ -2,6 +2,8 @@ using System.Diagnostics;
 using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
+using ShardForge.Consensus.Messages;
 using ShardForge.Network;
 
 namespace ShardForge.Tests.Consensus;

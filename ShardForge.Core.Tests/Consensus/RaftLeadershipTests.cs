@@ -1,5 +1,5 @@
 using NUnit.Framework;
-using ShardForge.Consensus;
+using ShardForge.Consensus.Elections;
 
 namespace ShardForge.Tests.Consensus;
 

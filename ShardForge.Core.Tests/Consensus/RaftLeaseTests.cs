@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using NUnit.Framework;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Messages;
 
 namespace ShardForge.Tests.Consensus;
 

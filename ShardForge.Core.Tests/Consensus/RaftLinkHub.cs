@@ -1,5 +1,5 @@
 using System.Collections.Concurrent;
-using ShardForge.Consensus;
+using ShardForge.Consensus.Messages;
 using ShardForge.Network;
 
 namespace ShardForge.Tests.Consensus;

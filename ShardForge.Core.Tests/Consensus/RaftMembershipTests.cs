@@ -1,5 +1,6 @@
 using NUnit.Framework;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
 
 namespace ShardForge.Tests.Consensus;
 

@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Collections.Concurrent;
 using NUnit.Framework;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Messages;
 using ShardForge.Network;
 
 namespace ShardForge.Tests.Consensus;

@@ -4,7 +4,9 @@ using DotNext.Net.Cluster.Consensus.Raft;
 using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Messages;
 using ShardForge.Consensus.OnDotNext;
+using ShardForge.Consensus.Snapshots;
 using ShardForge.Network;
 
 namespace ShardForge.Tests.Consensus;

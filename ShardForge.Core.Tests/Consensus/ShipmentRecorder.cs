@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Text;
 using NUnit.Framework;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Messages;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Network;
 

@@ -1,4 +1,5 @@
 using ShardForge.Consensus;
+using ShardForge.Consensus.Apply;
 
 namespace ShardForge.Tests.Consensus;
 

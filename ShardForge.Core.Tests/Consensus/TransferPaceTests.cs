@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using NUnit.Framework;
-using ShardForge.Consensus;
+using ShardForge.Consensus.Snapshots;
 
 namespace ShardForge.Tests.Consensus;
 

@@ -1,6 +1,8 @@
 using NUnit.Framework;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
 
 namespace ShardForge.Tests.Metadata;
 

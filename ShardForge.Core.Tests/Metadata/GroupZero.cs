@@ -1,6 +1,6 @@
 using ShardForge.Common;
-using ShardForge.Consensus;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
 using ShardForge.Tests.Consensus.Scripted;
 
 namespace ShardForge.Tests.Metadata;

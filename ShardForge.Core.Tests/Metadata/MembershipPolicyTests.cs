@@ -1,7 +1,8 @@
 using System.Net;
 using NUnit.Framework;
-using ShardForge.Consensus;
+using ShardForge.Consensus.Entries;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Members;
 using ShardForge.Network;
 
 namespace ShardForge.Tests.Metadata;

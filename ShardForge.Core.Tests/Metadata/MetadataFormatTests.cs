@@ -2,6 +2,9 @@ using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formation;
+using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Messages;
 
 namespace ShardForge.Tests.Metadata;
 

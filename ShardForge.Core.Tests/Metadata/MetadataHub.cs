@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Net;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Messages;
 using ShardForge.Network;
 
 namespace ShardForge.Tests.Metadata;

@@ -3,7 +3,9 @@ using System.Net;
 using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
 using ShardForge.Tests.Consensus;
 
 namespace ShardForge.Tests.Metadata;

@@ -1,7 +1,7 @@
 using NUnit.Framework;
 using ShardForge.Common;
-using ShardForge.Consensus;
-using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Group;
 
 namespace ShardForge.Tests.Metadata;
 

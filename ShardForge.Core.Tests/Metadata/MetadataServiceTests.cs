@@ -1,6 +1,8 @@
 using NUnit.Framework;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formation;
+using ShardForge.Metadata.Group;
+using ShardForge.Metadata.History;
 
 namespace ShardForge.Tests.Metadata;
 

@@ -2,6 +2,8 @@ using System.Net;
 using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Members;
+using ShardForge.Metadata.Messages;
 using ShardForge.Network;
 
 namespace ShardForge.Tests.Metadata;

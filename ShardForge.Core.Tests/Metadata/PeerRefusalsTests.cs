@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using NUnit.Framework;
-using ShardForge.Metadata;
+using ShardForge.Metadata.Members;
 
 namespace ShardForge.Tests.Metadata;
 

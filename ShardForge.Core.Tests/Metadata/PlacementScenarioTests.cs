@@ -1,6 +1,9 @@
 using NUnit.Framework;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Tests.Metadata;
 

@@ -1,4 +1,6 @@
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Group;
 using ShardForge.Metadata.Settings;
 
 namespace ShardForge.Tests.Metadata;

@@ -1,4 +1,6 @@
 using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Tests.Metadata;
 

@@ -1,5 +1,5 @@
 using NUnit.Framework;
-using ShardForge.Metadata;
+using ShardForge.Metadata.Timestamps;
 
 namespace ShardForge.Tests.Metadata;
 

@@ -1,6 +1,7 @@
 using NUnit.Framework;
-using ShardForge.Consensus;
 using ShardForge.Metadata;
+using ShardForge.Metadata.History;
+using ShardForge.Metadata.Timestamps;
 
 namespace ShardForge.Tests.Metadata;
 

@@ -1,4 +1,7 @@
+using ShardForge.Consensus.Members;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Tests.Metadata;
 
@@ -78,7 +81,7 @@ internal sealed class ZonePlacementTests
     private static ClusterState End(ClusterState state, ShardId shard, GroupInfo group) => group.Change switch
     {
         null => state,
-        { Kind: ShardForge.Consensus.MemberChange.Add } change => Apply(state, new EndAddCommand(shard, change.Replica.Replica)),
+        { Kind: MemberChange.Add } change => Apply(state, new EndAddCommand(shard, change.Replica.Replica)),
         { } change => Apply(state, new EndChangeCommand(shard, change.Replica.Replica)),
     };
 

@@ -15,7 +15,7 @@ internal sealed class MvccFormatTests
         Transaction = s_id,
         Start = new(0x10),
         Primary = "p"u8.ToArray(),
-        Others = ["q"u8.ToArray(), []],
+        SecondaryKeys = ["q"u8.ToArray(), []],
         IsExplicit = true,
         Value = "v"u8.ToArray(),
     };
@@ -65,7 +65,7 @@ internal sealed class MvccFormatTests
         LockRecord read = LockRecord.Decode(bytes);
         Assert.That(read.Encode(), Is.EqualTo(bytes));
         Assert.That(
-            (read.MinimumCommit, read.Transaction, read.Start, read.IsExplicit, read.Others.Count),
+            (read.MinimumCommit, read.Transaction, read.Start, read.IsExplicit, read.SecondaryKeys.Count),
             Is.EqualTo((s_lock.MinimumCommit, s_id, s_lock.Start, true, 2)));
         Assert.That(LockRecord.Decode((s_lock with { Value = null }).Encode()).Value, Is.Null);
         Assert.That(LockRecord.Decode((s_lock with { Value = [] }).Encode()).Value, Is.Empty);

@@ -47,7 +47,7 @@ internal sealed class ReadBatchTests
         StorageBatch write = new();
         Put(write, 0, 1, new VersionHeader { Expiry = new(5) }, []);
         for (int key = 1; key <= 40; key++)
-            Put(write, key, 1, default, new byte[IManyVersions.ValueBytesMax / 3]);
+            Put(write, key, 1, default, new byte[IMultiVersionGet.ValueBytesMax / 3]);
         await engine.WriteAsync(write);
         string[] read = Read(engine, [.. Enumerable.Range(0, 41)], readAt: 2);
         Assert.That(read.Select(static value => value == "unknown"), Is.EqualTo(Enumerable.Range(0, 41).Select(static key => key is 0 or > 3)));

@@ -65,7 +65,7 @@ internal sealed class AnswerWayTests(TransportKind kind)
         // The response may have been sent on the closed connection, so the request counts as possibly handled.
         await answering.DisposeAsync();
         PeerUnavailableException lost = Assert.ThrowsAsync<PeerUnavailableException>(() => call)!;
-        Assert.That((lost.Failure, lost.MayHaveLeft), Is.EqualTo((PeerFailure.LinkLost, true)));
+        Assert.That((lost.Failure, lost.MayHaveBeenSent), Is.EqualTo((PeerFailure.LinkLost, true)));
         Assert.ThrowsAsync<PeerUnavailableException>(() => before);
 
         // The link itself stays.

@@ -85,7 +85,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
 
         Assert.That((client.IsConnected("node-2"), request.IsCompleted), Is.EqualTo((true, false)));
         world.Faults.Heal();
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => request)!.MayHaveLeft, Is.True);
+        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => request)!.MayHaveBeenSent, Is.True);
     }
 
     [Test]
@@ -136,7 +136,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
 
         world.Faults.Cut(1, 0);
 
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => request)!.MayHaveLeft, Is.True);
+        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => request)!.MayHaveBeenSent, Is.True);
         await PeerWorld.UntilAsync(() => client.GetStatistics("node-2")!.Value.Connects == 2);
         gate.Open();
         await client.AskAsync("node-2", default);

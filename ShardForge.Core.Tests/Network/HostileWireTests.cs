@@ -239,7 +239,7 @@ public sealed class HostileWireTests(TransportKind kind)
         await peer.WriteAsync(peer.Frame(FrameKind.Reply, "?"u8, correlation, code: 77));
 
         PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
-        Assert.That((error.Failure, error.MayHaveLeft), Is.EqualTo((PeerFailure.LinkLost, true)));
+        Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.LinkLost, true)));
         await peer.ExpectGoodbyeAsync(RefusalCode.UnknownFrame, "77");
     }
 
@@ -306,8 +306,8 @@ public sealed class HostileWireTests(TransportKind kind)
         await peer.ReadAsync();
         await peer.DisposeAsync();
 
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => small)!.MayHaveLeft, Is.True);
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => large)!.MayHaveLeft, Is.False);
+        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => small)!.MayHaveBeenSent, Is.True);
+        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => large)!.MayHaveBeenSent, Is.False);
     }
 
     [Test]

@@ -23,7 +23,7 @@ public sealed class PeerLivenessTests
         await AdvanceUntilAsync(time, () => asked.IsCompleted);
 
         PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
-        Assert.That((error.Failure, error.MayHaveLeft), Is.EqualTo((PeerFailure.LinkLost, true)));
+        Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.LinkLost, true)));
         Assert.That(error.Message, Does.Contain("1,000 ms"));
         await PeerWorld.UntilAsync(() => !client.IsConnected("node-2"));
 
@@ -93,7 +93,7 @@ public sealed class PeerLivenessTests
         await AdvanceUntilAsync(time, () => asked.IsCompleted);
 
         PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
-        Assert.That((error.Failure, error.MayHaveLeft), Is.EqualTo((PeerFailure.TimedOut, false)));
+        Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.TimedOut, false)));
     }
 
     [Test]

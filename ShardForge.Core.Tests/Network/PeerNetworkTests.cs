@@ -161,10 +161,10 @@ public sealed class PeerNetworkTests(TransportKind kind)
             async () =>
                 await client.SendAsync("node-2", PeerService.Snapshot, PeerBuffer.Copy([]), PeerPriority.Request, PeerWorld.Patience))!;
 
-        Assert.That((atOnce.Failure, atOnce.MayHaveLeft, atOnce.IsTransient), Is.EqualTo((PeerFailure.HandlerFailed, true, false)));
+        Assert.That((atOnce.Failure, atOnce.MayHaveBeenSent, atOnce.IsTransient), Is.EqualTo((PeerFailure.HandlerFailed, true, false)));
         Assert.That(atOnce.Message, Does.Contain("at once"));
         Assert.That(later.Message, Does.Contain("later"));
-        Assert.That((none.Failure, none.MayHaveLeft, none.IsTransient), Is.EqualTo((PeerFailure.NoHandler, false, true)));
+        Assert.That((none.Failure, none.MayHaveBeenSent, none.IsTransient), Is.EqualTo((PeerFailure.NoHandler, false, true)));
         Assert.That(client.IsConnected("node-2"), Is.True);
         Assert.That(client.GetStatistics("node-2")!.Value.Connects, Is.EqualTo(1));
     }
@@ -183,9 +183,9 @@ public sealed class PeerNetworkTests(TransportKind kind)
         PeerUnavailableException atOnce = Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-2", default))!;
         PeerUnavailableException unknown = Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-9", default))!;
 
-        Assert.That((waited.Failure, waited.MayHaveLeft), Is.EqualTo((PeerFailure.NotConnected, false)));
-        Assert.That((atOnce.Failure, atOnce.MayHaveLeft), Is.EqualTo((PeerFailure.NotConnected, false)));
-        Assert.That((unknown.Failure, unknown.MayHaveLeft), Is.EqualTo((PeerFailure.UnknownNode, false)));
+        Assert.That((waited.Failure, waited.MayHaveBeenSent), Is.EqualTo((PeerFailure.NotConnected, false)));
+        Assert.That((atOnce.Failure, atOnce.MayHaveBeenSent), Is.EqualTo((PeerFailure.NotConnected, false)));
+        Assert.That((unknown.Failure, unknown.MayHaveBeenSent), Is.EqualTo((PeerFailure.UnknownNode, false)));
         Assert.That(client.TrySend("node-2", PeerService.Shard, PeerBuffer.Copy([]), PeerPriority.Raft), Is.False);
     }
 
@@ -201,7 +201,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
         server.Kill();
 
         PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
-        Assert.That((error.Failure, error.MayHaveLeft, error.IsTransient), Is.EqualTo((PeerFailure.LinkLost, true, false)));
+        Assert.That((error.Failure, error.MayHaveBeenSent, error.IsTransient), Is.EqualTo((PeerFailure.LinkLost, true, false)));
         await PeerWorld.UntilAsync(() => !client.IsConnected("node-2"));
     }
 
@@ -269,7 +269,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
             }
             catch (PeerUnavailableException error)
             {
-                if (!error.MayHaveLeft)
+                if (!error.MayHaveBeenSent)
                 {
                     lock (notLeft)
                         notLeft.Add(number);
@@ -288,7 +288,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
         PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(
             () => client.AskAsync("node-2", default, timeout: TimeSpan.FromMilliseconds(50)))!;
 
-        Assert.That((error.Failure, error.MayHaveLeft), Is.EqualTo((PeerFailure.TimedOut, true)));
+        Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.TimedOut, true)));
         Assert.That(client.GetStatistics("node-2")!.Value.RequestsPending, Is.Zero);
         Assert.That(client.IsConnected("node-2"), Is.True);
     }
@@ -361,9 +361,9 @@ public sealed class PeerNetworkTests(TransportKind kind)
         await server.DisposeAsync();
 
         PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
-        Assert.That((error.Failure, error.MayHaveLeft), Is.EqualTo((PeerFailure.LinkLost, true)));
+        Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.LinkLost, true)));
         PeerUnavailableException stopped = Assert.ThrowsAsync<PeerUnavailableException>(() => server.AskAsync("node-1", default))!;
-        Assert.That((stopped.Failure, stopped.MayHaveLeft), Is.EqualTo((PeerFailure.Stopped, false)));
+        Assert.That((stopped.Failure, stopped.MayHaveBeenSent), Is.EqualTo((PeerFailure.Stopped, false)));
         world.Add("node-2", with: options => options with { ListenEndPoint = address });
         await PeerWorld.UntilAsync(() => client.IsConnected("node-2"));
     }
@@ -404,7 +404,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
         await second.DisposeAsync();
         PeerUnavailableException nobody = Assert.ThrowsAsync<PeerUnavailableException>(
             async () => await first.ProbeAsync(free, PeerWorld.Patience))!;
-        Assert.That((nobody.Failure, nobody.MayHaveLeft), Is.EqualTo((PeerFailure.NotConnected, false)));
+        Assert.That((nobody.Failure, nobody.MayHaveBeenSent), Is.EqualTo((PeerFailure.NotConnected, false)));
     }
 
     [Test]
@@ -451,7 +451,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
             Is.EqualTo(("node-1", RefusalCode.WrongCluster, RefusedBy.ThisNode)));
         Assert.That(atClient[0].Error.Text, Is.EqualTo("cluster \"other\" is not \"tests\""));
         Assert.That(
-            (sent.Failure, sent.MayHaveLeft, ((PeerRefusedException)sent.InnerException!).Code),
+            (sent.Failure, sent.MayHaveBeenSent, ((PeerRefusedException)sent.InnerException!).Code),
             Is.EqualTo((PeerFailure.Refused, false, RefusalCode.WrongCluster)));
         Assert.That(
             (probed.Failure, ((PeerRefusedException)probed.InnerException!).Code),
@@ -526,7 +526,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
         client.Remove("node-2");
 
         PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
-        Assert.That((error.Failure, error.MayHaveLeft), Is.EqualTo((PeerFailure.LinkLost, true)));
+        Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.LinkLost, true)));
         Assert.That(client.IsConnected("node-2"), Is.False);
         Assert.That(client.GetStatistics("node-2"), Is.Null);
         Assert.That(client.LastHeard("node-2"), Is.Zero);

@@ -98,7 +98,7 @@ public sealed class SendQueueTests
         queue.Add(Message(3, 2_000, PeerPriority.Request, unsent));
         queue.Add(Message(4, 10, PeerPriority.Request));
 
-        small.IsGivenUp = large.IsGivenUp = unsent.IsGivenUp = true;
+        small.IsAbandoned = large.IsAbandoned = unsent.IsAbandoned = true;
 
         Assert.That(Drain(queue), Is.EqualTo("4 1:Last, Abandoned:0"));
         Assert.That((queue.Bytes, queue.Count), Is.EqualTo((0L, 0)));

@@ -1,6 +1,8 @@
 using NUnit.Framework;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using static ShardForge.Tests.Cluster.TestData;
 using static ShardForge.Tests.Replication.Requests;
 
@@ -111,7 +113,7 @@ internal sealed class ExpiryTests
         {
             Step = WriteStep.Prewrite,
             Age = new(1),
-            Prewrite = new PrewriteSpec { Primary = Requests.Bytes("a"), Others = [] }
+            Prewrite = new PrewriteSpec { Primary = Requests.Bytes("a"), SecondaryKeys = [] }
         };
         await Execute(prewrite, ShardStatus.Ok);
         _shard.Oracle.AdvanceTo(new(1000));

@@ -1,4 +1,4 @@
-using ShardForge.Replication;
+using ShardForge.Replication.Leaders;
 
 namespace ShardForge.Tests.Replication;
 

@@ -1,5 +1,5 @@
 using ShardForge.Mvcc;
-using ShardForge.Replication;
+using ShardForge.Replication.Locks;
 
 namespace ShardForge.Tests.Replication;
 

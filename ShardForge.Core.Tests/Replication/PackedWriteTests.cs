@@ -1,6 +1,7 @@
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
-using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;

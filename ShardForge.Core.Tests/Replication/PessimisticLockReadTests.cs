@@ -1,5 +1,6 @@
 using NUnit.Framework;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
@@ -58,7 +59,8 @@ internal sealed class PessimisticLockReadTests
         ShardRequest put = Put("k", "new");
         Assert.That((await shard.Leader.ExecuteAsync(put, CancellationToken.None)).Status, Is.EqualTo(ShardStatus.PessimisticallyLocked));
         await shard.Leader.ExecuteAsync(
-            new TransactionRequest { Question = TransactionQuestion.Release, Transaction = holder, Keys = [Bytes("k")] }, CancellationToken.None);
+            new TransactionRequest { Question = TransactionRequestKind.Release, Transaction = holder, Keys = [Bytes("k")] },
+                CancellationToken.None);
         Assert.That(shard.Leader.PessimisticLockCount, Is.EqualTo(1), "it has the key");
         Assert.That((await shard.Leader.ExecuteAsync(put, CancellationToken.None)).Status, Is.EqualTo(ShardStatus.Ok));
         Assert.That(shard.Leader.PessimisticLockCount, Is.Zero);

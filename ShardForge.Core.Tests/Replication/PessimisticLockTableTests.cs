@@ -1,5 +1,5 @@
 using Microsoft.Extensions.Time.Testing;
-using ShardForge.Replication;
+using ShardForge.Replication.Locks;
 
 namespace ShardForge.Tests.Replication;
 

@@ -1,5 +1,5 @@
 using System.Text;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Tests.Replication;
 

@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Time.Testing;
-using ShardForge.Replication;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Replication;
@@ -9,14 +10,14 @@ internal sealed class RetryOrderTests
 {
     private readonly FakeTimeProvider _time = new();
 
-    private RetryOrder NewTable(int admissionsMax = 100) => new(_time, admissionsMax, TaskCreationOptions.None);
+    private RetryQueue NewTable(int admissionsMax = 100) => new(_time, admissionsMax, TaskCreationOptions.None);
 
     private static OperationId Id(int number) => new(0, (ulong)number);
 
     [Test]
     public void All_keys_of_an_admission_are_granted_together_and_exclusively()
     {
-        RetryOrder table = NewTable();
+        RetryQueue table = NewTable();
         Admission first = table.Enter(Id(1), [1, 2])!, second = table.Enter(Id(2), [2, 3])!, third = table.Enter(Id(3), [3, 4])!;
         Assert.That(
             (first.IsGranted, second.IsGranted, third.IsGranted), Is.EqualTo((true, false, true)),
@@ -32,7 +33,7 @@ internal sealed class RetryOrderTests
     [Test]
     public void A_waiter_is_overtaken_only_a_bounded_number_of_times()
     {
-        RetryOrder table = NewTable();
+        RetryQueue table = NewTable();
         table.Enter(Id(1), [1]);
         Admission patient = table.Enter(Id(2), [1, 2])!;
         int passed = 0;
@@ -55,7 +56,7 @@ internal sealed class RetryOrderTests
     [Test]
     public void A_silent_client_loses_its_admission_and_its_queue_position()
     {
-        RetryOrder table = NewTable();
+        RetryQueue table = NewTable();
         table.Enter(Id(1), [1]);
         Admission gone = table.Enter(Id(2), [1])!;
         table.Leave(gone);
@@ -78,7 +79,7 @@ internal sealed class RetryOrderTests
     public void Thousands_of_waiters_for_a_few_keys_are_admitted_in_FIFO_order()
     {
         const int CallCount = 20_000, KeyCount = 100;
-        RetryOrder table = NewTable(CallCount);
+        RetryQueue table = NewTable(CallCount);
         Admission[] admissions = new Admission[CallCount];
         for (int round = 0; round < 4; round++)
         {
@@ -99,7 +100,7 @@ internal sealed class RetryOrderTests
     [Test]
     public void A_wider_key_set_queues_again_and_admissions_are_bounded()
     {
-        RetryOrder table = NewTable(admissionsMax: 2);
+        RetryQueue table = NewTable(admissionsMax: 2);
         table.Enter(Id(1), [1]);
         table.Enter(Id(2), [2]);
         Assert.That(table.Enter(Id(3), [3]), Is.Null);

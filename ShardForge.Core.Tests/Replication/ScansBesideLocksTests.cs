@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
 using static ShardForge.Tests.Replication.Requests;
 
@@ -167,7 +168,7 @@ internal sealed class ScansBesideLocksTests
         {
             Writes = Array.ConvertAll(keys, static key => new KeyWrite(key, Bytes("locked"))),
             Step = WriteStep.Prewrite,
-            Prewrite = new PrewriteSpec { Primary = keys[0], Others = [.. keys.Skip(1)], IsExplicit = false },
+            Prewrite = new PrewriteSpec { Primary = keys[0], SecondaryKeys = [.. keys.Skip(1)], IsExplicit = false },
             Start = start,
             Age = start,
             KnownTimestamp = start,

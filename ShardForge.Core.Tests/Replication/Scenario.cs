@@ -4,6 +4,7 @@ using System.Reflection;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
 using ShardForge.Replication.Feed;
+using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
 using ShardForge.Tests.Replication.Random;
 using static ShardForge.Tests.Replication.Requests;
@@ -242,7 +243,7 @@ internal sealed class Scenario : IAsyncDisposable
         PrewriteSpec spec = new()
         {
             Primary = all[0].Writes[0].Key.ToArray(),
-            Others = [.. all[1..].Select(
+            SecondaryKeys = [.. all[1..].Select(
             request => request.Writes[0].Key.ToArray())]
         };
         _overShards[name] = new OverShards(operation, [.. all.Zip(operation.Writes, (request, key) =>
@@ -434,7 +435,8 @@ internal sealed class Scenario : IAsyncDisposable
     private async Task CloseAsync(string name, ulong at, int node)
     {
         ShardResponse response = await _shards[0].Leader.ExecuteAsync(
-            new TransactionRequest { Question = TransactionQuestion.Close, Transaction = default, Keys = [], Timestamp = new(at) }, CancellationToken.None);
+            new TransactionRequest { Question = TransactionRequestKind.Close, Transaction = default, Keys = [], Timestamp = new(at) },
+                CancellationToken.None);
         _shards[0][node].NoteClosed(response);
         string answer = response.Status == ShardStatus.Ok
             ? $"closed @{response.Timestamp.Value}, at n{node} @{_shards[0][node].ClosedTimestamp.Value}"

@@ -1,5 +1,6 @@
 #if RULE_SWITCHES
 using NUnit.Framework;
+using ShardForge.Replication;
 
 namespace ShardForge.Tests.Replication;
 
@@ -42,11 +43,11 @@ internal sealed class ScenarioTests
         string[] covered = [.. Directory.GetFiles(Folder, "*.txt").SelectMany(file => File.ReadAllLines(file)).Where(
             line => line.StartsWith("off: ", StringComparison.Ordinal))
             .SelectMany(line => line["off: ".Length..].Split([',', ' '], StringSplitOptions.RemoveEmptyEntries))];
-        string[] rules = [.. typeof(ShardForge.Replication.ReplicationRules).GetProperties()
+        string[] rules = [.. typeof(ReplicationRules).GetProperties()
             .Where(property => property.PropertyType == typeof(bool)).Select(property => property.Name)];
         // R18's horizon is measured in milliseconds, which the small timestamps of scenarios do not reach. ShardReplicaBoundsTests covers
         // it.
-        Assert.That(rules.Except(covered), Is.EqualTo(new[] { nameof(ShardForge.Replication.ReplicationRules.R18RefusesTooOld) }));
+        Assert.That(rules.Except(covered), Is.EqualTo(new[] { nameof(ReplicationRules.R18RefusesTooOld) }));
     }
 }
 #endif

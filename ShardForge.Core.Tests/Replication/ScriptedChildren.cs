@@ -1,6 +1,7 @@
 using ShardForge.Consensus;
-using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Splits;
 using ShardForge.Storage;
 using ShardForge.Tests.Consensus.Scripted;
 

@@ -1,8 +1,9 @@
 using System.Buffers;
 using CsCheck;
 using NUnit.Framework;
-using ShardForge.Replication;
 using ShardForge.Replication.Feed;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
@@ -26,7 +27,7 @@ internal sealed class ShardCodecTests
     {
         Step = WriteStep.Prewrite,
         Age = new(7),
-        Prewrite = new PrewriteSpec { Primary = Bytes("k"), Others = [Bytes("j")], IsExplicit = true },
+        Prewrite = new PrewriteSpec { Primary = Bytes("k"), SecondaryKeys = [Bytes("j")], IsExplicit = true },
         IsRetry = false,
         HasCondition = false,
         ExpectedValue = null,
@@ -47,7 +48,7 @@ internal sealed class ShardCodecTests
 
     private static readonly TransactionRequest s_hint = new()
     {
-        Question = TransactionQuestion.Hint,
+        Question = TransactionRequestKind.Hint,
         Transaction = new(1, 2),
         Keys = [Bytes("j"), Bytes("k")],
         Timestamp = new(9),
@@ -60,7 +61,8 @@ internal sealed class ShardCodecTests
         BytesMax = 256,
     };
 
-    private static readonly TransactionRequest s_close = s_hint with { Question = TransactionQuestion.Close, Transaction = default, Keys = [] };
+    private static readonly TransactionRequest s_close =
+        s_hint with { Question = TransactionRequestKind.Close, Transaction = default, Keys = [] };
 
     private static readonly PessimisticLockRequest s_pessimisticLock = new()
     {

@@ -3,6 +3,7 @@ using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
 using ShardForge.Testing;
 using ShardForge.Tests.Consensus.Scripted;
@@ -204,7 +205,8 @@ internal sealed class ShardReplicaBoundsTests
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         shard.Group[shard[2].Replica].HoldsApplies = true;
         await Write(shard, Put("a", "1"));
-        TransactionRequest close = new() { Question = TransactionQuestion.Close, Transaction = default, Keys = [], Timestamp = shard.Oracle.Take() };
+        TransactionRequest close =
+            new() { Question = TransactionRequestKind.Close, Transaction = default, Keys = [], Timestamp = shard.Oracle.Take() };
         ShardResponse promise = await shard[1].ExecuteAsync(close, CancellationToken.None);
         shard[2].NoteClosed(promise);
         shard[2].NoteClosed(
@@ -290,7 +292,7 @@ internal sealed class ShardReplicaBoundsTests
         WriteRequest locked = Put("a", "1") with
         {
             Step = WriteStep.Prewrite,
-            Prewrite = new PrewriteSpec { Primary = Bytes("a"), Others = [Bytes("z")], IsExplicit = false },
+            Prewrite = new PrewriteSpec { Primary = Bytes("a"), SecondaryKeys = [Bytes("z")], IsExplicit = false },
             Start = start,
             Age = start,
             KnownTimestamp = start

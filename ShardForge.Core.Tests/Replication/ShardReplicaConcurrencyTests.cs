@@ -1,6 +1,7 @@
 using NUnit.Framework;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
 using static ShardForge.Tests.Replication.Requests;
 

@@ -1,5 +1,6 @@
 using NUnit.Framework;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;

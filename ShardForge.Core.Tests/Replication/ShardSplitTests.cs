@@ -2,7 +2,9 @@ using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
+using ShardForge.Replication.Splits;
 using ShardForge.Storage;
 using ShardForge.Tests.Cluster;
 using static ShardForge.Tests.Replication.Requests;
@@ -403,7 +405,7 @@ public sealed class ShardSplitTests
         WriteRequest prewrite = Put(key, "locked") with
         {
             Step = WriteStep.Prewrite,
-            Prewrite = new PrewriteSpec { Primary = Bytes(key), Others = [] },
+            Prewrite = new PrewriteSpec { Primary = Bytes(key), SecondaryKeys = [] },
             Age = new Timestamp(start),
             KnownTimestamp = shard.Oracle.Last,
         };
@@ -417,7 +419,7 @@ public sealed class ShardSplitTests
 
     private static Task UntilAsync(Func<bool> condition) => TestData.UntilAsync(condition, "what the group does");
 
-    private sealed class EntryCount : IScanProgram, IScanResult
+    private sealed class EntryCount : IScanPushdown, IScanResult
     {
         public int Value { get; private set; }
 

@@ -1,5 +1,5 @@
 using ShardForge.Mvcc;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 
 namespace ShardForge.Tests.Routing;

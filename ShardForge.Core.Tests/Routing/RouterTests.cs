@@ -1,7 +1,6 @@
 using Microsoft.Extensions.Time.Testing;
 using ShardForge.Common;
-using ShardForge.Consensus;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 
 namespace ShardForge.Tests.Routing;

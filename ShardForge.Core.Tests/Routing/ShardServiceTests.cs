@@ -1,6 +1,6 @@
 using ShardForge.Consensus;
 using ShardForge.Network;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 
 namespace ShardForge.Tests.Routing;

@@ -1,9 +1,11 @@
 #if RULE_SWITCHES
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Testing;
 using ShardForge.Tests.Replication;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Transactions;
@@ -130,7 +132,7 @@ internal sealed class CaughtAnomalyTests
         History history = new();
         byte[] x = world.Key(1), y = world.Key(2);
         world.OnRequest = static request =>
-            request.Request is WriteRequest { Step: WriteStep.Decide } or TransactionRequest { Question: TransactionQuestion.Hint }
+            request.Request is WriteRequest { Step: WriteStep.Decide } or TransactionRequest { Question: TransactionRequestKind.Hint }
             ? Task.FromException(new ObjectDisposedException("the coordinator"))
             : Task.CompletedTask;
         HistoryTransaction writer = history.Begin();
@@ -139,7 +141,7 @@ internal sealed class CaughtAnomalyTests
         ShardCommit commit = new(world.Context, world.Spec(new(100), (x, "a"), (y, "a")) with { Id = new(9, 2) });
         await commit.RunAsync(s_limit, CancellationToken.None);
         writer.Committed();
-        await commit.Afterwards;
+        await commit.Cleanup;
         world.OnRequest = null;
 
         TransactionContext other = world.CreateContext();

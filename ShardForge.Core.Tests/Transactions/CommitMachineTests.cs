@@ -1,4 +1,4 @@
-using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 
 namespace ShardForge.Tests.Transactions;
 

@@ -1,9 +1,10 @@
 using System.Buffers.Binary;
 using ShardForge.Common;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Tests.Replication;
-using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Transactions;
@@ -107,14 +108,15 @@ internal sealed class DoubtTests
             options => options with { Rules = new ReplicationRules { R22BeginsAboveLimit = keepsTheRule } });
         WriteRequest write = await NewWriteAsync(world, WriteKind.Put);
         await world.Leader(s_parent).ExecuteAsync(write, CancellationToken.None);
-        Assert.That(await world.Context.Resolver.FindOutAsync(write, CancellationToken.None), "asked in time");
+        Assert.That(await world.Context.Resolver.FindOutcomeAsync(write, CancellationToken.None), "asked in time");
         await WriteByAnotherAsync(world, s_moves);
         await world.CollectAsync(s_parent);
         if (keepsTheRule)
             Assert.ThrowsAsync<OutcomeUnknownException>(
-                async () => await world.Context.Resolver.FindOutAsync(write, CancellationToken.None));
+                async () => await world.Context.Resolver.FindOutcomeAsync(write, CancellationToken.None));
         else
-            Assert.That(await world.Context.Resolver.FindOutAsync(write, CancellationToken.None), Is.False, "the anomaly: it has happened");
+            Assert.That(await world.Context.Resolver.FindOutcomeAsync(write, CancellationToken.None), Is.False,
+                "the anomaly: it has happened");
     }
 #endif
 
@@ -205,7 +207,7 @@ internal sealed class DoubtTests
         ShardCommit commit = new(world.Context, spec);
         Assert.ThrowsAsync<ShardUnavailableException>(
             async () => await commit.RunAsync(TimeSpan.FromMilliseconds(200), CancellationToken.None));
-        await commit.Afterwards;
+        await commit.Cleanup;
         ShardResponse response = await world.Shards[0].Leader.ExecuteAsync(late!, CancellationToken.None);
         Assert.That(response.Status, Is.EqualTo(keepsTheRule ? ShardStatus.Conflict : ShardStatus.Ok));
         Assert.That(world.Locks(1), Has.Count.EqualTo(keepsTheRule ? 0 : 1), "nobody would end it");

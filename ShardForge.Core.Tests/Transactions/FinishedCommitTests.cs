@@ -1,7 +1,7 @@
-using ShardForge.Mvcc;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Tests.Replication;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Transactions;
@@ -23,7 +23,7 @@ internal sealed class FinishedCommitTests
         await world.Shards[1].Leader.ExecuteAsync(
             new TransactionRequest
             {
-                Question = TransactionQuestion.Hint,
+                Question = TransactionRequestKind.Hint,
                 Transaction = spec.Id,
                 Keys = [world.Key(2)],
                 Timestamp = committed

@@ -1,5 +1,5 @@
-using ShardForge.Replication;
-using ShardForge.Transactions;
+using ShardForge.Replication.Protocol;
+using ShardForge.Transactions.Commits;
 
 namespace ShardForge.Tests.Transactions;
 
@@ -9,7 +9,7 @@ internal sealed class KeyMomentsModelTests
     public void Keys_keep_their_first_read_timestamp_in_any_order([Values(10, 5_000)] int count, [Values(0, 5, 100)] int strayPercent)
     {
         Random random = new(count + strayPercent);
-        KeyMoments moments = new();
+        KeyReadTimestamps moments = new();
         Dictionary<int, Timestamp> model = [];
         for (int i = 0; i < count; i++)
         {

@@ -1,5 +1,5 @@
 using ShardForge.Common;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Transactions;
 using static ShardForge.Tests.Cluster.TestData;
 

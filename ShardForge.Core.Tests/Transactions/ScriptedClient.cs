@@ -2,6 +2,8 @@ using ShardForge.Common;
 using ShardForge.Routing;
 using ShardForge.Tests.Replication;
 using ShardForge.Transactions;
+using ShardForge.Transactions.History;
+using ShardForge.Transactions.Retries;
 
 namespace ShardForge.Tests.Transactions;
 

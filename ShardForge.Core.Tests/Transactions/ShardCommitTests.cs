@@ -1,8 +1,9 @@
 using ShardForge.Mvcc;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Tests.Replication;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Transactions;
@@ -68,7 +69,7 @@ internal sealed class ShardCommitTests
         world.OnRequest = request => request.Request switch
         {
             WriteRequest { Step: WriteStep.Resolve } => resolutions.Task,
-            TransactionRequest { Question: TransactionQuestion.Hint } =>
+            TransactionRequest { Question: TransactionRequestKind.Hint } =>
                 Task.FromException(new ShardLinkException("it is lost", mayHaveLeft: false)),
             _ => Task.CompletedTask,
         };
@@ -142,7 +143,7 @@ internal sealed class ShardCommitTests
         await using TwoShards world = await TwoShards.OpenAsync();
         await world.GetAsync(world.Context, world.Key(2));
         world.OnRequest = static request =>
-            request.Request is WriteRequest { Step: WriteStep.Decide or WriteStep.Resolve } or TransactionRequest { Question: TransactionQuestion.Hint }
+            request.Request is WriteRequest { Step: WriteStep.Decide or WriteStep.Resolve } or TransactionRequest { Question: TransactionRequestKind.Hint }
             ? Task.FromException(new ShardLinkException("the coordinator is dead", mayHaveLeft: false))
             : Task.CompletedTask;
         Timestamp committed = await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b"), (world.Key(2, 1), "c")).RunAsync(
@@ -173,7 +174,7 @@ internal sealed class ShardCommitTests
         world.OnRequest = async request =>
         {
             if (!enough.Task.IsCompleted && request.Request
-                is WriteRequest { Step: WriteStep.Decide or WriteStep.Resolve } or TransactionRequest { Question: TransactionQuestion.Hint })
+                is WriteRequest { Step: WriteStep.Decide or WriteStep.Resolve } or TransactionRequest { Question: TransactionRequestKind.Hint })
                 throw new ShardLinkException("the coordinator is dead", mayHaveLeft: false);
             if (request.Request is not WriteRequest { Step: WriteStep.Mark })
                 return;

@@ -1,6 +1,8 @@
 using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Splits;
 using ShardForge.Routing;
 using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Replication;

@@ -1,6 +1,7 @@
 using ShardForge.Routing;
 using ShardForge.Tests.Replication;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Tests.Transactions;
 
@@ -17,7 +18,7 @@ internal sealed class StoreClientTests
     {
         _world = await TwoShards.OpenAsync();
         TransactionContext context = _world.Context;
-        NearestReads nearest = new(context.Router, new NearestReadSettings
+        BoundedStalenessReads nearest = new(context.Router, new NearestReadSettings
         {
             Replicas = _world,
             Timestamps = context.Timestamps,

@@ -1,10 +1,13 @@
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Upkeep;
 using ShardForge.Routing;
 using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Replication;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Transactions;
@@ -29,7 +32,7 @@ internal sealed class TransactionUpkeepTests
         {
             { Shard.Value: 2, Request: WriteRequest { Step: WriteStep.Prewrite } } =>
                 Task.FromException(new ShardLinkException("it is cut off", mayHaveLeft: true)),
-            { Request: WriteRequest { Step: WriteStep.Decide or WriteStep.Resolve } or TransactionRequest { Question: TransactionQuestion.Hint } } =>
+            { Request: WriteRequest { Step: WriteStep.Decide or WriteStep.Resolve } or TransactionRequest { Question: TransactionRequestKind.Hint } } =>
                 Task.FromException(new ShardLinkException("it is dead", mayHaveLeft: false)),
             _ => Task.CompletedTask,
         };
@@ -38,7 +41,7 @@ internal sealed class TransactionUpkeepTests
         await UntilAsync(() => world.Locks(1).Count == 1, "its lock is there");
         world.OnRequest = request =>
         {
-            if (request.Request is TransactionRequest { Question: TransactionQuestion.Heartbeat })
+            if (request.Request is TransactionRequest { Question: TransactionRequestKind.Heartbeat })
                 Interlocked.Increment(ref beats);
             return request.Shard.Value == 2 ? cut.Task : Task.CompletedTask;
         };
@@ -67,7 +70,7 @@ internal sealed class TransactionUpkeepTests
         await world.GetAsync(world.Context, world.Key(1));
         // The other shard takes the lock, and then hears nothing more from the coordinator.
         world.OnRequest = static request => request.Shard.Value == 2
-            && request.Request is WriteRequest { Step: WriteStep.Resolve } or TransactionRequest { Question: TransactionQuestion.Hint }
+            && request.Request is WriteRequest { Step: WriteStep.Resolve } or TransactionRequest { Question: TransactionRequestKind.Hint }
             ? Task.FromException(new ShardLinkException("it is cut off", mayHaveLeft: false))
             : Task.CompletedTask;
         CommitSpec spec = world.Spec(world.Oracle.Take(), (world.Key(1), "a"), (world.Key(2), "b")) with { Id = new(9, 2) };
@@ -80,7 +83,7 @@ internal sealed class TransactionUpkeepTests
         world.OnRequest = request =>
         {
             // Only the background sweep may resolve the lock.
-            if (request.Request is not (WriteRequest { Step: WriteStep.Resolve } or TransactionRequest { Question: TransactionQuestion.Status }))
+            if (request.Request is not (WriteRequest { Step: WriteStep.Resolve } or TransactionRequest { Question: TransactionRequestKind.Status }))
                 return Task.CompletedTask;
             if (request.Request is WriteRequest)
                 Interlocked.Increment(ref refused);
@@ -215,7 +218,7 @@ internal sealed class TransactionUpkeepTests
             configure: options => options with { Rules = ReplicationRules.All with { R18RefusesTooOld = keepsTheRule } });
         world.Oracle.AdvanceTo(At(TimeSpan.FromMinutes(1)));
         WriteRequest late = Replication.Requests.Put(Text(world.Key(1))!, "a") with { KnownTimestamp = world.Oracle.Take() };
-        Assert.That(await world.Context.Resolver.FindOutAsync(late, CancellationToken.None), Is.False);
+        Assert.That(await world.Context.Resolver.FindOutcomeAsync(late, CancellationToken.None), Is.False);
         Assert.That(
             (await world.Shards[0].Leader.ExecuteAsync(late, CancellationToken.None)).Status, Is.EqualTo(ShardStatus.Conflict),
             "the mark is there");
@@ -240,14 +243,15 @@ internal sealed class TransactionUpkeepTests
         world.Oracle.AdvanceTo(At(TimeSpan.FromMinutes(1)));
         WriteRequest write = Replication.Requests.Put(Text(world.Key(1))!, "a") with { KnownTimestamp = world.Oracle.Take() };
         await world.Shards[0].Leader.ExecuteAsync(write, CancellationToken.None);
-        Assert.That(await world.Context.Resolver.FindOutAsync(write, CancellationToken.None), "asked in time");
+        Assert.That(await world.Context.Resolver.FindOutcomeAsync(write, CancellationToken.None), "asked in time");
         await world.Shards[0].Leader.ExecuteAsync(
             Replication.Requests.Put(Text(world.Key(1))!, "b") with { KnownTimestamp = world.Oracle.Take() }, CancellationToken.None);
         world.Oracle.AdvanceTo(At(TimeSpan.FromMinutes(30)));
         await world.GetAsync(world.Context, world.Key(1));
         await world.Shards[0].Leader.RaiseHistoryLimitAsync(At(TimeSpan.FromMinutes(20)), CancellationToken.None);
         await world.Shards[0].Leader.CollectVersionsAsync(1_000, CancellationToken.None);
-        Assert.ThrowsAsync<OutcomeUnknownException>(async () => await world.Context.Resolver.FindOutAsync(write, CancellationToken.None));
+        Assert.ThrowsAsync<OutcomeUnknownException>(async () =>
+            await world.Context.Resolver.FindOutcomeAsync(write, CancellationToken.None));
     }
 
     [Test]
@@ -351,14 +355,14 @@ internal sealed class TransactionUpkeepTests
     private static async Task<ShardStatus> StatusAsync(TwoShards world, OperationId id) =>
         (await world.Shards[0].Leader.ExecuteAsync(new TransactionRequest
         {
-            Question = TransactionQuestion.Status,
+            Question = TransactionRequestKind.Status,
             Transaction = id,
             Keys = [world.Key(1)],
             Timestamp = new(100),
         }, CancellationToken.None)).Status;
 
     private static async Task BeatAsync(TwoShards world, OperationId id) => Assert.That((await world.Shards[0].Leader.ExecuteAsync(
-        new TransactionRequest { Question = TransactionQuestion.Heartbeat, Transaction = id, Keys = [world.Key(1)] },
+        new TransactionRequest { Question = TransactionRequestKind.Heartbeat, Transaction = id, Keys = [world.Key(1)] },
             CancellationToken.None)).Status, Is.EqualTo(ShardStatus.Ok));
 
     private static Task AdvanceUntilAsync(TwoShards world, Func<bool> condition, string what) => UntilAsync(

@@ -1,10 +1,12 @@
 using Microsoft.Extensions.Time.Testing;
 using ShardForge.Common;
-using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Tests.Replication;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 
 namespace ShardForge.Tests.Transactions;
 

@@ -1,5 +1,6 @@
-using ShardForge.Consensus;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Admin;
 

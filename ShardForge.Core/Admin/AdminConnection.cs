@@ -214,14 +214,14 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
 
     /// <inheritdoc/>
     public Task<RestoreInfo> RestoreAsync(string folder, RestoreOptions options, CancellationToken cancellationToken = default) =>
-        BringBackAsync(new() { Command = AdminCommand.Restore, Folder = folder }, options, cancellationToken);
+        SendRestoreAsync(new() { Command = AdminCommand.Restore, Folder = folder }, options, cancellationToken);
 
     /// <inheritdoc/>
     public async Task<RestoreInfo> RestoreAsync(IObjectStore store, RestoreOptions options, CancellationToken cancellationToken = default)
     {
         StoreLender lender = await LendAsync(store, cancellationToken).ConfigureAwait(false);
         await using (lender.ConfigureAwait(false))
-            return await BringBackAsync(new() { Command = AdminCommand.Restore, Store = lender.Id }, options, cancellationToken)
+            return await SendRestoreAsync(new() { Command = AdminCommand.Restore, Store = lender.Id }, options, cancellationToken)
                 .ConfigureAwait(false);
     }
 
@@ -249,7 +249,7 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         return new BackupInfo(made.Chain, made.Name, made.IsFull, new Timestamp(made.Timestamp), made.Keys, made.Bytes);
     }
 
-    private async Task<RestoreInfo> BringBackAsync(AdminRequest request, RestoreOptions options, CancellationToken cancellationToken)
+    private async Task<RestoreInfo> SendRestoreAsync(AdminRequest request, RestoreOptions options, CancellationToken cancellationToken)
     {
         ArgumentNullException.ThrowIfNull(options);
         AdminBackup done = await AskAsync(request with

@@ -25,7 +25,7 @@ internal static class AdminDialer
         }, CancellationToken.None);
         try
         {
-            ShakenConnection opened =
+            EstablishedConnection opened =
                 await dialer.DialAsync(node, expectedNodeId: "", HandshakePurpose.Admin, cancellationToken).ConfigureAwait(false);
             ITransportConnection connection = opened.Transport;
             return new AdminStream(connection.Input.AsStream(leaveOpen: true), connection.Output.AsStream(leaveOpen: true), connection);

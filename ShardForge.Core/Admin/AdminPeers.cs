@@ -1,5 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
+using ShardForge.Metadata;
 using ShardForge.Network;
 
 namespace ShardForge.Admin;
@@ -60,6 +61,6 @@ internal enum AdminQuestion : byte
     Report = 1,
     Locks = 2,
 
-    /// <summary>Known from <see cref="Metadata.FeatureLevels.Locks"/> on.</summary>
+    /// <summary>Known from <see cref="FeatureLevels.Locks"/> on.</summary>
     SessionLocks = 3,
 }

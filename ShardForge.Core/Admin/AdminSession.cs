@@ -18,7 +18,7 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
         s_messageLimit = TimeSpan.FromSeconds(30), s_sqlIdleLimit = TimeSpan.FromHours(12);
 
     private IAdminSqlSession? _sql;
-    private SentCopy? _copy;
+    private RemoteCopyIn? _copy;
 
     /// <summary>
     /// Completes when either side has closed the connection. An <see cref="IOException"/> or cancellation is a normal end.
@@ -176,7 +176,7 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
     private async Task<AdminFrame> CopyFromAsync(AdminRequest request, CancellationToken cancellationToken)
     {
         _sql ??= await admin.OpenSqlAsync(cancellationToken).ConfigureAwait(false);
-        SentCopy copy = _copy ??= new SentCopy(_sql, Needed(request.Text, "text"));
+        RemoteCopyIn copy = _copy ??= new RemoteCopyIn(_sql, Needed(request.Text, "text"));
         if (request.Data is { } data)
             return Answer(await copy.AddAsync(data, cancellationToken).ConfigureAwait(false), AdminJson.Default.Boolean);
         _copy = null;

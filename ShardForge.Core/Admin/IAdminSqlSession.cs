@@ -1,3 +1,5 @@
+using ShardForge.Sql;
+
 namespace ShardForge.Admin;
 
 /// <summary>

@@ -1,8 +1,7 @@
 using ShardForge.Consensus;
 using ShardForge.Consensus.NodeLog;
-using ShardForge.Metadata;
-using ShardForge.Replication;
-using ShardForge.Storage;
+using ShardForge.Metadata.Formats;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Admin;
 
@@ -14,14 +13,15 @@ internal static class StoppedLog
     /// <summary>
     /// Opens the log. The caller must close it with <see cref="NodeLog.KillAsync"/>, because a clean shutdown would write.
     /// </summary>
-    public static NodeLog Open(UnchangedFiles files, string directory, string nodeId) => NodeLog.Open(files, Path.Combine(directory, "log"),
+    public static NodeLog Open(OverlayFileSystem files, string directory, string nodeId) =>
+        NodeLog.Open(files, Path.Combine(directory, "log"),
         new NodeLogOptions { NodeName = nodeId, MustExist = true, PreparesInBackground = false });
 
     /// <summary>Reads the last entries of a shard's Raft log, oldest first.</summary>
     /// <exception cref="InvalidOperationException">The node has no replica of the shard.</exception>
     public static async Task<IReadOnlyList<LogEntryOverview>> ReadLastAsync(string directory, string nodeId, ShardId shard, int count)
     {
-        NodeLog log = Open(new UnchangedFiles(), directory, nodeId);
+        NodeLog log = Open(new OverlayFileSystem(), directory, nodeId);
         try
         {
             IReplicaLog replica = log.Replicas.FirstOrDefault(

@@ -4,6 +4,7 @@ using ShardForge.Backup;
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
 using ShardForge.Storage;
@@ -95,7 +96,7 @@ public sealed class StoppedNode : IAsyncDisposable
     {
         StoppedReplicaSet replicas = await OpenReplicasAsync(cancellationToken).ConfigureAwait(false);
         ShardReplica replica = replicas.Find(key.Span, StateOrThrow());
-        Timestamp moment = replicas.MomentOf(replica, at);
+        Timestamp moment = replicas.ReadTimestampOf(replica, at);
         return MvccReader.Read(replica.Engine, key.Span, moment).ValueAt(moment);
     }
 
@@ -157,7 +158,7 @@ public sealed class StoppedNode : IAsyncDisposable
     /// <summary>Verifies the checksums of every file. Corruption is reported in the result, not thrown.</summary>
     /// <param name="cancellationToken">Cancels the operation.</param>
     public Task<DataVerification> VerifyAsync(CancellationToken cancellationToken = default) =>
-        DirectoryCare.VerifyAsync(_directory, cancellationToken);
+        OfflineRepair.VerifyAsync(_directory, cancellationToken);
 
     /// <summary>Copies the intact data into a new data directory, on which the node can be started.</summary>
     /// <param name="targetDirectory">A directory that is empty or does not exist.</param>
@@ -167,7 +168,7 @@ public sealed class StoppedNode : IAsyncDisposable
     public Task<DataRepair> RepairAsync(string targetDirectory, CancellationToken cancellationToken = default)
     {
         ArgumentException.ThrowIfNullOrEmpty(targetDirectory);
-        return DirectoryCare.RepairAsync(_directory, Path.GetFullPath(targetDirectory), cancellationToken);
+        return OfflineRepair.RepairAsync(_directory, Path.GetFullPath(targetDirectory), cancellationToken);
     }
 
     /// <summary>

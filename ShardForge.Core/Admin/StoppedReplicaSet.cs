@@ -1,14 +1,16 @@
 using ShardForge.Consensus;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Splits;
 using ShardForge.Storage;
 
 namespace ShardForge.Admin;
 
 /// <summary>
-/// The replicas of a stopped node, opened over <see cref="UnchangedFiles"/> and replayed to the end of the log, without Raft.
+/// The replicas of a stopped node, opened over <see cref="OverlayFileSystem"/> and replayed to the end of the log, without Raft.
 /// </summary>
 /// <remarks>
 /// An engine's files end at its last flush. Later writes exist only in the node's log, and are applied in memory here. Uncommitted entries
@@ -28,7 +30,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
         string directory, NodeIdentity identity, ClusterState? state, TimeProvider time, CancellationToken cancellationToken)
     {
         StoppedReplicaSet set = new(time);
-        UnchangedFiles files = new();
+        OverlayFileSystem files = new();
         NodeLog log = StoppedLog.Open(files, directory, identity.NodeId);
         try
         {
@@ -68,7 +70,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
     }
 
     /// <summary>The timestamp to read at for a requested time, or for the latest state if none is given.</summary>
-    public Timestamp MomentOf(ShardReplica replica, DateTimeOffset? at)
+    public Timestamp ReadTimestampOf(ShardReplica replica, DateTimeOffset? at)
     {
         Timestamp moment =
             new((((ulong)(at ?? time.GetUtcNow() + s_clockSlack).ToUnixTimeMilliseconds() + 1) << Timestamp.CounterBits) - 1);
@@ -86,7 +88,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
         {
             foreach ((ShardReplica replica, _) in _replicas)
             {
-                MvccCursor cursor = new(replica.Engine, range, MomentOf(replica, at), reverse, snapshot: null);
+                MvccCursor cursor = new(replica.Engine, range, ReadTimestampOf(replica, at), reverse, snapshot: null);
                 cursors.Add(cursor);
                 Move(cursor, replica.AppliedShape);
             }
@@ -145,7 +147,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
     }
 
     private async Task AddAsync(
-        IReplicaLog log, ReplicaDescriptor descriptor, UnchangedFiles files, string directory, NodeIdentity identity,
+        IReplicaLog log, ReplicaDescriptor descriptor, OverlayFileSystem files, string directory, NodeIdentity identity,
             ClusterSettings settings, CancellationToken cancellationToken)
     {
         ShardReplica replica = await ShardReplica.OpenAsync(new ShardReplicaOptions

@@ -1,4 +1,3 @@
-using ShardForge.Common;
 using ShardForge.Transactions;
 
 namespace ShardForge.Backup;

@@ -11,7 +11,7 @@ namespace ShardForge.Common;
 /// return _calls.Begin(DatabaseCall.Put).End(WriteOneAsync(...));      // Begin is evaluated before the argument
 /// </code>
 /// Without a listener this costs three field reads, and the task is returned unchanged.
-/// <para>Gets that the node answers from memory are sampled by <see cref="QuickGets"/>.</para>
+/// <para>Gets that the node answers from memory are sampled by <see cref="SampledGets"/>.</para>
 /// </remarks>
 internal sealed class CallMeter
 {
@@ -25,7 +25,7 @@ internal sealed class CallMeter
         "get", "get_many", "put", "delete", "delete_range", "write_batch", "compare_and_set", "change", "scan", "run_transaction", "commit",
     ];
 
-    private readonly QuickGets _quickGets = new();
+    private readonly SampledGets _quickGets = new();
     private readonly KeyValuePair<string, object?> _node;
     private readonly KeyValuePair<string, object?>[][] _tags = new KeyValuePair<string, object?>[s_names.Length][];    // by call
     private Instruments? _instruments;

@@ -8,10 +8,10 @@ namespace ShardForge.Common;
 /// <remarks>
 /// <code>
 /// error                                          reaction
-/// out of memory, descriptors or disk space;      transient (<see cref="Passes"/>): the step had no effect and is retried with backoff
+/// out of memory, descriptors or disk space;      transient (<see cref="IsTransient"/>): the step had no effect and is retried with backoff
 /// a file in use; an interrupted call; a timeout
 /// any other                                      memory and files may differ: the component is reopened from its files, with backoff
-/// a failed fsync (R35), corruption,              fatal (<see cref="IsFinal"/>): the component stays closed until an operator intervenes
+/// a failed fsync (R35), corruption,              fatal (<see cref="IsFatal"/>): the component stays closed until an operator intervenes
 /// a broken invariant
 /// </code>
 /// A step may be retried only if its first attempt left no partial state in memory. Otherwise the component must be reopened, whatever the
@@ -33,27 +33,27 @@ internal static class Faults
     /// Whether an error is transient, so that a retry may succeed. Inner exceptions are ignored, because a wrapper means that more than one
     /// step is affected.
     /// </summary>
-    public static bool Passes(Exception error) => error switch
+    public static bool IsTransient(Exception error) => error switch
     {
         FlushFailedException => false,
         OutOfMemoryException or TimeoutException => true,
         ShardForgeException known => known.IsTransient,
         UnauthorizedAccessException => OperatingSystem.IsWindows(),      // a scanner or a backup has the file
-        IOException disk => DiskErrors.IsDiskFull(disk) || IsPassingCode(disk.HResult),
+        IOException disk => DiskErrors.IsDiskFull(disk) || IsTransientCode(disk.HResult),
         _ => false,
     };
 
     /// <summary>
     /// Whether an error or one of its causes is fatal: reopening the component would change nothing, or would hide lost data.
     /// </summary>
-    public static bool IsFinal(Exception error)
+    public static bool IsFatal(Exception error)
     {
         for (Exception? cause = error; cause is not null; cause = cause.InnerException)
         {
             if (cause is FlushFailedException or CorruptionException or InvariantViolatedException or InvalidDataException)
                 return true;
             if (cause is AggregateException several)
-                return several.InnerExceptions.Any(IsFinal);
+                return several.InnerExceptions.Any(IsFatal);
         }
 
         return false;
@@ -76,7 +76,7 @@ internal static class Faults
             $"Cannot open {path}: the process has too many open files. The few descriptors that are left are kept for new threads.",
             NoFilesInProcess);
 
-    private static bool IsPassingCode(int code)
+    private static bool IsTransientCode(int code)
     {
         if (OperatingSystem.IsWindows())
         {

@@ -2,7 +2,7 @@ namespace ShardForge.Common;
 
 /// <summary>
 /// Decides the thread pool's minimum thread count from periodic samples of its progress. A pure state machine, which
-/// <see cref="PoolWatch"/> drives.
+/// <see cref="ThreadPoolMonitor"/> drives.
 /// </summary>
 /// <remarks>
 /// <code>
@@ -56,7 +56,7 @@ internal sealed class PoolGrowth(int usualThreads)
     /// <param name="threads">The pool's current thread count.</param>
     /// <param name="computes">True if the CPUs were busy with something other than database reads.</param>
     /// <returns>Whether <see cref="MinimumThreads"/> changed.</returns>
-    public bool Look(bool isStuck, int threads, bool computes = false)
+    public bool Sample(bool isStuck, int threads, bool computes = false)
     {
         int before = MinimumThreads;
         _stuckLooks = isStuck ? _stuckLooks + 1 : 0;

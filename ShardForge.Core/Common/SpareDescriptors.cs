@@ -15,8 +15,8 @@ namespace ShardForge.Common;
 /// </code>
 /// The state returns to normal once CountHeld + 1 descriptors are free, so it does not oscillate while the process's own usage is constant.
 /// A process that never had that many keeps no reserve, and opens files for as long as it can. There is one reserve per process, which
-/// <see cref="PoolWatch"/> maintains. An application that takes every free descriptor takes the released ones too. On Windows nothing is
-/// held.
+/// <see cref="ThreadPoolMonitor"/> maintains. An application that takes every free descriptor takes the released ones too. On Windows
+/// nothing is held.
 /// </remarks>
 internal static class SpareDescriptors
 {

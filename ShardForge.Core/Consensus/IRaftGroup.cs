@@ -1,3 +1,6 @@
+using ShardForge.Consensus.Entries;
+using ShardForge.Consensus.Members;
+
 namespace ShardForge.Consensus;
 
 /// <summary>One Raft group on this node. No DotNext type appears above this interface.</summary>

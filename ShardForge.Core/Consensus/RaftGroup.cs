@@ -1,7 +1,13 @@
 using System.Diagnostics;
 using ShardForge.Common;
+using ShardForge.Consensus.Apply;
+using ShardForge.Consensus.Elections;
+using ShardForge.Consensus.Entries;
+using ShardForge.Consensus.Members;
+using ShardForge.Consensus.Messages;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Consensus.OnDotNext;
+using ShardForge.Consensus.Snapshots;
 using ShardForge.Network;
 
 namespace ShardForge.Consensus;
@@ -12,8 +18,8 @@ namespace ShardForge.Consensus;
 /// <remarks>
 /// An entry takes this path, and each component owns its own state:
 /// <code>
-/// TryPropose ─► log ─► EntrySender ══► EntryReceiver ─► log ─► (fsync) ══► EntrySender ─► LeaderRole ─► ApplyLoop ─► state machine
-///                                                                                         committed
+/// TryPropose ─► log ─► EntrySender ══► EntryReceiver ─► log ─► (flush) ══► EntrySender ─► LeaderRole ─► StateMachineFeeder ─► state
+/// machine                                                                                         committed
 ///
 /// on the leader     LeaderRole        follower progress (RaftLeadership, Follower), commit index, lease, read barriers
 ///                   EntrySender       pipelined entries for followers that are up to date
@@ -67,11 +73,11 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         Sender = new EntrySender(this);
         Rounds = new FollowerRounds(this);
         Pulse = new LeaderPulse(this);
-        HandOver = new LeaderHandOver(this);
+        HandOver = new LeadershipTransfer(this);
         Receiver = new EntryReceiver(this);
         Retention = new LogRetention(this);
         Copier = new StateCopier(this);
-        Applying = new ApplyLoop(this, recovered);
+        Applying = new StateMachineFeeder(this, recovered);
         Backlog = new ApplyBacklog(this);
         Candidacy = new Candidacy(this);
         Votes = new Votes(this);
@@ -117,11 +123,11 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     internal LeaderPulse Pulse { get; }
 
-    internal LeaderHandOver HandOver { get; }
+    internal LeadershipTransfer HandOver { get; }
 
     internal EntryReceiver Receiver { get; }
 
-    internal ApplyLoop Applying { get; }
+    internal StateMachineFeeder Applying { get; }
 
     internal ApplyBacklog Backlog { get; }
 
@@ -190,7 +196,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
             if (!Log.Stored.TryAppend(term, RaftEntryKind.Command, entry, out index))
                 return false;
         }
-        catch (Exception error) when (Faults.Passes(error))
+        catch (Exception error) when (Faults.IsTransient(error))
         {
             return false;           // a full disk or no memory: nothing was appended
         }

@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using ShardForge.Consensus.Members;
 
 namespace ShardForge.Consensus;
 

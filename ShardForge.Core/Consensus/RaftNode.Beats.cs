@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using ShardForge.Consensus.Elections;
 
 namespace ShardForge.Consensus;
 

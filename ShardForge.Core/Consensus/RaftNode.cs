@@ -1,6 +1,11 @@
 using System.Buffers;
 using System.Collections.Concurrent;
+using ShardForge.Consensus.Elections;
+using ShardForge.Consensus.Entries;
+using ShardForge.Consensus.Members;
+using ShardForge.Consensus.Messages;
 using ShardForge.Consensus.NodeLog;
+using ShardForge.Consensus.Snapshots;
 using ShardForge.Network;
 
 namespace ShardForge.Consensus;

@@ -1,6 +1,8 @@
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Common;
+using ShardForge.Consensus.Apply;
+using ShardForge.Consensus.Entries;
 
 namespace ShardForge.Consensus;
 

@@ -1,5 +1,11 @@
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
+using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.History;
+using ShardForge.Metadata.Members;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Metadata.Settings;
+using ShardForge.Network;
 
 namespace ShardForge.Metadata;
 

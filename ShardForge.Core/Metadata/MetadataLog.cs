@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using ShardForge.Metadata.Group;
 
 namespace ShardForge.Metadata;
 

@@ -2,6 +2,9 @@ using System.Net;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Common;
+using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Members;
+using ShardForge.Metadata.Messages;
 
 namespace ShardForge.Metadata;
 

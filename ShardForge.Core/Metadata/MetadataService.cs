@@ -3,6 +3,13 @@ using System.Net;
 using ShardForge.Consensus;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata.Formation;
+using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Group;
+using ShardForge.Metadata.History;
+using ShardForge.Metadata.Members;
+using ShardForge.Metadata.Messages;
+using ShardForge.Metadata.Rebalancing;
+using ShardForge.Metadata.Timestamps;
 using ShardForge.Network;
 using ShardForge.Replication;
 

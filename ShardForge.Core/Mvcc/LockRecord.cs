@@ -26,7 +26,7 @@ internal sealed record LockRecord
     public required byte[] Primary { get; init; }
 
     /// <summary>The transaction's other keys; empty in every lock but the primary's.</summary>
-    public IReadOnlyList<byte[]> Others { get; init; } = [];
+    public IReadOnlyList<byte[]> SecondaryKeys { get; init; } = [];
 
     /// <summary>Whether only a written decision commits the transaction. Recovery never infers a commit from its locks (R16).</summary>
     public bool IsExplicit { get; init; }
@@ -58,7 +58,7 @@ internal sealed record LockRecord
             Transaction = Transaction,
             Start = Start,
             Primary = Primary,
-            Others = KeyList.Encode(Others),
+            Others = KeyList.Encode(SecondaryKeys),
             IsExplicit = IsExplicit,
             IsDelete = Value is null,
             Value = Value,
@@ -81,7 +81,7 @@ internal sealed record LockRecord
             Transaction = view.Transaction,
             Start = view.Start,
             Primary = view.Primary.ToArray(),
-            Others = KeyList.Decode(view.Others),
+            SecondaryKeys = KeyList.Decode(view.Others),
             IsExplicit = view.IsExplicit,
             Value = view.IsDelete ? null : withValue ? view.Value.ToArray() : [],
             LifeMilliseconds = view.LifeMilliseconds,

@@ -81,7 +81,7 @@ internal readonly ref struct LockView
     public bool IsDescribedBy(LockRecord other) =>
         Transaction == other.Transaction && MinimumCommit == other.MinimumCommit && Start == other.Start && IsExplicit == other.IsExplicit
         && IsDelete == (other.Value is null) && LifeMilliseconds == other.LifeMilliseconds && Primary.SequenceEqual(other.Primary)
-        && Others.SequenceEqual(KeyList.Encode(other.Others));
+        && Others.SequenceEqual(KeyList.Encode(other.SecondaryKeys));
 
     private static long TakeLife(scoped ref ReadOnlySpan<byte> source)
     {

@@ -15,7 +15,7 @@ namespace ShardForge.Mvcc;
 /// and copies each version at or below the read timestamp; the last copy is the visible one. If there are many versions, it seeks forward
 /// to the visible one, and then back to before the key (R24).</para>
 /// <para>After a run of deleted keys, the cursor checks whether it is inside a <see cref="VacantRange"/> and jumps past it. A long forward
-/// scan takes most of its versions from <see cref="VersionsAhead"/>.</para>
+/// scan takes most of its versions from <see cref="VersionReadAhead"/>.</para>
 /// </remarks>
 internal sealed class MvccCursor : IDisposable
 {
@@ -40,7 +40,7 @@ internal sealed class MvccCursor : IDisposable
     private int _headerBytes;
     private State _state;
     private ArrayBufferWriter<byte>? _copied;       // a copy of the current version, in reverse scans
-    private VersionsAhead _ahead;   // while this is on a version, it holds the current key, and _key is stale
+    private VersionReadAhead _ahead;   // while this is on a version, it holds the current key, and _key is stale
 
     private enum State : byte
     {
@@ -59,7 +59,7 @@ internal sealed class MvccCursor : IDisposable
     /// <param name="snapshot">The engine snapshot to read, or null for the current state.</param>
     /// <param name="vacant">Ranges that may be skipped: <see cref="VacantRanges.Ranges"/>, read after the snapshot was taken. May be
     /// null.</param>
-    /// <param name="passesCacheBy">See <see cref="StorageScanOptions.PassesCacheBy"/>.</param>
+    /// <param name="passesCacheBy">See <see cref="StorageScanOptions.BypassesCache"/>.</param>
     public MvccCursor(
         IStorageEngine engine, KeyRange range, Timestamp readAt, bool reverse, IStorageSnapshot? snapshot, VacantRange[]? vacant = null,
         bool passesCacheBy = false)
@@ -69,7 +69,7 @@ internal sealed class MvccCursor : IDisposable
         _reverse = reverse;
         _versions = engine.Scan(
             MvccKey.VersionRange(range),
-            snapshot is null && !passesCacheBy ? null : new StorageScanOptions { Snapshot = snapshot, PassesCacheBy = passesCacheBy });
+            snapshot is null && !passesCacheBy ? null : new StorageScanOptions { Snapshot = snapshot, BypassesCache = passesCacheBy });
     }
 
     /// <summary>

@@ -98,7 +98,7 @@ internal static class MvccKey
     /// enough, because it is below every byte that can continue a longer key.
     /// </summary>
     /// <param name="prefix">A prefix written by <see cref="WritePrefix"/>.</param>
-    public static byte[] Behind(ReadOnlySpan<byte> prefix)
+    public static byte[] AfterAllVersions(ReadOnlySpan<byte> prefix)
     {
         Invariant.Check(prefix[^1] == Terminator);
         byte[] behind = prefix.ToArray();

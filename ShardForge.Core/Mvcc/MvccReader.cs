@@ -110,7 +110,7 @@ internal static class MvccReader
                 : VersionHeader.HasExpiry(value) && HasExpired(engine, key, VersionHeader.Read(value, out _), above, upTo, snapshot);
             if (counts && isHidden?.Invoke(key) != true)
                 return true;
-            any = VersionHeader.IsDeleteMark(value) && ++deletes % DeletesBeforeLook == 0 && VacantRange.TrySkip(
+            any = VersionHeader.IsTombstone(value) && ++deletes % DeletesBeforeLook == 0 && VacantRange.TrySkip(
                 vacant, key, above, reverse: false, out byte[]? behind)
                 ? iterator.Seek(behind)
                 : iterator.MoveNext();

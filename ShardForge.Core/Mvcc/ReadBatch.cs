@@ -17,7 +17,7 @@ internal sealed class ReadBatch : IDisposable
 
     private readonly ByteList _keys = new(), _engineKeys = new(), _values = new();
 
-    // For each key: its index in _values (or IManyVersions.Unknown or Absent), and the length of the version header there.
+    // For each key: its index in _values (or IMultiVersionGet.Unknown or Absent), and the length of the version header there.
     private (int Item, int HeaderBytes)[] _found = new (int, int)[64];
 
     public int Count => _keys.Count;
@@ -32,7 +32,7 @@ internal sealed class ReadBatch : IDisposable
 
     public ReadOnlySpan<byte> KeyAt(int place) => _keys[place];
 
-    public bool IsKnown(int place) => _found[place].Item != IManyVersions.Unknown;
+    public bool IsKnown(int place) => _found[place].Item != IMultiVersionGet.Unknown;
 
     /// <summary>Gets a key's value. Returns false if the key is absent or its value is not known yet.</summary>
     public bool TryGetValue(int place, out ReadOnlySpan<byte> value)
@@ -49,7 +49,7 @@ internal sealed class ReadBatch : IDisposable
         _keys.Advance(keyBytes);
         if (Count == _found.Length)
             Array.Resize(ref _found, 2 * Count);
-        _found[_keys.EndItem()] = (IManyVersions.Unknown, 0);
+        _found[_keys.EndItem()] = (IMultiVersionGet.Unknown, 0);
         return key;
     }
 
@@ -62,13 +62,13 @@ internal sealed class ReadBatch : IDisposable
 
     /// <summary>Reads the newest version at or below a timestamp for the keys at the given indexes.</summary>
     /// <remarks>
-    /// Values with an expiry stay unknown, as do all values once the batch holds <see cref="IManyVersions.ValueBytesMax"/>.
+    /// Values with an expiry stay unknown, as do all values once the batch holds <see cref="IMultiVersionGet.ValueBytesMax"/>.
     /// </remarks>
     public void Read(IStorageEngine engine, ReadOnlySpan<int> places, Timestamp readAt)
     {
         // The engine of another shard may have failed in the middle of a value.
         _values.DropOpenItem();
-        Span<int> found = stackalloc int[IManyVersions.KeysMax];
+        Span<int> found = stackalloc int[IMultiVersionGet.KeysMax];
         for (int first = 0; first < places.Length; first += found.Length)
         {
             ReadOnlySpan<int> some = places.Slice(first, Math.Min(found.Length, places.Length - first));
@@ -79,12 +79,12 @@ internal sealed class ReadBatch : IDisposable
                 _engineKeys.EndItem();
             }
 
-            if (some.Length > 1 && engine is IManyVersions many)
+            if (some.Length > 1 && engine is IMultiVersionGet many)
                 many.GetVersions(_engineKeys, MvccKey.SuffixBytes, _values, found);
             else
-                found.Fill(IManyVersions.Unknown);
+                found.Fill(IMultiVersionGet.Unknown);
             for (int i = 0; i < some.Length; i++)
-                _found[some[i]] = Judge(found[i] == IManyVersions.Unknown ? ReadAlone(engine, _engineKeys[i]) : found[i]);
+                _found[some[i]] = Judge(found[i] == IMultiVersionGet.Unknown ? ReadAlone(engine, _engineKeys[i]) : found[i]);
         }
     }
 
@@ -92,7 +92,7 @@ internal sealed class ReadBatch : IDisposable
     public void Forget(ReadOnlySpan<int> places)
     {
         foreach (int place in places)
-            _found[place] = (IManyVersions.Unknown, 0);
+            _found[place] = (IMultiVersionGet.Unknown, 0);
     }
 
     public void Dispose()
@@ -104,9 +104,9 @@ internal sealed class ReadBatch : IDisposable
     }
 
     private int ReadAlone(IStorageEngine engine, ReadOnlySpan<byte> engineKey) =>
-        _values.Bytes >= IManyVersions.ValueBytesMax ? IManyVersions.Unknown
+        _values.Bytes >= IMultiVersionGet.ValueBytesMax ? IMultiVersionGet.Unknown
         : engine.TryGetVersion(engineKey, MvccKey.SuffixBytes, stackalloc byte[MvccKey.SuffixBytes], _values) ? _values.EndItem()
-        : IManyVersions.Absent;
+        : IMultiVersionGet.Absent;
 
     private (int Item, int HeaderBytes) Judge(int item)
     {
@@ -115,6 +115,6 @@ internal sealed class ReadBatch : IDisposable
         if (VersionHeader.IsPlain(_values[item], out int headerBytes))
             return (item, headerBytes);
         VersionHeader header = VersionHeader.Read(_values[item], out headerBytes);
-        return (!header.Expiry.IsZero ? IManyVersions.Unknown : header.IsDeleted ? IManyVersions.Absent : item, headerBytes);
+        return (!header.Expiry.IsZero ? IMultiVersionGet.Unknown : header.IsDeleted ? IMultiVersionGet.Absent : item, headerBytes);
     }
 }

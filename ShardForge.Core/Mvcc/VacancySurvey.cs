@@ -47,7 +47,7 @@ internal static class VacancySurvey
 
         // End the range right after the last deleted key, not at the next value: new keys are often inserted in that gap.
         isCut = false;
-        return new VacantRange(from, keyCount == 0 ? from : MvccKey.Behind(prefix.AsSpan(0, prefixBytes)), since, keyCount);
+        return new VacantRange(from, keyCount == 0 ? from : MvccKey.AfterAllVersions(prefix.AsSpan(0, prefixBytes)), since, keyCount);
     }
 
     private static bool LeaveKey(IStorageIterator versions, byte[] prefix, int prefixBytes)
@@ -55,7 +55,7 @@ internal static class VacancySurvey
         for (int steps = 0; ; steps++)
         {
             if (steps == StepsBeforeSeek)
-                return versions.Seek(MvccKey.Behind(prefix.AsSpan(0, prefixBytes)));
+                return versions.Seek(MvccKey.AfterAllVersions(prefix.AsSpan(0, prefixBytes)));
             if (!versions.MoveNext())
                 return false;
             ReadOnlySpan<byte> key = versions.Key;

@@ -257,7 +257,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
         {
             if (reader.Kind != StorageOperationKind.Put || MvccKey.SpaceOf(reader.Key) != KeySpace.Version)
                 continue;
-            if (VersionHeader.IsDeleteMark(reader.Value))
+            if (VersionHeader.IsTombstone(reader.Value))
             {
                 if (isFirst)
                     NoteDelete(reader.Key);
@@ -316,7 +316,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
         int at = Array.IndexOf(ranges, range);
         ReadOnlySpan<byte> prefix = engineKey[..^MvccKey.SuffixBytes];
         VacantRange before = range with { End = prefix.ToArray(), KeyCount = range.KeyCount / 2 },
-            after = range with { Start = MvccKey.Behind(prefix), KeyCount = range.KeyCount / 2 };
+            after = range with { Start = MvccKey.AfterAllVersions(prefix), KeyCount = range.KeyCount / 2 };
         VacantRange[] parts = before.KeyCount < RangeKeysMin ? [] : ranges.Length < RangesMax ? [before, after] : [after];
         return [.. ranges[..at], .. parts, .. ranges[(at + 1)..]];
     }

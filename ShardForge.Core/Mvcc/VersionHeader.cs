@@ -33,7 +33,7 @@ internal readonly record struct VersionHeader
     public OperationId Operation { get; init; }
 
     /// <summary>Whether a version deletes its key, without reading the rest of its header.</summary>
-    public static bool IsDeleteMark(ReadOnlySpan<byte> version) => !version.IsEmpty && (version[0] & DeletedFlag) != 0;
+    public static bool IsTombstone(ReadOnlySpan<byte> version) => !version.IsEmpty && (version[0] & DeletedFlag) != 0;
 
     /// <summary>Whether a version has an expiry, without reading the rest of its header.</summary>
     public static bool HasExpiry(ReadOnlySpan<byte> version) => !version.IsEmpty && (version[0] & ExpiryFlag) != 0;

@@ -169,8 +169,8 @@ internal sealed class FramePump : IThreadPoolWorkItem
                 bytes += frame.FrameBytes;
                 if (frame.IsLast && frame.Message.Call is PeerCall call)
                 {
-                    call.HasLeft |= !frame.IsAbandoned;
-                    if (call.HasLeft && _handshake.Version >= ProtocolRange.AnswersByOwnLink && _counters.IsLinkedBack)
+                    call.IsSent |= !frame.IsAbandoned;
+                    if (call.IsSent && _handshake.Version >= ProtocolRange.AnswersByOwnLink && _counters.IsLinkedBack)
                         frame = frame with { Flags = frame.Flags | FrameFlags.AnswerByOwnLink };
                 }
 

@@ -119,7 +119,7 @@ internal sealed class FrameReader(
             return null;
         if (!isAnswer)
             requests.Dispatch(header, message!);
-        else if ((isOutgoing ? calls : requests.OwnWay?.Calls) is { } askers)
+        else if ((isOutgoing ? calls : requests.OutgoingConnection?.Calls) is { } askers)
             askers.Complete(header, message!);
         else
             message!.Dispose();                                                  // its calls have failed

@@ -27,10 +27,10 @@ internal sealed class PeerCall : IValueTaskSource<PeerBuffer>
     /// <summary>
     /// Whether the request's last byte was passed to the writer, so that the peer may receive it. Guarded by the connection's lock.
     /// </summary>
-    public bool HasLeft { get; set; }
+    public bool IsSent { get; set; }
 
     /// <summary>Whether the caller has stopped waiting, so that the unsent rest can be dropped. Guarded by the connection's lock.</summary>
-    public bool IsGivenUp { get; set; }
+    public bool IsAbandoned { get; set; }
 
     public ValueTask<PeerBuffer> Answer => new(this, _core.Version);
 

@@ -52,7 +52,7 @@ internal sealed class PeerCalls : IDisposable
     {
         List<(PeerCall Call, bool HasLeft)> calls = [];
         foreach (PeerCall call in _pending.Values)
-            calls.Add((call, call.HasLeft));
+            calls.Add((call, call.IsSent));
         _pending.Clear();
         return calls;
     }
@@ -67,7 +67,7 @@ internal sealed class PeerCalls : IDisposable
         bool hadLeft;
         lock (_gate)
         {
-            hadLeft = _pending.Remove(header.Correlation, out call) && call.HasLeft;
+            hadLeft = _pending.Remove(header.Correlation, out call) && call.IsSent;
         }
 
         if (call is null)
@@ -124,7 +124,7 @@ internal sealed class PeerCalls : IDisposable
         {
             foreach (PeerCall call in _pending.Values)
             {
-                if (call.HasLeft)
+                if (call.IsSent)
                     calls.Add(call);
             }
 
@@ -144,7 +144,7 @@ internal sealed class PeerCalls : IDisposable
         {
             if (!_pending.Remove(call.Correlation))
                 return false;
-            call.IsGivenUp = true;
+            call.IsAbandoned = true;
             return true;
         }
     }
@@ -174,7 +174,7 @@ internal sealed class PeerCalls : IDisposable
             foreach (PeerCall call in _pending.Values)
             {
                 if (call.Deadline <= now)
-                    overdue.Add((call, call.HasLeft));
+                    overdue.Add((call, call.IsSent));
                 else
                     next = Math.Min(next, call.Deadline);
             }
@@ -182,7 +182,7 @@ internal sealed class PeerCalls : IDisposable
             foreach ((PeerCall call, _) in overdue)
             {
                 _pending.Remove(call.Correlation);
-                call.IsGivenUp = true;
+                call.IsAbandoned = true;
             }
 
             _timerDue = long.MaxValue;

@@ -13,11 +13,11 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
     /// <exception cref="PeerRefusedException">One side refused the other.</exception>
     /// <exception cref="IOException">The address is unreachable, or a step timed out.</exception>
     /// <exception cref="OperationCanceledException">The token was cancelled, or the network is stopping.</exception>
-    public ValueTask<ShakenConnection> DialAsync(
+    public ValueTask<EstablishedConnection> DialAsync(
         EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, CancellationToken cancellationToken) =>
         ConnectAsync(endPoint, expectedNodeId, purpose, provesSecret: options.Secret is not null, cancellationToken);
 
-    private async ValueTask<ShakenConnection> ConnectAsync(
+    private async ValueTask<EstablishedConnection> ConnectAsync(
         EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, bool provesSecret, CancellationToken cancellationToken)
     {
         using CancellationTokenSource time = new(options.ConnectTimeout, options.TimeProvider);
@@ -33,7 +33,7 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
                 await Handshake.ProveAsync(connection, local, limit.Token).ConfigureAwait(false);
             HandshakeOutcome outcome = await Handshake.DialAsync(connection, local, expectedNodeId, limit.Token).ConfigureAwait(false);
             HandshakeHello remote = WildcardAddress.Replace(outcome.Remote, endPoint, isDialled: true);
-            return new ShakenConnection(connection, outcome with { Remote = remote });
+            return new EstablishedConnection(connection, outcome with { Remote = remote });
         }
         catch (PeerRefusedException error) when (provesSecret && options.Secret!.IsOptional && error.Code == RefusalCode.NotTrusted)
         {
@@ -52,7 +52,7 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
     /// <summary>
     /// Sets up an accepted connection, with the same errors as <see cref="DialAsync"/>. Closes the connection on failure.
     /// </summary>
-    public async ValueTask<ShakenConnection> AcceptAsync(ITransportConnection connection)
+    public async ValueTask<EstablishedConnection> AcceptAsync(ITransportConnection connection)
     {
         using CancellationTokenSource time = new(options.ConnectTimeout, options.TimeProvider);
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(time.Token, stopping);
@@ -62,7 +62,7 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
             HandshakeOutcome outcome = await Handshake.AcceptAsync(
                 connection, Side(options.LocalHello()), limit.Token).ConfigureAwait(false);
             HandshakeHello remote = WildcardAddress.Replace(outcome.Remote, connection.Remote, isDialled: false);
-            return new ShakenConnection(connection, outcome with { Remote = remote });
+            return new EstablishedConnection(connection, outcome with { Remote = remote });
         }
         catch (Exception error)
         {
@@ -129,4 +129,4 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
 }
 
 /// <summary>A connection that has completed its handshake, with the negotiated parameters.</summary>
-internal readonly record struct ShakenConnection(ITransportConnection Transport, HandshakeOutcome Outcome);
+internal readonly record struct EstablishedConnection(ITransportConnection Transport, HandshakeOutcome Outcome);

@@ -163,7 +163,7 @@ internal sealed class PeerLink
         {
             try
             {
-                ShakenConnection opened = await _network.Dialer.DialAsync(
+                EstablishedConnection opened = await _network.Dialer.DialAsync(
                     EndPoint, NodeId, HandshakePurpose.Link, _stop.Token).ConfigureAwait(false);
                 failures = await KeepAsync(opened, failures).ConfigureAwait(false);
             }
@@ -183,7 +183,7 @@ internal sealed class PeerLink
     }
 
     /// <returns>The new count of consecutive failures. A connection that closed soon after opening counts as a failure.</returns>
-    private async Task<int> KeepAsync(ShakenConnection opened, int failures)
+    private async Task<int> KeepAsync(EstablishedConnection opened, int failures)
     {
         TimeProvider time = _network.Options.TimeProvider;
         long openedAt = time.GetTimestamp();

@@ -43,7 +43,7 @@ internal sealed partial class PeerNetwork
         try
         {
             // An unauthenticated client costs one handshake slot, a bounded read and a bounded time. Without a free slot it is dropped.
-            if (await ShakeAsync(accepted).ConfigureAwait(false) is not ShakenConnection opened)
+            if (await ShakeAsync(accepted).ConfigureAwait(false) is not EstablishedConnection opened)
                 return;
             if (opened.Outcome.Remote.Purpose == HandshakePurpose.Probe)
             {
@@ -95,7 +95,7 @@ internal sealed partial class PeerNetwork
     /// <summary>
     /// Runs the handshake of an accepted connection. Returns null, and closes the connection, if it fails, is refused or exceeds a limit.
     /// </summary>
-    private async ValueTask<ShakenConnection?> ShakeAsync(ITransportConnection accepted)
+    private async ValueTask<EstablishedConnection?> ShakeAsync(ITransportConnection accepted)
     {
         try
         {

@@ -158,7 +158,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         {
             if (Refusal(payload, timeout) is Exception refusal)
                 throw refusal;
-            ShakenConnection opened = await DialOnceAsync(endPoint, HandshakePurpose.Call, timeout,
+            EstablishedConnection opened = await DialOnceAsync(endPoint, HandshakePurpose.Call, timeout,
                 cancellationToken).ConfigureAwait(false);
             connection = Adopt(opened, LinkDirection.Outgoing, new PeerCounters());
         }
@@ -187,7 +187,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         _activity.Enter();
         try
         {
-            ShakenConnection opened = await DialOnceAsync(endPoint, HandshakePurpose.Probe, timeout,
+            EstablishedConnection opened = await DialOnceAsync(endPoint, HandshakePurpose.Probe, timeout,
                 cancellationToken).ConfigureAwait(false);
             await opened.Transport.DisposeAsync().ConfigureAwait(false);
             return opened.Outcome.Remote;
@@ -227,7 +227,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
     internal bool IsStopping => Volatile.Read(ref _isStopping);
 
     /// <summary>Starts a connection after its handshake. The caller must pass it to <see cref="Forget"/> when it has ended.</summary>
-    internal PeerConnection Adopt(ShakenConnection opened, LinkDirection direction, PeerCounters counters)
+    internal PeerConnection Adopt(EstablishedConnection opened, LinkDirection direction, PeerCounters counters)
     {
         HandshakeHello remote = opened.Outcome.Remote;
         Func<PeerLink?>? ownLink = direction == LinkDirection.Incoming && remote.Purpose == HandshakePurpose.Link
@@ -284,14 +284,14 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         return new LimitExceededException(nameof(PeerNetworkOptions.MessageBytesMax), limit, payload.Length, message);
     }
 
-    private async ValueTask<ShakenConnection> DialOnceAsync(
+    private async ValueTask<EstablishedConnection> DialOnceAsync(
         EndPoint endPoint, HandshakePurpose purpose, TimeSpan timeout, CancellationToken cancellationToken)
     {
         using CancellationTokenSource time = new(timeout < s_timeoutMax ? timeout : s_timeoutMax, Options.TimeProvider);
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(time.Token, cancellationToken);
         try
         {
-            ShakenConnection opened = await Dialer.DialAsync(endPoint, expectedNodeId: "", purpose, limit.Token).ConfigureAwait(false);
+            EstablishedConnection opened = await Dialer.DialAsync(endPoint, expectedNodeId: "", purpose, limit.Token).ConfigureAwait(false);
             ForgetFailure(endPoint);
             return opened;
         }

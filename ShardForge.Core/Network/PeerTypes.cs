@@ -94,7 +94,7 @@ internal sealed class PeerUnavailableException(PeerFailure failure, bool mayHave
     public PeerFailure Failure { get; } = failure;
 
     /// <summary>False if the peer's handler has not seen the request and never will. True if the outcome is unknown.</summary>
-    public bool MayHaveLeft { get; } = mayHaveLeft;
+    public bool MayHaveBeenSent { get; } = mayHaveLeft;
 }
 
 /// <summary>One side refused the connection. The properties say which side and why.</summary>

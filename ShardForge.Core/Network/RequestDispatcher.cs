@@ -122,7 +122,7 @@ internal sealed class RequestDispatcher(
     /// For an incoming connection, this node's outgoing connection to the same run of the peer, or null. A reply sent to an earlier run
     /// would be lost.
     /// </summary>
-    public PeerConnection? OwnWay =>
+    public PeerConnection? OutgoingConnection =>
         ownLink?.Invoke()?.Connection is { } own && own.Remote.Run == connection.Remote.Run
             && own.Remote.InstanceId == connection.Remote.InstanceId ? own : null;
 
@@ -130,7 +130,7 @@ internal sealed class RequestDispatcher(
     public void FlushAnswers()
     {
         connection.Flush();
-        OwnWay?.Flush();
+        OutgoingConnection?.Flush();
     }
 
     private void Answer(in FrameHeader request, ReplyStatus status, PeerBuffer? payload)
@@ -142,7 +142,7 @@ internal sealed class RequestDispatcher(
         }
 
         OutgoingMessage reply = new(FrameKind.Reply, request.Priority, (ushort)status, request.Correlation, payload);
-        if ((request.Flags & FrameFlags.AnswerByOwnLink) == FrameFlags.None || OwnWay?.TryAdd(reply) != true)
+        if ((request.Flags & FrameFlags.AnswerByOwnLink) == FrameFlags.None || OutgoingConnection?.TryAdd(reply) != true)
             Answer(reply);
     }
 

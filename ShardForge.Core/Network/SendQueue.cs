@@ -108,7 +108,7 @@ internal sealed class SendQueue(int frameBytesMax, long bytesMax, int countMax)
         Bytes -= bytes;
         Count--;
         frame = new OutgoingFrame(message, FrameFlags.Whole, 0, bytes);
-        if (message.Call is { IsGivenUp: true })
+        if (message.Call is { IsAbandoned: true })
         {
             message.Payload?.Dispose();
             return false;
@@ -122,7 +122,7 @@ internal sealed class SendQueue(int frameBytesMax, long bytesMax, int countMax)
     {
         OutgoingMessage message = lane.Large.Peek();
         int offset = lane.SentOfLarge, waitingBytes = message.Payload!.Length - offset;
-        if (message.Call is { IsGivenUp: true })
+        if (message.Call is { IsAbandoned: true })
         {
             frame = new OutgoingFrame(message, FrameFlags.Last | FrameFlags.Abandoned, offset, 0);
             Finish(lane, waitingBytes);

@@ -9,14 +9,17 @@ using ShardForge.Backup.Archive;
 using ShardForge.Backup.Produce;
 using ShardForge.Backup.Restore;
 using ShardForge.Common;
-using ShardForge.Consensus;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
 using ShardForge.Network;
 using ShardForge.Replication;
-using ShardForge.Routing;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using ShardForge.Sql.Session;
 using ShardForge.Storage;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
+using ShardForge.Transactions.History;
 
 namespace ShardForge.Node;
 

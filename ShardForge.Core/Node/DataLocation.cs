@@ -1,6 +1,6 @@
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
-using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 
 namespace ShardForge.Node;
 

@@ -1,6 +1,6 @@
 using ShardForge.Metadata;
 using ShardForge.Metadata.Settings;
-using ShardForge.Transactions;
+using ShardForge.Transactions.History;
 
 namespace ShardForge.Node;
 
@@ -25,7 +25,7 @@ internal sealed class LiveSettings(ShardForgeConfig config)
     public long? MoveBytesPerSecond => _values.MoveBytesPerSecond;
 
     /// <summary>Applies the settings of a cluster state. States may arrive out of order; older ones are ignored.</summary>
-    public void Take(ClusterState state)
+    public void Apply(ClusterState state)
     {
         SettingTable table = state.ChangedSettings;
         lock (_gate)

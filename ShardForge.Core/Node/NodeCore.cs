@@ -3,8 +3,11 @@ using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Common;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Messages;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Members;
+using ShardForge.Metadata.Messages;
 using ShardForge.Network;
 using ShardForge.Storage;
 
@@ -130,7 +133,7 @@ internal sealed class NodeCore
             Logger = Loggers.CreateLogger("ShardForge.Consensus"),
         });
         Live.Changed += () => Raft.Transfers.SetRate(Live.MoveBytesPerSecond);
-        TakeElectionSlack();
+        ReloadElectionSlack();
         _metadataLink = new PeerMetadataLink(Network);
         Metadata = await MetadataService.StartAsync(new MetadataOptions
         {
@@ -157,9 +160,9 @@ internal sealed class NodeCore
             TimeProvider = Config.TimeProvider,
             Logger = Loggers.CreateLogger("ShardForge.Metadata"),
         }, cancellationToken).ConfigureAwait(false);
-        Metadata.StateChanged += Live.Take;
+        Metadata.StateChanged += Live.Apply;
         if (Metadata.Current is { } known)
-            Live.Take(known);
+            Live.Apply(known);
     }
 
     /// <summary>Starts accepting and dialling peers.</summary>
@@ -202,7 +205,7 @@ internal sealed class NodeCore
     };
 
     /// <summary>Reloads the extra election timeout that allows for slow links.</summary>
-    public void TakeElectionSlack() => Raft.Slack = _environment.ElectionSlack?.Invoke() ?? TimeSpan.Zero;
+    public void ReloadElectionSlack() => Raft.Slack = _environment.ElectionSlack?.Invoke() ?? TimeSpan.Zero;
 
     /// <summary>Called when an engine finds the disk full. Releases the disk reserve, so that deletes can continue.</summary>
     public void OnDiskFull() => Directory.Reserve?.ReportFull();

@@ -29,7 +29,7 @@ internal sealed record NodeEnvironment
 
     /// <summary>
     /// Extra time added to election and response timeouts when the links are known to be slow; see
-    /// <see cref="NodeRuntime.TakeElectionSlack"/>.
+    /// <see cref="NodeRuntime.ReloadElectionSlack"/>.
     /// </summary>
     public Func<TimeSpan>? ElectionSlack { get; init; }
 

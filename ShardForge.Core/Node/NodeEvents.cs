@@ -1,6 +1,6 @@
 using System.Net;
 using Microsoft.Extensions.Logging;
-using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
 
 namespace ShardForge.Node;
 

@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using ShardForge.Common;
-using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Node;
 

@@ -10,6 +10,8 @@ using ShardForge.Routing;
 using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Session;
 using ShardForge.Transactions;
+using ShardForge.Transactions.History;
+using ShardForge.Transactions.Retries;
 
 namespace ShardForge.Node;
 
@@ -24,9 +26,9 @@ namespace ShardForge.Node;
 /// </code>
 /// <para>Shared services are in <see cref="NodeCore"/>. Local replicas are tracked by <see cref="ShardMaps"/>, <see cref="OpenReplicas"/>,
 /// <see cref="SplitChildren"/>, <see cref="ReplicaFaults"/>, <see cref="ReplicaFolders"/>. The background loops are
-/// <see cref="ReplicaHosting"/>, <see cref="LogRelease"/>, <see cref="QuietShards"/>, <see cref="ShardSizes"/>. Requested operations are
-/// <see cref="ShardSplits"/>, <see cref="NodeRemoval"/>, <see cref="LeadershipHandOver"/>. Status comes from <see cref="Readiness"/>,
-/// <see cref="StatusReport"/>. Administrators enter through <see cref="NodeAdministration"/>.</para>
+/// <see cref="ReplicaHosting"/>, <see cref="LogRelease"/>, <see cref="IdleShardMaintenance"/>, <see cref="AutoSplitter"/>. Requested
+/// operations are <see cref="ShardSplits"/>, <see cref="NodeRemoval"/>, <see cref="LeadershipTransferOnStop"/>. Status comes from
+/// <see cref="Readiness"/>, <see cref="StatusReport"/>. Administrators enter through <see cref="NodeAdministration"/>.</para>
 /// <para>Whatever was started is stopped in reverse order, also when a later step of the opening fails.</para>
 /// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "Closed in order by StopAsync, with all that it wires.")]
@@ -43,13 +45,13 @@ internal sealed class NodeRuntime
     private readonly OpenReplicas _replicas;
     private readonly ReplicaFaults _faults;
     private readonly LogRelease _release;
-    private readonly QuietShards _quiet;
+    private readonly IdleShardMaintenance _quiet;
     private readonly ReplicaHosting _hosting;
     private readonly BringUp _bringUp;
     private readonly OpenSnapshots _snapshots;
     private readonly SnapshotWatch _snapshotWatch;
     private readonly CallGates _gates = new();
-    private readonly PoolWatch _pool;
+    private readonly ThreadPoolMonitor _pool;
     private readonly Lock _stopGate = new();
 
     private ShardSplits _splits = null!;
@@ -62,7 +64,7 @@ internal sealed class NodeRuntime
     private NodeRuntime(ShardForgeConfig config, NodeEnvironment environment)
     {
         _core = new NodeCore(config, environment);
-        _pool = PoolWatch.Start(threads => _core.Logger.LogPoolStarved(config.NodeId, threads));
+        _pool = ThreadPoolMonitor.Start(threads => _core.Logger.LogPoolStarved(config.NodeId, threads));
         _snapshots = new OpenSnapshots(config.TimeProvider);
         _snapshotWatch = new SnapshotWatch(_snapshots, config.NodeId, _core.Loggers.CreateLogger("ShardForge.Transactions"));
 
@@ -74,7 +76,7 @@ internal sealed class NodeRuntime
         _replicas = new OpenReplicas(_core, _maps, settings, _children);
         _faults = new ReplicaFaults(_core, _replicas);
         _release = new LogRelease(_core, _replicas);
-        _quiet = new QuietShards(_core, _replicas, _release);
+        _quiet = new IdleShardMaintenance(_core, _replicas, _release);
         _hosting = new ReplicaHosting(_core, _replicas, _children, _faults, folders, _release, signal);
         _bringUp = new BringUp(_core, _maps, _replicas, folders, StartLoops);
     }
@@ -120,7 +122,7 @@ internal sealed class NodeRuntime
     /// <summary>The failure that stopped the node's write-ahead log, or null if the log works.</summary>
     public Exception? LogFailure => _core.Directory.Log.Failure;
 
-    public QuietShards QuietShards => _quiet;
+    public IdleShardMaintenance IdleShardMaintenance => _quiet;
 
     /// <summary>Counters for benchmarks: the fsyncs of the log, and the entries applied by the shard leaders on this node.</summary>
     public (long Flushes, long Entries) Work
@@ -219,7 +221,7 @@ internal sealed class NodeRuntime
             StartBackground = () => StartDeadline(CancellationToken.None),
             IsLocal = _replicas.IsLedHere,
             Local = new LocalReads(Router.Maps, _replicas.FindShard),
-            FindLoneReplica = _replicas.FindShard,
+            FindLocalReplica = _replicas.FindShard,
             Features = new ClusterFeatures(() => metadata.KnownFeatureLevel, () => metadata.State.FeatureLevel,
                 _core.RaiseFeatureLevelAsync),
             Holds = new HoldList(Config.NodeId, () => metadata.State, metadata.ProposeAsync, metadata.WaitForAsync),
@@ -234,7 +236,7 @@ internal sealed class NodeRuntime
         };
         Router.Locks = Transactions.Resolver;
         Settings = new SettingRequests(_core, Transactions);
-        NearestReads nearest = new(Router, new NearestReadSettings
+        BoundedStalenessReads nearest = new(Router, new NearestReadSettings
         {
             Replicas = _replicas,
             Timestamps = metadata.Timestamps,
@@ -270,13 +272,13 @@ internal sealed class NodeRuntime
             _core.Loggers.CreateLogger("ShardForge.Transactions"));
         Task loops = Task.WhenAll(
             _core.Tasks.Watch(LogRelease.TaskName, _release.RunAsync()),
-            _core.Tasks.Watch(QuietShards.TaskName, _quiet.RunAsync(historyWindow)),
+            _core.Tasks.Watch(IdleShardMaintenance.TaskName, _quiet.RunAsync(historyWindow)),
             _core.Tasks.Watch("upkeep of transactions", transactions.RunAsync(_core.Stopping)),
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
-            new OwnLabels(_core).RunAsync(),
+            new NodeLabelPublisher(_core).RunAsync(),
             _core.Tasks.Watch("upkeep of leases", Sql.SweepLeasesAsync()),
             _core.Tasks.Watch("upkeep of tables", Sql.SchemaChanges.RunAsync(Sql, _core.Loggers.CreateLogger("ShardForge.Sql"))),
-            _core.Tasks.Watch(ShardSizes.TaskName, new ShardSizes(_core, _replicas).RunAsync()),
+            _core.Tasks.Watch(AutoSplitter.TaskName, new AutoSplitter(_core, _replicas).RunAsync()),
             _core.Tasks.Watch("age of snapshots", _snapshotWatch.RunAsync(_core.Stopping)));
         _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync);
         return loops;
@@ -334,10 +336,10 @@ internal sealed class NodeRuntime
         new NodeRemoval(_core).RunAsync(nodeId, cancellationToken);
 
     /// <summary>Reloads the extra election timeout that allows for slow links.</summary>
-    public void TakeElectionSlack() => _core.TakeElectionSlack();
+    public void ReloadElectionSlack() => _core.ReloadElectionSlack();
 
     /// <summary>Transfers every leadership that another node can take, within a time limit.</summary>
-    public Task HandOverAsync() => new LeadershipHandOver(_core).RunAsync();
+    public Task TransferLeadershipAsync() => new LeadershipTransferOnStop(_core).RunAsync();
 
     // ---- stop
 
@@ -378,7 +380,7 @@ internal sealed class NodeRuntime
             await Transactions.Background.DrainAsync(limit.Token).ConfigureAwait(false);
             using CancellationTokenSource leaseLimit = new(s_drainLimit);
             await Sql.Leases.GiveUpAsync(leaseLimit.Token).ConfigureAwait(false);
-            await HandOverAsync().ConfigureAwait(false);
+            await TransferLeadershipAsync().ConfigureAwait(false);
             using CancellationTokenSource sequenceLimit = new(s_drainLimit);
             await Sql.Sequences.Server.GiveBackAsync(sequenceLimit.Token).ConfigureAwait(false);
         }

@@ -1,9 +1,10 @@
 using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
+using ShardForge.Metadata.History;
 using ShardForge.Replication;
 using ShardForge.Storage;
-using ShardForge.Transactions;
+using ShardForge.Transactions.History;
 
 namespace ShardForge.Node;
 

@@ -1,10 +1,14 @@
 using System.Collections.Concurrent;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Apply;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Group;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
-using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Node;
 

@@ -4,7 +4,7 @@ using System.Net;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Network;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 
 namespace ShardForge.Node;

@@ -4,13 +4,13 @@ using ShardForge.Common;
 namespace ShardForge.Node;
 
 /// <summary>Tracks which replicas of this node, or its write-ahead log, have stopped with a fault, and when each may be reopened.</summary>
-/// <remarks><see cref="StoppedReplicas"/> decides the timing; this class supplies the clock and finds the faults. Thread-safe.</remarks>
+/// <remarks><see cref="ReopenSchedule"/> decides the timing; this class supplies the clock and finds the faults. Thread-safe.</remarks>
 internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
 {
     /// <summary>The node's log is tracked like a replica, under a shard id that cannot exist.</summary>
     private static readonly ShardId s_logOfAll = new(-1);
 
-    private readonly StoppedReplicas _stopped = new();
+    private readonly ReopenSchedule _stopped = new();
 
     private static TimeSpan Now => Stopwatch.GetElapsedTime(0);
 
@@ -21,7 +21,7 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
     /// <param name="mayOpen">False to keep the replica closed even after a transient fault.</param>
     public void Note(ShardId shard, ReplicaId replica, Exception fault, bool mayOpen = true)
     {
-        StoppedReplicas.Stop stop = _stopped.Note(shard, replica, fault, Now, mayOpen);
+        ReopenSchedule.Stop stop = _stopped.Note(shard, replica, fault, Now, mayOpen);
         core.Logger.LogFault(core.NodeId, NameOf(shard), stop.Describe(Now), fault);
     }
 
@@ -77,7 +77,7 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
     {
         if (_stopped.Find(shard) is { } stop)
             return stop.IsFinal ? stop.Fault : null;
-        return FaultOf(shard) is { } fault && Faults.IsFinal(fault) ? fault : null;
+        return FaultOf(shard) is { } fault && Faults.IsFatal(fault) ? fault : null;
     }
 
     private static string NameOf(ShardId shard) => shard == s_logOfAll ? "the node log" : $"the replica of shard {shard}";

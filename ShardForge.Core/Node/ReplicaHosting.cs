@@ -2,6 +2,7 @@ using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Replication;
 
 namespace ShardForge.Node;
@@ -98,7 +99,7 @@ internal sealed class ReplicaHosting(
     /// </summary>
     private async Task ReopenLogAsync(Exception failure)
     {
-        if (Faults.IsFinal(failure))
+        if (Faults.IsFatal(failure))
             return;
         if (!faults.IsLogNoted)
             faults.NoteLog(failure);

@@ -1,5 +1,7 @@
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Replication;
+using ShardForge.Replication.Splits;
 
 namespace ShardForge.Node;
 

@@ -1,10 +1,11 @@
 using System.Buffers;
 using ShardForge.Metadata;
 using ShardForge.Network;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Session;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Node;
 

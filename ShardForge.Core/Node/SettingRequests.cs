@@ -1,5 +1,6 @@
 using ShardForge.Common;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
 using ShardForge.Metadata.Settings;
 using ShardForge.Transactions;
 

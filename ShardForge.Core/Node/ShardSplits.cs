@@ -1,7 +1,9 @@
 using System.Diagnostics;
 using ShardForge.Common;
 using ShardForge.Metadata;
-using ShardForge.Replication;
+using ShardForge.Metadata.Group;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Splits;
 using ShardForge.Routing;
 using ShardForge.Transactions;
 

@@ -1,7 +1,10 @@
 using System.Collections.Concurrent;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Replication;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Splits;
 
 namespace ShardForge.Node;
 

@@ -2,9 +2,12 @@ using System.Diagnostics;
 using System.Net;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
+using ShardForge.Metadata.History;
+using ShardForge.Metadata.Members;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Network;
 using ShardForge.Routing;
-using ShardForge.Transactions;
+using ShardForge.Transactions.History;
 
 namespace ShardForge.Node;
 
@@ -134,7 +137,7 @@ internal sealed class StatusReport(
             shards[i] = StatusOf(state.Shards[i].Shard, state.Shards[i].Slots, state.Shards[i].Group, problems, ref isUnhealthy);
 
         TimeSpan clockOffset = core.Metadata.ClockOffset;
-        if (ClockOffsetException.IsOff(clockOffset))
+        if (ClockOffsetException.IsExcessive(clockOffset))
         {
             isDegraded = true;
             problems.Add(ClockOffsetException.Describe(clockOffset, core.NodeId));

@@ -1,5 +1,6 @@
 using ShardForge.Common;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Storage;
 
 namespace ShardForge.Node;

@@ -27,7 +27,7 @@ public sealed class ClockOffsetException : ShardForgeException
     public TimeSpan Offset { get; }
 
     /// <summary>Whether the offset is larger than healthy clocks would show.</summary>
-    internal static bool IsOff(TimeSpan offset) => offset.Duration() > s_offsetMax;
+    internal static bool IsExcessive(TimeSpan offset) => offset.Duration() > s_offsetMax;
 
     internal static string Describe(TimeSpan offset, string nodeId)
     {

@@ -45,7 +45,7 @@ public sealed record WriteOptions
     public TimeSpan? TimeToLive { get; init; }
 
     /// <summary>Validates a TTL and converts it to milliseconds, or returns 0 if there is none.</summary>
-    internal static long LifeOf(TimeSpan? timeToLive)
+    internal static long ToTtlMilliseconds(TimeSpan? timeToLive)
     {
         if (timeToLive is not { } life)
             return 0;

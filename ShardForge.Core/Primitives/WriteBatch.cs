@@ -27,7 +27,7 @@ public sealed class WriteBatch
     /// <exception cref="ArgumentOutOfRangeException">The TTL is not above zero, or is above 36,500 days. Nothing was added.</exception>
     public WriteBatch Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, TimeSpan timeToLive)
     {
-        _operations.Add((key.ToArray(), value.ToArray(), WriteOptions.LifeOf(timeToLive)));
+        _operations.Add((key.ToArray(), value.ToArray(), WriteOptions.ToTtlMilliseconds(timeToLive)));
         return this;
     }
 

@@ -1,5 +1,8 @@
 using Microsoft.Extensions.Logging;
 using ShardForge.Consensus;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Replication;
 
@@ -129,11 +132,11 @@ internal sealed class ReplicaCore
     }
 
     /// <summary>Records a split's outcome. If it is certainly not in the log, the leader serves the whole range again.</summary>
-    public void EndSplitLocked(SplitCommand split, CommandFate fate)
+    public void EndSplitLocked(SplitCommand split, CommandOutcome fate)
     {
         if (_split == split)
             _split = null;
-        if (fate == CommandFate.NotWritten && _leader == split.Leader)
+        if (fate == CommandOutcome.NotWritten && _leader == split.Leader)
             _shape = _appliedShape;
     }
 }

@@ -1,5 +1,8 @@
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Common;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Replication;
 
@@ -136,7 +139,7 @@ internal abstract class ReplicaPart(ReplicaCore core)
 
     protected bool TryEnterEngine([NotNullWhen(true)] out EngineHandle? engine)
     {
-        PoolWatch.NoteRead();
+        ThreadPoolMonitor.NoteRead();
         return Core.Engine.TryEnter(out engine);
     }
 

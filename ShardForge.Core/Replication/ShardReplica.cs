@@ -1,8 +1,13 @@
 using ShardForge.Consensus;
 using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
 using ShardForge.Replication.Feed;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 using ShardForge.Replication.RowLocks;
+using ShardForge.Replication.Splits;
 using ShardForge.Replication.Upkeep;
 using ShardForge.Replication.Writes;
 using ShardForge.Storage;
@@ -20,12 +25,12 @@ namespace ShardForge.Replication;
 /// Leadership       when this replica may serve                         LeaderState   what it keeps in memory while it leads
 /// ShardWrites      registration, latches, timestamp and response       LockWaits     retries a request that met a lock
 /// WriteEvaluation  checks a write and computes its result              WriteConflicts, CommitSteps (cross-shard commits)
-/// Proposals        batches writes into entries for IRaftGroup          LockEnds      defers lock resolutions to share an entry
-/// JointParts       this shard's part of a one-phase commit
+/// Proposals        batches writes into entries for IRaftGroup          DeferredResolutions      defers lock resolutions to share an entry
+/// OnePhaseParticipant       this shard's part of a one-phase commit
 /// ApplyLoop        applies committed entries and wakes the waiters     EngineStall   waits out a full disk
 /// ReplicaSplits, ReplicaSnapshots                                      split or copy the whole state
 ///
-/// reads            PointReads, ScanReads, ReadValidator (serializable transactions), ClosedReads (follower reads)
+/// reads            PointReads, ScanReads, ReadValidator (serializable transactions), FollowerReads (follower reads)
 /// change feed      ShardFeed
 /// upkeep           background removal of old versions, expired values, and the leftovers of splits and transactions
 /// </code>
@@ -45,12 +50,12 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     private readonly Leadership _leadership;
     private readonly ShardWrites _writes;
-    private readonly LockEnds _lockEnds;
+    private readonly DeferredResolutions _lockEnds;
     private readonly LockWaits _lockWaits;
     private readonly PessimisticLocks _pessimisticLocks;
     private readonly RowLockService _rowLocks;
     private readonly LockDrain _lockDrain;
-    private readonly TransactionQuestions _questions;
+    private readonly TransactionRequestHandler _questions;
     private readonly Proposals _proposals;
     private readonly ApplyLoop _apply;
     private readonly ReplicaSplits _splits;
@@ -59,7 +64,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     private readonly PointReads _pointReads;
     private readonly ScanReads _scanReads;
     private readonly ReadValidator _validator;
-    private readonly ClosedReads _closedReads;
+    private readonly FollowerReads _closedReads;
     private readonly ShardFeed _feed;
 
     private readonly HistoryLimitRaise _history;
@@ -67,7 +72,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     private readonly VacancySurveyor _surveyor;
     private readonly ExpiredDeletes _expired;
     private readonly OperationSweep _operations;
-    private readonly SplitRemains _splitRemains;
+    private readonly SplitCleanup _splitRemains;
     private readonly SplitPointSearch _splitPoint;
     private bool _disposed;
 
@@ -85,28 +90,28 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _pointReads = new PointReads(_core, _locks, hints);
         _scanReads = new ScanReads(_core, _locks, hints, _vacant, _surveyor);
         _validator = new ReadValidator(_core, _locks, hints, _vacant, _changes);
-        _closedReads = new ClosedReads(_core, _pointReads, _scanReads);
+        _closedReads = new FollowerReads(_core, _pointReads, _scanReads);
         _feed = new ShardFeed(_core, _locks, _changes);
 
         _proposals = new Proposals(_core, _changes);
         _leadership = new Leadership(_core, _proposals, _changes);
-        _lockEnds = new LockEnds(_core, _locks, hints, _proposals);
+        _lockEnds = new DeferredResolutions(_core, _locks, hints, _proposals);
         WriteConflicts conflicts = new(_core, _locks, hints);
         CommitSteps steps = new(_core, _locks, _ended, conflicts);
         WriteEvaluation evaluation = new(_core, _locks, _ended, conflicts, steps, _validator);
         _writes = new ShardWrites(_core, _locks, evaluation, _lockEnds, _proposals, stall);
-        Joint = new JointParts(_core, _writes, evaluation, conflicts, _proposals);
+        Joint = new OnePhaseParticipant(_core, _writes, evaluation, conflicts, _proposals);
         _pessimisticLocks = new PessimisticLocks(_core, _pointReads);
         _rowLocks = new RowLockService(_core, _pointReads);
         _lockDrain = new LockDrain(_core);
         _lockWaits = new LockWaits(_core, _locks, hints, _lockEnds, _pessimisticLocks, ExecuteOnceAsync);
         _history = new HistoryLimitRaise(_core, _locks, _proposals);
-        _questions = new TransactionQuestions(_core, _locks, hints, _closedReads, _history);
+        _questions = new TransactionRequestHandler(_core, _locks, hints, _closedReads, _history);
 
         _splits = new ReplicaSplits(this, _core, _proposals, _changes, stall);
         _expired = new ExpiredDeletes(_core, expired, ExecuteAsync);
         _apply = new ApplyLoop(_core, _locks, hints, _ended, _changes, _surveyor, _expired, _splits, stall, _proposals, _leadership);
-        _splitRemains = new SplitRemains(_core);
+        _splitRemains = new SplitCleanup(_core);
         _snapshots = new ReplicaSnapshots(_core, _locks, _ended, _changes, _vacant, _expired, _splitRemains, _splits, _proposals);
         _versions = new VersionCollector(_core);
         _operations = new OperationSweep(_core, _proposals);
@@ -122,7 +127,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public bool IsServing => _core.IsServing;
 
     /// <summary>This shard's steps of one-phase commits.</summary>
-    public JointParts Joint { get; }
+    public OnePhaseParticipant Joint { get; }
 
     /// <summary>The number of writes that wait for latches or replication at this leader.</summary>
     public int WritesUnderWay => _core.Leader?.RegisteredCount ?? 0;
@@ -145,7 +150,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     internal ShardReplicaOptions Options => _core.Options;
 
     /// <summary>The current generation's engine.</summary>
-    internal IStorageEngine Engine => _core.Engine.Present;
+    internal IStorageEngine Engine => _core.Engine.Current;
 
     /// <summary>Opens the current generation, deletes the others, and loads the applied state.</summary>
     /// <exception cref="InvalidDataException">The engine's content is not valid replica data.</exception>

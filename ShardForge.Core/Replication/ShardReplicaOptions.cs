@@ -1,6 +1,8 @@
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Common;
+using ShardForge.Replication.RowLocks;
+using ShardForge.Replication.Splits;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication;
@@ -57,7 +59,7 @@ internal sealed record ShardReplicaOptions
     public TimeSpan RowLockLife { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>Collects from all nodes the row locks that they hold in some slots (R60). If null, no locks are recovered.</summary>
-    public Func<SlotRange, Task<IReadOnlyList<RowLocks.ReportedRowLock>>>? FindRowLocks { get; init; }
+    public Func<SlotRange, Task<IReadOnlyList<ReportedRowLock>>>? FindRowLocks { get; init; }
 
     /// <summary>
     /// How long a request that meets a prewrite lock waits at the leader before its sender is told to ask the lock's primary.

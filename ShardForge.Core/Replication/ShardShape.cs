@@ -2,6 +2,7 @@ using System.Buffers;
 using System.Buffers.Binary;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Feed;
+using ShardForge.Replication.Splits;
 
 namespace ShardForge.Replication;
 

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 
 namespace ShardForge.Routing;
@@ -88,7 +89,7 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
                     readers.Add(reader);
             }
 
-            hasMore = Merge(new ReaderOrder(readers, range.Keys, reverse), range, page, bytesMax);
+            hasMore = Merge(new RangeReaderHeap(readers, range.Keys, reverse), range, page, bytesMax);
             return true;
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
@@ -118,7 +119,7 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
     }
 
     /// <returns>Whether more entries may follow.</returns>
-    private static bool Merge(ReaderOrder order, PlacedRange range, IScanResult page, long bytesLeft)
+    private static bool Merge(RangeReaderHeap order, PlacedRange range, IScanResult page, long bytesLeft)
     {
         for (; order.First is { } first; order.MoveNext())
         {

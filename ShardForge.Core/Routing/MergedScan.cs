@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using ShardForge.Common;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Routing;
 
@@ -102,7 +102,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
     }
 
     /// <summary>Returns the part of a range that remains after a scan has returned a key.</summary>
-    public static KeyRange Behind(KeyRange range, byte[] key, bool reverse) =>
+    public static KeyRange RangeAfter(KeyRange range, byte[] key, bool reverse) =>
         reverse ? KeyRange.Between(range.Start, key) : range.BeginningAt((byte[])[.. key, 0]);
 
     private void Enqueue(PriorityQueue<ShardCursor, byte[]> order, List<ShardCursor> cursors)
@@ -225,7 +225,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
             _at = 0;
             _hasMore = response.HasMore;
             if (_page.Count > 0)
-                _rest = Behind(_rest, _page[^1].Key, reader.Reverse);
+                _rest = RangeAfter(_rest, _page[^1].Key, reader.Reverse);
             PassUnwanted();
             return null;
         }
@@ -233,7 +233,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
         // Switches to another thread first, because a local replica would do the work synchronously on the caller's thread.
         private async Task<ShardResponse> AskAheadAsync()
         {
-            await PoolTurn.Wait();
+            await ThreadPoolYield.Wait();
             using Deadline own = reader.Settings.StartDeadline(reader.Ending);
             return await AskAsync(own).ConfigureAwait(false);
         }

@@ -1,5 +1,5 @@
 using ShardForge.Network;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Routing;
 
@@ -21,7 +21,7 @@ internal sealed class PeerShardLink(IPeerNetwork network, Func<Timestamp> lastKn
         }
         catch (PeerUnavailableException error)
         {
-            throw new ShardLinkException(error.Message, error.MayHaveLeft, error);
+            throw new ShardLinkException(error.Message, error.MayHaveBeenSent, error);
         }
         catch (InvalidDataException error)
         {

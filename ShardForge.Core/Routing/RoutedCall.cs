@@ -1,5 +1,5 @@
 using ShardForge.Mvcc;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Routing;
 
@@ -88,7 +88,7 @@ internal sealed class RoutedCall
     public bool IsInDoubt { get; private set; }
 
     /// <summary>Why the last attempt failed, for error messages, or null if none has failed.</summary>
-    public string? LastWords { get; private set; }
+    public string? LastFailure { get; private set; }
 
     public bool WasAsked(string node) => _askedThisRound?.Contains(node) == true;
 
@@ -189,7 +189,7 @@ internal sealed class RoutedCall
                 return CallState.LockMet;
             case ShardStatus.PessimisticallyLocked when isWrite:
                 // Retry at once: the write has already waited in the key's lock queue, and keeps its position there.
-                LastWords = response.Message ?? response.Status.ToString();
+                LastFailure = response.Message ?? response.Status.ToString();
                 return CallState.Ready;
             case ShardStatus.WrongShard:
                 NoteRefusal(node, response);
@@ -233,6 +233,6 @@ internal sealed class RoutedCall
         Hint = null;
         _isBusy = false;
         (_askedThisRound ??= new(StringComparer.Ordinal)).Add(node);
-        LastWords = $"{node}: {reason}";
+        LastFailure = $"{node}: {reason}";
     }
 }

@@ -1,4 +1,4 @@
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Routing;
 

@@ -1,5 +1,5 @@
 using ShardForge.Common;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Routing;
 

@@ -1,6 +1,8 @@
 using System.Collections.Concurrent;
 using ShardForge.Common;
-using ShardForge.Replication;
+using ShardForge.Consensus;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Routing;
 
@@ -34,8 +36,8 @@ internal sealed partial class Router(RouterOptions options)
     /// <summary>Returns the node that leads a shard as far as this node knows, or null if the leader is unknown.</summary>
     public string? GetLeader(ShardId shard)
     {
-        Consensus.RaftStatus? local = _options.Replicas.Find(shard)?.Status;
-        if (local is { Role: Consensus.RaftRole.Leader })
+        RaftStatus? local = _options.Replicas.Find(shard)?.Status;
+        if (local is { Role: RaftRole.Leader })
             return _options.NodeId;
         if (local?.Leader is { } leader)
         {
@@ -199,7 +201,7 @@ internal sealed partial class Router(RouterOptions options)
         call.IsInDoubt && request is WriteRequest { IsRetry: false } write ? write with { IsRetry = true } : request);
 
     private ValueTask<DecidedTransaction?> ExamineLockAsync(ShardResponse response, bool resolve, Deadline deadline) =>
-        Locks is { } locks ? locks.MeetAsync(response.Lock!, response.LockedKey!, resolve, deadline) : new((DecidedTransaction?)null);
+        Locks is { } locks ? locks.CheckLockAsync(response.Lock!, response.LockedKey!, resolve, deadline) : new((DecidedTransaction?)null);
 
     private static TRequest ReadThrough<TRequest>(TRequest request, DecidedTransaction decided)
         where TRequest : ShardRequest =>

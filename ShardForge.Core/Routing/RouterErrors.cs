@@ -1,4 +1,4 @@
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Routing;
 
@@ -9,7 +9,7 @@ internal static class RouterErrors
 {
     public static ShardUnavailableException Unavailable(Router router, string nodeId, RoutedCall call, TimeSpan limit)
     {
-        string tried = call.LastWords is null ? "" : $" ({call.FailureCount} attempts; last: {call.LastWords})";
+        string tried = call.LastFailure is null ? "" : $" ({call.FailureCount} attempts; last: {call.LastFailure})";
         return new($"No leader answered node {nodeId} within {limit.TotalSeconds:0.###} s{tried}.{router.Problems} Nothing was written.");
     }
 
@@ -57,9 +57,9 @@ internal static class RouterErrors
         string why, ILockResolver? locks = null) =>
         new($"Write {request.Id} of {request.Writes.Length} key(s), the first {FirstKey(request)}, was sent to shard "
             + $"{route?.Shard.ToString() ?? "?"} on {target}: {why} "
-            + $"({call.FailureCount} attempts; last: {call.LastWords ?? "no answer"}). It may or may not have happened.")
+            + $"({call.FailureCount} attempts; last: {call.LastFailure ?? "no answer"}). It may or may not have happened.")
         {
-            Resolver = request.Step == WriteStep.Commit && locks is not null ? token => locks.FindOutAsync(request, token) : null,
+            Resolver = request.Step == WriteStep.Commit && locks is not null ? token => locks.FindOutcomeAsync(request, token) : null,
         };
 
     private static string FirstKey(WriteRequest request) =>

@@ -1,3 +1,5 @@
+using ShardForge.Replication.Protocol;
+
 namespace ShardForge.Routing;
 
 /// <summary>Maps slots to shards, and shards to the nodes of their replicas, as of one version of the metadata. Immutable.</summary>
@@ -107,5 +109,5 @@ internal interface IShardMapSource
 /// <summary>The shard replicas on this node.</summary>
 internal interface ILocalReplicas
 {
-    Replication.IShardReplica? Find(ShardId shard);
+    IShardReplica? Find(ShardId shard);
 }

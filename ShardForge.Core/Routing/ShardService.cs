@@ -2,7 +2,7 @@ using System.Buffers;
 using System.Buffers.Binary;
 using ShardForge.Common;
 using ShardForge.Network;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 
 namespace ShardForge.Routing;
@@ -16,7 +16,7 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
     TimeProvider timeProvider) : IPeerRequestHandler
 {
     /// <summary>Decodes a scan's pushdown program. Returns null if this build cannot run it.</summary>
-    public Func<byte[], CancellationToken, IScanProgram?> DecodeProgram { get; init; } = static (_, _) => null;
+    public Func<byte[], CancellationToken, IScanPushdown?> DecodeProgram { get; init; } = static (_, _) => null;
 
     public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {

@@ -82,7 +82,7 @@ internal static class EngineMarker
     /// <summary>Durably writes the marker into a directory that has none, such as a checkpoint.</summary>
     public static void Write(IFileSystem files, string directory, string engineName, uint formatVersion)
     {
-        StorageFiles.WriteWhole(files, Path.Combine(directory, FileName), file => file.Write(Encode(engineName, formatVersion), 0));
+        StorageFiles.WriteAtomically(files, Path.Combine(directory, FileName), file => file.Write(Encode(engineName, formatVersion), 0));
     }
 
     /// <returns>True if the directory has a valid marker; false if it is missing or its creation never finished.</returns>

@@ -146,7 +146,7 @@ public sealed record StorageScanOptions
     /// <summary>
     /// Keeps the blocks read by this scan out of the block cache, so that a one-time full scan does not evict hot blocks.
     /// </summary>
-    internal bool PassesCacheBy { get; init; }
+    internal bool BypassesCache { get; init; }
 }
 
 /// <summary>A cursor over a key range. The cursor starts before the first entry and does not see later writes. Not thread-safe.</summary>

@@ -24,7 +24,7 @@ public sealed class LsmTableWriter : IDisposable
 {
     private readonly IFileSystem _fileSystem;
     private readonly IFile _file;
-    private readonly TableWriter _writer;
+    private readonly SstWriter _writer;
     private readonly ExpiryClock? _expiry;
     private byte[] _stored = [];
     private bool _finished, _disposed;
@@ -53,7 +53,7 @@ public sealed class LsmTableWriter : IDisposable
         // The id seeds the block checksums, and cannot be mistaken for an engine's file number.
         ulong tableId = LsmFiles.ExternalTableId(XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(path)), chosen.TimeToLive is not null);
         _expiry = chosen.TimeToLive is { } timeToLive ? new ExpiryClock(timeProvider ?? TimeProvider.System, timeToLive) : null;
-        _writer = new TableWriter(_file, tableId, chosen, versionSuffixBytes, static _ => { });
+        _writer = new SstWriter(_file, tableId, chosen, versionSuffixBytes, static _ => { });
     }
 
     /// <summary>The number of entries added so far.</summary>

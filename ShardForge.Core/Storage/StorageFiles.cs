@@ -15,7 +15,7 @@ internal static class StorageFiles
     /// <param name="path">The final path. An existing file is replaced.</param>
     /// <param name="write">Writes the content.</param>
     /// <returns>The length of the file.</returns>
-    public static long WriteWhole(IFileSystem files, string path, Action<IFile> write)
+    public static long WriteAtomically(IFileSystem files, string path, Action<IFile> write)
     {
         string temporary = path + TemporarySuffix;
         long bytes;

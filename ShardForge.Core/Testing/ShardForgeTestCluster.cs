@@ -240,7 +240,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     private void TakeElectionSlack()
     {
         foreach (TestNode node in _nodes)
-            node.Cluster?.Node.TakeElectionSlack();
+            node.Cluster?.Node.ReloadElectionSlack();
     }
 
     private TestNode NewNode(int index, IPEndPoint address, IReadOnlyDictionary<string, EndPoint> members, IReadOnlyList<EndPoint> join)
@@ -360,7 +360,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     DiskReserveBytes = DiskReserveBytes,
                     SilenceAlarm = owner._options.ElectionTimeout * 5,
                 }, cancellationToken).ConfigureAwait(false);
-                _cluster.Node.TakeElectionSlack();      // the delay may have changed while the node was opening
+                _cluster.Node.ReloadElectionSlack();      // the delay may have changed while the node was opening
             }
             finally
             {

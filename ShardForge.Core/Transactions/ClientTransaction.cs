@@ -1,8 +1,12 @@
 using ShardForge.Common;
 using ShardForge.Metadata;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 using ShardForge.Routing;
+using ShardForge.Transactions.Commits;
+using ShardForge.Transactions.History;
+using ShardForge.Transactions.Locks;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Transactions;
 
@@ -127,7 +131,7 @@ internal sealed class ClientTransaction
     public IReadOnlyList<byte[]> KeysRead => _reads.OneByOne;
 
     /// <summary>Completes when a failed commit's locks have been cleaned up. A retry waits for this.</summary>
-    public Task Afterwards { get; private set; } = Task.CompletedTask;
+    public Task Cleanup { get; private set; } = Task.CompletedTask;
 
     /// <summary>A callback that runs before a user key is read while the snapshot can still move.</summary>
     public Func<CancellationToken, ValueTask>? BeforeFirstRead { get; set; }
@@ -155,7 +159,7 @@ internal sealed class ClientTransaction
             return local;
         using Deadline deadline = StartDeadline(cancellationToken);
         ShardResponse response;
-        CallGate? calls = null;
+        AdmissionGate? calls = null;
         try
         {
             calls = await EnterAsync(0, deadline).ConfigureAwait(false);
@@ -212,7 +216,7 @@ internal sealed class ClientTransaction
         _reads.HasRead = true;
         using Deadline deadline = StartDeadline(cancellationToken);
         byte[]?[] read;
-        CallGate? calls = null;
+        AdmissionGate? calls = null;
         try
         {
             calls = await EnterAsync(0, deadline).ConfigureAwait(false);
@@ -371,13 +375,13 @@ internal sealed class ClientTransaction
 
     /// <summary>Scans a range of the snapshot with pushdown. The results are not in key order.</summary>
     /// <returns>Null if the transaction has written in the range or is serializable. The caller must then use a normal scan.</returns>
-    public IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken)
+    public IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanPushdown program, CancellationToken cancellationToken)
     {
         CheckOpen();
         if (_options.Isolation == IsolationLevel.Serializable || _writes.Current.HasAny(range))
             return null;
         _reads.HasRead = true;
-        return new ComputedScan(_context.Router, new ScanSettings(StartDeadline, _context.Limits.ScanPageBytesMax), _start, program)
+        return new PushdownScan(_context.Router, new ScanSettings(StartDeadline, _context.Limits.ScanPageBytesMax), _start, program)
             .RunAsync(range, cancellationToken);
     }
 
@@ -396,7 +400,7 @@ internal sealed class ClientTransaction
             cancellationToken = CancellationToken.None;
         KeyWrite[] committed = [];
         ShardCommit? commit = null;
-        CallGate? calls = null;
+        AdmissionGate? calls = null;
         long bytes = _writes.Bytes;
         try
         {
@@ -420,7 +424,7 @@ internal sealed class ClientTransaction
         finally
         {
             calls?.Leave(bytes);
-            Afterwards = commit?.Afterwards ?? Task.CompletedTask;
+            Cleanup = commit?.Cleanup ?? Task.CompletedTask;
             _locks.Release(committed);
             _rows?.End(commit?.CommittedIn);
 
@@ -591,11 +595,11 @@ internal sealed class ClientTransaction
 
     // Takes an admission slot for one step. A transaction that holds locks bypasses admission and gets null, because the calls that wait
     // for its locks could occupy all slots.
-    private async ValueTask<CallGate?> EnterAsync(long bytes, Deadline deadline)
+    private async ValueTask<AdmissionGate?> EnterAsync(long bytes, Deadline deadline)
     {
         if (!_locks.IsEmpty || _rows is { IsEmpty: false })
             return null;
-        CallGate calls = _context.Gates.Of(bytes);
+        AdmissionGate calls = _context.Gates.Of(bytes);
         await calls.EnterAsync(bytes, deadline, isUnderWay: true).ConfigureAwait(false);
         return calls;
     }

@@ -2,6 +2,8 @@ using System.Collections.Concurrent;
 using Microsoft.Extensions.Logging;
 using ShardForge.Common;
 using ShardForge.Replication;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Upkeep;
 using ShardForge.Routing;
 
 namespace ShardForge.Transactions;

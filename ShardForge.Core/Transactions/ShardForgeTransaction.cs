@@ -250,7 +250,7 @@ public sealed class ShardForgeTransaction : IKeyValueStore, IAsyncDisposable
         NamespaceKey.RefuseReserved(key.Span);
         if (value is null)
             TransactionContext.CheckDelete(options);
-        long life = WriteOptions.LifeOf(options?.TimeToLive);
+        long life = WriteOptions.ToTtlMilliseconds(options?.TimeToLive);
         if (life != 0)
             return BufferExpiringAsync(key, value, life, cancellationToken);
         _transaction.Put(key, value, life);

@@ -3,9 +3,13 @@ using System.Runtime.CompilerServices;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Mvcc;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Routing.Feed;
+using ShardForge.Transactions.Commits;
+using ShardForge.Transactions.History;
+using ShardForge.Transactions.Reads;
+using ShardForge.Transactions.Retries;
 
 namespace ShardForge.Transactions;
 
@@ -34,7 +38,7 @@ internal sealed class StoreClient
     /// <param name="local">Serves reads that need no request.</param>
     /// <param name="nearest">Serves bounded-staleness reads.</param>
     /// <param name="nodeId">This node, for error messages.</param>
-    public StoreClient(TransactionContext context, ILocalReads local, NearestReads nearest, string nodeId)
+    public StoreClient(TransactionContext context, ILocalReads local, BoundedStalenessReads nearest, string nodeId)
     {
         _context = context;
         _local = local;
@@ -71,7 +75,7 @@ internal sealed class StoreClient
             readAt = await _timestamps.FindAsync(options?.At, options?.AtTimestamp, deadline).ConfigureAwait(false);
         }
 
-        CallGate gate = _context.Gates.Of(0);
+        AdmissionGate gate = _context.Gates.Of(0);
         await gate.EnterAsync(0, deadline).ConfigureAwait(false);
         try
         {
@@ -116,7 +120,7 @@ internal sealed class StoreClient
             at = await _timestamps.FindAsync(options?.At, options?.AtTimestamp, deadline).ConfigureAwait(false);
         }
 
-        CallGate gate = _context.Gates.Of(0);
+        AdmissionGate gate = _context.Gates.Of(0);
         await gate.EnterAsync(0, deadline).ConfigureAwait(false);
         try
         {
@@ -247,7 +251,7 @@ internal sealed class StoreClient
             _context.CheckValue(bytes);
         else
             TransactionContext.CheckDelete(options);
-        long life = WriteOptions.LifeOf(options?.TimeToLive);
+        long life = WriteOptions.ToTtlMilliseconds(options?.TimeToLive);
         if (life != 0)
             await _context.Features.RequireAsync(FeatureLevels.Expiry, cancellationToken).ConfigureAwait(false);
         using Deadline deadline = _context.StartDeadline(cancellationToken);
@@ -270,7 +274,7 @@ internal sealed class StoreClient
             _context.CheckValue(expected);
         if (value is not null)
             _context.CheckValue(value);
-        long life = WriteOptions.LifeOf(options?.TimeToLive);
+        long life = WriteOptions.ToTtlMilliseconds(options?.TimeToLive);
         if (life != 0)
             await _context.Features.RequireAsync(FeatureLevels.Expiry, cancellationToken).ConfigureAwait(false);
         WriteRequest request = NewWrite(new KeyWrite(key, AsMemory(value)) { LifeMilliseconds = life }) with
@@ -327,7 +331,7 @@ internal sealed class StoreClient
     {
         KeyWrite write = request.Writes[0];
         long bytes = write.Key.Length + (write.Value?.Length ?? 0);
-        CallGate gate = _context.Gates.Of(bytes);
+        AdmissionGate gate = _context.Gates.Of(bytes);
         await gate.EnterAsync(bytes, deadline).ConfigureAwait(false);
         try
         {
@@ -356,7 +360,7 @@ internal sealed class StoreClient
         if (Array.Exists(writes, static write => write.LifeMilliseconds != 0))
             await _context.Features.RequireAsync(FeatureLevels.Expiry, cancellationToken).ConfigureAwait(false);
         using Deadline deadline = _context.StartDeadline(cancellationToken);
-        CallGate gate = _context.Gates.Of(bytes);
+        AdmissionGate gate = _context.Gates.Of(bytes);
         await gate.EnterAsync(bytes, deadline).ConfigureAwait(false);
         try
         {
@@ -406,7 +410,7 @@ internal sealed class StoreClient
         // The values are not needed, but older builds cannot scan keys only.
         ScanContent content = _context.Features.AreKnown(FeatureLevels.Expiry) ? ScanContent.None : ScanContent.Values;
         ScanOptions options = CheckScan(range, options: null);
-        IAsyncEnumerable<byte[]> keys = _scan.RunAsync<byte[], KeyAlone>(range, options, content, cancellationToken);
+        IAsyncEnumerable<byte[]> keys = _scan.RunAsync<byte[], KeyOnlyEntry>(range, options, content, cancellationToken);
         return await new RangeDelete(_context).RunAsync(keys, cancellationToken).ConfigureAwait(false);
     }
 
@@ -455,7 +459,7 @@ internal sealed class StoreClient
         Timestamp? at = await _timestamps.FindAsync(options.At, options.AtTimestamp, deadline).ConfigureAwait(false);
 
         // A retry is admitted as a call that is already in progress.
-        CallGate gate = _context.Gates.Of(0);
+        AdmissionGate gate = _context.Gates.Of(0);
         await gate.EnterAsync(0, deadline, isUnderWay: age is not null).ConfigureAwait(false);
         OpenSnapshots.Registration snapshot = _context.Snapshots.Open(_context.Timestamps.LastKnown, at);
         try

@@ -3,6 +3,11 @@ using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Replication;
 using ShardForge.Routing;
+using ShardForge.Transactions.Commits;
+using ShardForge.Transactions.History;
+using ShardForge.Transactions.Locks;
+using ShardForge.Transactions.Reads;
+using ShardForge.Transactions.Retries;
 
 namespace ShardForge.Transactions;
 
@@ -35,9 +40,9 @@ internal sealed class TransactionContext
     public LocalReads? Local { get; init; }
 
     /// <summary>
-    /// Finds this node's replica of a shard, for a <see cref="JointCommit"/>. If null, cross-shard commits always use prewrites.
+    /// Finds this node's replica of a shard, for a <see cref="OnePhaseCommit"/>. If null, cross-shard commits always use prewrites.
     /// </summary>
-    public Func<ShardId, ShardReplica?>? FindLoneReplica { get; set; }
+    public Func<ShardId, ShardReplica?>? FindLocalReplica { get; set; }
 
     public SnapshotReads Reads => field ??= new SnapshotReads(this);
 

@@ -1,3 +1,5 @@
+using ShardForge.Replication;
+
 namespace ShardForge.Transactions;
 
 #if RULE_SWITCHES

@@ -1,6 +1,10 @@
 using Microsoft.Extensions.Logging;
 using ShardForge.Common;
 using ShardForge.Replication;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Upkeep;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Transactions;
 
@@ -104,7 +108,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
     {
         TransactionRequest beat = new()
         {
-            Question = TransactionQuestion.Heartbeat,
+            Question = TransactionRequestKind.Heartbeat,
             Transaction = id,
             Keys = [primary],
         };
@@ -141,7 +145,8 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         try
         {
             using Deadline deadline = context.StartBackground();
-            if (await context.Resolver.MeetAsync(left[0].Lock, left[0].Key, resolve: true, deadline).ConfigureAwait(false) is { } decided
+            if (await context.Resolver.CheckLockAsync(left[0].Lock, left[0].Key, resolve: true, deadline)
+                .ConfigureAwait(false) is { } decided
                 && left.Length > 1)
                 await context.Resolver.ResolveAsync(decided, Array.ConvertAll(left, static held => held.Key), deadline)
                     .ConfigureAwait(false);
@@ -169,8 +174,8 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         {
             TransactionRequest request = new()
             {
-                Question = held.Number == 0 ? TransactionQuestion.Limit : TransactionQuestion.HeldLimit,
-                Transaction = held.Number == 0 ? default : new OperationId(held.Number, held.DeletesLimit.Value),
+                Question = held.Number == 0 ? TransactionRequestKind.Limit : TransactionRequestKind.HeldLimit,
+                Transaction = held.Number == 0 ? default : new OperationId(held.Number, held.TombstoneLimit.Value),
                 Keys = [],
                 Timestamp = limit,
             };

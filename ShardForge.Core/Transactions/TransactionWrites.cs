@@ -1,4 +1,4 @@
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
 
 namespace ShardForge.Transactions;

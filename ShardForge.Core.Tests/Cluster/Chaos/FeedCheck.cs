@@ -1,4 +1,3 @@
-using ShardForge.Testing;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster.Chaos;

@@ -1,5 +1,3 @@
-using ShardForge.Testing;
-
 namespace ShardForge.Tests.Cluster.Chaos;
 
 /// <summary>

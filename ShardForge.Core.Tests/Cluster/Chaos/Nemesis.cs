@@ -157,7 +157,7 @@ internal sealed class Nemesis(
     private async Task HandOverAsync(int node)
     {
         note($"hand over of {node}");
-        await cluster[node].Node.HandOverAsync().WaitAsync(s_stepLimit);
+        await cluster[node].Node.TransferLeadershipAsync().WaitAsync(s_stepLimit);
         await goOn(random.Next(1, 20));
     }
 

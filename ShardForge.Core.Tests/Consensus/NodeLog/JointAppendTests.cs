@@ -1,4 +1,5 @@
 using ShardForge.Consensus;
+using ShardForge.Consensus.Entries;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Testing;
 

@@ -1,6 +1,7 @@
 using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Testing;
 

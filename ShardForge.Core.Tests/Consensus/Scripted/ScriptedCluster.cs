@@ -1,4 +1,5 @@
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
 
 namespace ShardForge.Tests.Consensus.Scripted;
 

@@ -1,4 +1,5 @@
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication.Random;

@@ -4,7 +4,6 @@ using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Joins;
 using ShardForge.Sql.Execution.Programs;
-using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;

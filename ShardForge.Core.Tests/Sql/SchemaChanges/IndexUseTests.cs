@@ -1,4 +1,3 @@
-using ShardForge.Common;
 using ShardForge.Sql;
 using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Testing;

@@ -1,4 +1,5 @@
 using ShardForge.Sql;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
@@ -42,7 +43,7 @@ internal static class SqlCalls
     /// </summary>
     public static async Task LoseLocksAsync(this ShardForgeConnection connection)
     {
-        ShardForge.Transactions.TransactionRowLocks rows = connection.Session.Transaction.Store!.Transaction.Rows;
+        TransactionRowLocks rows = connection.Session.Transaction.Store!.Transaction.Rows;
         rows.End();
         connection.Session.TableLocks.ReleaseSince(mark: 0);
         await Task.WhenAll(rows.Released, connection.Session.TableLocks.Released);

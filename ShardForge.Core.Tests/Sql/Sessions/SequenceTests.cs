@@ -74,7 +74,7 @@ public sealed class SequenceTests
     {
         await using ShardForgeTestCluster cluster = await StartAsync("create sequence s");
         Assert.That(await InTurnsAsync(cluster, Next, 3), Is.EqualTo("1 2 3"));
-        await cluster[LeaderOf(cluster)].Node.HandOverAsync();
+        await cluster[LeaderOf(cluster)].Node.TransferLeadershipAsync();
         Assert.That(await InTurnsAsync(cluster, Next, 3), Is.EqualTo("4 5 6"));
         int leader = LeaderOf(cluster);
         await cluster.StopAsync(leader);
@@ -147,7 +147,7 @@ public sealed class SequenceTests
                 await ProgressAsync();
                 cluster.Heal();
                 await ProgressAsync();
-                await cluster[LeaderOf(cluster)].Node.HandOverAsync();
+                await cluster[LeaderOf(cluster)].Node.TransferLeadershipAsync();
                 int shard = cluster[0].Node.Router.Maps.Current!.Find(CatalogRows.VersionKey).Shard.Value;
                 await cluster[0].Node.SplitShardAsync(shard, firstSlot: null, default);
                 await ProgressAsync();

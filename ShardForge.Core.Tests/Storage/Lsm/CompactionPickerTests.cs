@@ -1,7 +1,6 @@
 using System.Text;
 using NUnit.Framework;
 using ShardForge.Storage;
-using ShardForge.Storage.Lsm;
 using ShardForge.Storage.Lsm.Compaction;
 using ShardForge.Storage.Lsm.Manifest;
 using ShardForge.Storage.Lsm.Table;
@@ -84,9 +83,9 @@ internal sealed class CompactionPickerTests
     {
         LsmVersion version = Parse("4:a-z:4000 3:a-z:4000 | 1:a-c:4000 2:d-f:4000 5:g-k:4000 6:p-q:4000", suffixBytes: 0);
         CompactionPick pick = LeveledPicker.Down(version, 0, version.Levels[0], mayMove: false);
-        Assert.That(CompactionCuts.Choose(pick, 3, 1000).Select(Encoding.UTF8.GetString).ToArray(), Is.EqualTo(new[] { "d", "g" }));
-        Assert.That(CompactionCuts.Choose(pick, 3, 20_000), Is.Empty);
-        Assert.That(CompactionCuts.Choose(pick, 1, 1000), Is.Empty);
+        Assert.That(SubcompactionSplitter.Choose(pick, 3, 1000).Select(Encoding.UTF8.GetString).ToArray(), Is.EqualTo(new[] { "d", "g" }));
+        Assert.That(SubcompactionSplitter.Choose(pick, 3, 20_000), Is.Empty);
+        Assert.That(SubcompactionSplitter.Choose(pick, 1, 1000), Is.Empty);
     }
 
     private static string PickAll(string levels, LsmOptions options)

@@ -41,7 +41,7 @@ internal sealed class LsmCompactionTests
         {
             await FillScatteredAsync(engine, 0, 20);
             await engine.FlushAsync();
-            Assert.That(resources.Lsm.MergePace.IsAnyBehind, Is.False);
+            Assert.That(resources.Lsm.CompactionThrottle.IsAnyBehind, Is.False);
 
             await FillScatteredAsync(engine, 1000, 300);
             asked = isAsked ? engine.CompactAsync().AsTask() : asked;
@@ -51,11 +51,11 @@ internal sealed class LsmCompactionTests
                 await engine.FlushAsync();
             }
 
-            await WaitUntilAsync(() => resources.Lsm.MergePace.IsAnyBehind);
+            await WaitUntilAsync(() => resources.Lsm.CompactionThrottle.IsAnyBehind);
         }
 
         await asked.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        Assert.That(resources.Lsm.MergePace.IsAnyBehind, Is.False, "an engine that is closed is not behind");
+        Assert.That(resources.Lsm.CompactionThrottle.IsAnyBehind, Is.False, "an engine that is closed is not behind");
     }
 
     [Test]

@@ -169,7 +169,7 @@ internal sealed class LsmDamageTests
             using CancellationTokenSource deadline = new(TimeSpan.FromSeconds(20));
             while (!fileSystem.ListFiles(Root).Any(
                 path => path.EndsWith(".log", StringComparison.Ordinal)
-                && FindEnd(path, Read(fileSystem, path)).LastKind == LogRecordKind.Promise))
+                && FindEnd(path, Read(fileSystem, path)).LastKind == WalRecordKind.Promise))
             {
                 deadline.Token.ThrowIfCancellationRequested();
                 await Task.Yield();
@@ -199,17 +199,17 @@ internal sealed class LsmDamageTests
     }
 
     /// <summary>Returns the end offset of a log's records and the kind of the last one. The bytes after that were never written.</summary>
-    private static (long End, LogRecordKind? LastKind) FindEnd(string path, byte[] bytes)
+    private static (long End, WalRecordKind? LastKind) FindEnd(string path, byte[] bytes)
     {
         ulong number = ulong.Parse(Path.GetFileNameWithoutExtension(path), System.Globalization.CultureInfo.InvariantCulture);
-        if (!LogFormat.TryReadHeader(path, bytes, number))
+        if (!WalFormat.TryReadHeader(path, bytes, number))
             return (0, null);
-        long end = LogFormat.HeaderBytes;
-        LogRecordKind? last = null;
-        while (LogFormat.TryReadRecord(bytes, number, end, out LogRecord record))
+        long end = WalFormat.HeaderBytes;
+        WalRecordKind? last = null;
+        while (WalFormat.TryReadRecord(bytes, number, end, out LogRecord record))
         {
             last = record.Kind;
-            end += LogFormat.RecordBytes(record.Payload.Length);
+            end += WalFormat.RecordBytes(record.Payload.Length);
         }
 
         return (end, last);

@@ -19,17 +19,17 @@ internal sealed class LsmFormatTests
     public void File_formats_match_the_golden_bytes()
     {
         StringBuilder text = new();
-        Add(text, "log header: magic, version, zero, log number 7, zero, crc", LogFormat.Header(7), 8, 4, 4, 8, 4, 4);
+        Add(text, "log header: magic, version, zero, log number 7, zero, crc", WalFormat.Header(7), 8, 4, 4, 8, 4, 4);
         StorageBatch batch = new();
         batch.Put("key"u8, "value"u8);
         batch.Delete("k"u8);
-        byte[] record = new byte[LogFormat.RecordBytes(batch.Encoded.Length)];
-        LogFormat.WriteRecord(record, 7, 32, LogRecordKind.Batch, 5, 0, batch.Encoded);
+        byte[] record = new byte[WalFormat.RecordBytes(batch.Encoded.Length)];
+        WalFormat.WriteRecord(record, 7, 32, WalRecordKind.Batch, 5, 0, batch.Encoded);
         Add(
             text, "log record in log 7 at 32: payload bytes, crc, sequence 5 and kind batch, promise 0, put key=value, delete k, padding",
             record, 4, 4, 8, 8, 11, 3, 2);
-        byte[] promise = new byte[LogFormat.RecordBytes(0)];
-        LogFormat.WriteRecord(promise, 7, 72, LogRecordKind.Promise, 7, 72, []);
+        byte[] promise = new byte[WalFormat.RecordBytes(0)];
+        WalFormat.WriteRecord(promise, 7, 72, WalRecordKind.Promise, 7, 72, []);
         Add(text, "log promise in log 7 at 72: no payload, crc, sequence 7 and kind promise, promised offset 72", promise, 4, 4, 8, 8);
 
         Add(text, "manifest header: magic, version, zero, manifest number 3, zero, crc", ManifestFormat.Header(3), 8, 4, 4, 8, 4, 4);
@@ -51,7 +51,7 @@ internal sealed class LsmFormatTests
         InMemoryFileSystem files = new();
         using (IFile file = files.Open("/t.sst", FileOpenMode.CreateNew))
         {
-            TableWriter writer = new(file, 6, new LsmOptions { Compression = LsmCompression.None }, 0, static _ => { });
+            SstWriter writer = new(file, 6, new LsmOptions { Compression = LsmCompression.None }, 0, static _ => { });
             writer.Add("apple"u8, EntryTrailer.Of(9, EntryKind.Put), "1"u8);
             writer.Add("banana"u8, EntryTrailer.Of(7, EntryKind.Delete), []);
             writer.AddTombstones([new RangeTombstone("c"u8.ToArray(), "d"u8.ToArray(), 5)]);

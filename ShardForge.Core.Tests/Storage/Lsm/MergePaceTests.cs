@@ -11,7 +11,7 @@ public sealed class MergePaceTests
     public int A_turn_is_followed_by_a_few_pauses_while_callers_wait_and_no_engine_is_behind(
         bool callersWait, bool isBehind, bool isStopped)
     {
-        MergePace pace = new(() => callersWait);
+        CompactionThrottle pace = new(() => callersWait);
         pace.NoteBehind(isBehind: true);
         if (!isBehind)
             pace.NoteBehind(isBehind: false);

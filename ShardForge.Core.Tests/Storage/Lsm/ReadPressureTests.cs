@@ -11,8 +11,8 @@ internal sealed class ReadPressureTests
     public void Many_reads_and_few_writes_justify_a_compaction(int reads, int writes, int laterWrites, bool pays)
     {
         ReadPressure pressure = new();
-        pressure.Look(reads, writes);
+        pressure.Sample(reads, writes);
 
-        Assert.That(pressure.Pays(mergedBytes: 10 << 20, writes + laterWrites), Is.EqualTo(pays));
+        Assert.That(pressure.JustifiesCompaction(mergedBytes: 10 << 20, writes + laterWrites), Is.EqualTo(pays));
     }
 }

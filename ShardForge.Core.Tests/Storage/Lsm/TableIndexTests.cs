@@ -32,7 +32,7 @@ internal sealed unsafe class TableIndexTests
             ReadOnlySpan<byte> bytes = builder.Finish();
             byte* block = (byte*)NativeMemory.Alloc((nuint)bytes.Length);
             bytes.CopyTo(new Span<byte>(block, bytes.Length));
-            using TableIndex? index = TableIndex.TryCreate(block, bytes.Length);
+            using SstIndex? index = SstIndex.TryCreate(block, bytes.Length);
             Assert.That(index, Is.Not.Null);
             foreach ((byte[] wantedKey, ulong trailer) in wanted.Select(entry => (entry.Item1, entry.Item2)).Concat(sorted))
             {

@@ -249,7 +249,7 @@ internal sealed class WriteAheadLogTests
                 .Select(static path => ulong.Parse(Path.GetFileNameWithoutExtension(path),
                 System.Globalization.CultureInfo.InvariantCulture)).Where(number => number >= _firstLog).Order()];
             int next = _released;
-            new LogRecovery(Files, Root).Run(numbers, (ulong)_released + 1, cleanLog: null, (sequence, payload) =>
+            new WalRecovery(Files, Root).Run(numbers, (ulong)_released + 1, cleanLog: null, (sequence, payload) =>
             {
                 Assert.That(sequence, Is.EqualTo((ulong)next + 1), where);
                 Assert.That(payload.SequenceEqual(Payload(next, _payloadBytes[next])), $"{where}: batch {next}");

@@ -11,7 +11,7 @@ internal sealed class WritePaceTests
         int before = 0;
         for (int tables = 0; tables < 36; tables++)
         {
-            WritePace pace = new(slowdownTables: 20, stopTables: 36);
+            WriteThrottle pace = new(slowdownTables: 20, stopTables: 36);
             int pauses = 0;
             for (int write = 0; write < 10_000; write++)
             {
@@ -29,7 +29,7 @@ internal sealed class WritePaceTests
     [Test]
     public void Writers_pause_twice_per_memtable_only_if_it_could_not_be_rotated([Values] bool canRotate)
     {
-        WritePace pace = new(20, 36);
+        WriteThrottle pace = new(20, 36);
         for (int memtable = 0; memtable < 3; memtable++)
         {
             pace.StartMemtable();

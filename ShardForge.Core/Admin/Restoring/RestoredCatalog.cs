@@ -51,7 +51,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         SortedDictionary<byte[], byte[]> definitions, IReadOnlyList<string> tables, CancellationToken cancellationToken)
     {
         _rows = definitions;
-        _source = await new CatalogReader().ReadAsync(new DefinitionRows(definitions), cancellationToken).ConfigureAwait(false);
+        _source = await new CatalogReader().ReadAsync(new BackupCatalogRowStore(definitions), cancellationToken).ConfigureAwait(false);
         _chosen = tables.Count == 0 ? null : [.. tables.Select(Find).DistinctBy(static table => table.Id)];
     }
 
@@ -103,7 +103,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
     {
         TransactionStore store = new(transaction, engine.Client);
         CatalogImage target = await engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
-        TableNeeds? needs = _chosen is null ? null : new TableNeeds(_source, tables);
+        TableDependencies? needs = _chosen is null ? null : new TableDependencies(_source, tables);
         List<Sequence> sequences = [];
         foreach (Sequence sequence in needs?.SequencesMissingIn(target) ?? _source.Sequences)
             sequences.Add(await moveState(sequence, cancellationToken).ConfigureAwait(false));

@@ -28,7 +28,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     /// <param name="needs">The dependencies of the tables.</param>
     /// <returns>Warnings about anything that was renamed or left out.</returns>
     /// <exception cref="InvalidOperationException">An object in the target conflicts with the import.</exception>
-    public IReadOnlyList<string> Run(IReadOnlyList<Table> tables, IReadOnlyList<Sequence> sequences, TableNeeds needs)
+    public IReadOnlyList<string> Run(IReadOnlyList<Table> tables, IReadOnlyList<Sequence> sequences, TableDependencies needs)
     {
         foreach (Table table in tables)
         {
@@ -41,22 +41,23 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             Add(sequence);
         foreach (Table table in tables)
             Add(table, types);
-        AddRightsAndComments();
+        AddPrivilegesAndComments();
         _change.Finish();
         return [.. _warnings.Distinct(StringComparer.Ordinal)];
     }
 
     // ---- types, routines, extensions
 
-    private UserTypes AddObjects(TableNeeds needs)
+    private UserTypes AddObjects(TableDependencies needs)
     {
         List<UserType> types = [.. target.Defined.Types.Definitions];
         foreach (SchemaObject item in needs.Objects)
         {
             if (FindInTarget(item) is { } there)
             {
-                if (needs.ShapesRows(item) && !MeansTheSame(item, there))
-                    throw InTheWay($"The {NamedObject.Of(there)} of the cluster differs from the one with which the rows were written");
+                if (needs.ShapesRows(item) && !IsCompatible(item, there))
+                    throw ConflictError(
+                        $"The {NamedObject.Of(there)} of the cluster differs from the one with which the rows were written");
                 continue;
             }
 
@@ -84,7 +85,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     });
 
     // The target's type is compatible if its enum has only gained labels, or its domain has only lost constraints.
-    private bool MeansTheSame(SchemaObject item, SchemaObject there) => (item, there) switch
+    private bool IsCompatible(SchemaObject item, SchemaObject there) => (item, there) switch
     {
         (UserType ours, UserType theirs) => ours.Kind == theirs.Kind && (ours.IsNotNull || !theirs.IsNotNull)
             && ours.Labels.All(label => theirs.Labels.Any(other => (other.Name, other.Order) == (label.Name, label.Order)))
@@ -195,7 +196,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
 
     // ---- privileges
 
-    private void AddRightsAndComments()
+    private void AddPrivilegesAndComments()
     {
         foreach ((uint oid, long id) in _added)
         {
@@ -253,7 +254,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     private void RequireFree(string schema, string name)
     {
         if (!TryTake(schema, name))
-            throw InTheWay($"The cluster has {Identifiers.Quote(schema)}.{Identifiers.Quote(name)} already");
+            throw ConflictError($"The cluster has {Identifiers.Quote(schema)}.{Identifiers.Quote(name)} already");
     }
 
     // A table that was renamed to make room for the restore keeps the names of its indexes and sequences, so these get a numeric suffix.
@@ -275,6 +276,6 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
 
     private void Put(StoredEntry row) => store.Put(row.Key, row.Value);
 
-    private static InvalidOperationException InTheWay(string what) =>
+    private static InvalidOperationException ConflictError(string what) =>
         new($"{what}. Rename or drop it, or restore into another cluster. No table was restored.");
 }

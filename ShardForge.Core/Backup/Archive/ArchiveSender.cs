@@ -3,9 +3,10 @@ using ShardForge.Backup.Catalog;
 using ShardForge.Backup.Runs;
 using ShardForge.Backup.Sealing;
 using ShardForge.Common;
-using ShardForge.Metadata;
+using ShardForge.Metadata.History;
 using ShardForge.Mvcc;
 using ShardForge.Transactions;
+using ShardForge.Transactions.History;
 
 namespace ShardForge.Backup.Archive;
 

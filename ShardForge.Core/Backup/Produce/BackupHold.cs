@@ -1,6 +1,7 @@
 using ShardForge.Backup.Catalog;
-using ShardForge.Metadata;
+using ShardForge.Metadata.History;
 using ShardForge.Transactions;
+using ShardForge.Transactions.History;
 
 namespace ShardForge.Backup.Produce;
 

@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using ShardForge.Backup.Catalog;
 using ShardForge.Backup.Runs;
-using ShardForge.Backup.Sealing;
 using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Transactions;

@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using ShardForge.Consensus;
+using ShardForge.Consensus.Snapshots;
 
 namespace ShardForge.Backup.Produce;
 

@@ -1,8 +1,10 @@
 using System.IO.Hashing;
 using System.Text;
 using System.Text.Json;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
+using ShardForge.Transactions.History;
 
 namespace ShardForge.Backup.Restore;
 

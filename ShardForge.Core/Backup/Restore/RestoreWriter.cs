@@ -1,7 +1,8 @@
 using ShardForge.Backup.Runs;
 using ShardForge.Common;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 
 namespace ShardForge.Backup.Restore;
 
@@ -33,7 +34,7 @@ internal sealed class RestoreWriter(TransactionContext context, RestoreScope sco
                 await WriteOnceAsync(rows, cancellationToken).ConfigureAwait(false);
                 return;
             }
-            catch (ShardForgeException error) when (failures <= FailuresMax && MayPass(error))
+            catch (ShardForgeException error) when (failures <= FailuresMax && IsTransient(error))
             {
                 context.ThrowIfDisposed();
                 (Keys, Bytes) = before;
@@ -42,7 +43,7 @@ internal sealed class RestoreWriter(TransactionContext context, RestoreScope sco
         }
     }
 
-    private static bool MayPass(ShardForgeException error) =>
+    private static bool IsTransient(ShardForgeException error) =>
         error is OutcomeUnknownException or ShardUnavailableException or OverloadedException { Reason: not OverloadReason.DiskFull };
 
     private async Task WriteOnceAsync(IEnumerable<VersionRow> rows, CancellationToken cancellationToken)

@@ -2,7 +2,6 @@ using ShardForge.Backup.Catalog;
 using ShardForge.Backup.Restore;
 using ShardForge.Backup.Runs;
 using ShardForge.Backup.Sealing;
-using ShardForge.Mvcc;
 using ShardForge.Storage;
 
 namespace ShardForge.Backup.Verify;

@@ -2,7 +2,9 @@ using System.Collections;
 using DotNext.IO;
 using DotNext.IO.Log;
 using DotNext.Net.Cluster.Consensus.Raft;
+using ShardForge.Consensus.Entries;
 using ShardForge.Consensus.NodeLog;
+using ShardForge.Consensus.Snapshots;
 
 namespace ShardForge.Consensus.OnDotNext;
 

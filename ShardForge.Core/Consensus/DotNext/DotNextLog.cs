@@ -5,7 +5,10 @@ using DotNext.IO.Log;
 using DotNext.Net.Cluster;
 using DotNext.Net.Cluster.Consensus.Raft;
 using DotNext.Net.Cluster.Consensus.Raft.StateMachine;
+using ShardForge.Consensus.Elections;
+using ShardForge.Consensus.Entries;
 using ShardForge.Consensus.NodeLog;
+using ShardForge.Consensus.Snapshots;
 
 namespace ShardForge.Consensus.OnDotNext;
 

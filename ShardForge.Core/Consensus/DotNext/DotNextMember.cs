@@ -3,6 +3,9 @@ using DotNext.IO;
 using DotNext.Net;
 using DotNext.Net.Cluster;
 using DotNext.Net.Cluster.Consensus.Raft;
+using ShardForge.Consensus.Entries;
+using ShardForge.Consensus.Members;
+using ShardForge.Consensus.Messages;
 
 namespace ShardForge.Consensus.OnDotNext;
 

@@ -5,7 +5,12 @@ using System.Runtime.CompilerServices;
 using DotNext.IO.Log;
 using DotNext.Net.Cluster;
 using DotNext.Net.Cluster.Consensus.Raft;
+using ShardForge.Consensus.Elections;
+using ShardForge.Consensus.Entries;
+using ShardForge.Consensus.Members;
+using ShardForge.Consensus.Messages;
 using ShardForge.Consensus.NodeLog;
+using ShardForge.Consensus.Snapshots;
 using LibraryTimestamp = DotNext.Diagnostics.Timestamp;
 
 namespace ShardForge.Consensus.OnDotNext;

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Consensus.Entries;
 
 namespace ShardForge.Consensus.NodeLog;
 

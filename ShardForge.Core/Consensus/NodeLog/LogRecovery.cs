@@ -1,5 +1,3 @@
-using ShardForge.Common;
-
 namespace ShardForge.Consensus.NodeLog;
 
 /// <summary>

@@ -1,5 +1,3 @@
-using ShardForge.Common;
-
 namespace ShardForge.Consensus.NodeLog;
 
 /// <summary>Reads entries from segment files, and verifies the checksum and identity of every record.</summary>

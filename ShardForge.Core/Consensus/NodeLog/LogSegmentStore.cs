@@ -56,7 +56,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
         {
             file.Dispose();
             // The caller will retry. Meanwhile, give back the space of the partial file and of the files kept for recycling.
-            if (Faults.Passes(error))
+            if (Faults.IsTransient(error))
             {
                 files.Delete(source);
                 while (_free.Count > 0)

@@ -176,7 +176,7 @@ internal sealed class LogSegmentSupply : IDisposable
                 lock (_gate)
                     _freed.Dequeue();
             }
-            catch (Exception error) when (Faults.Passes(error))
+            catch (Exception error) when (Faults.IsTransient(error))
             {
                 // Leave the segment at the head of the queue, because segments must be freed oldest first.
                 lock (_gate)
@@ -216,7 +216,7 @@ internal sealed class LogSegmentSupply : IDisposable
             if (wasFull)
                 NodeLogMessages.HasRoomAgain(_options.Logger, _store.Directory);
         }
-        catch (Exception error) when (Faults.Passes(error))
+        catch (Exception error) when (Faults.IsTransient(error))
         {
             bool wasFull;
             lock (_gate)

@@ -15,10 +15,10 @@ internal static class S3Errors
         StoreErrorKind kind = answer.ErrorCode switch
         {
             "NoSuchBucket" => StoreErrorKind.Final,
-            "SlowDown" or "RequestTimeout" or "InternalError" => StoreErrorKind.MayPass,
+            "SlowDown" or "RequestTimeout" or "InternalError" => StoreErrorKind.Transient,
 
             // A concurrent conditional write is in progress; the retry will show whether the object exists.
-            "ConditionalRequestConflict" or "OperationAborted" => StoreErrorKind.MayPass,
+            "ConditionalRequestConflict" or "OperationAborted" => StoreErrorKind.Transient,
             _ => StoreError.KindOf(status),
         };
         string code = string.IsNullOrEmpty(answer.ErrorCode) ? answer.StatusCode.ToString() : answer.ErrorCode;

@@ -35,7 +35,7 @@ internal static class Tool
             EnableDefaultExceptionHandler = false,
         };
         if (parsed.CommandResult.Parent is CommandResult { Command.Name: "archive" })
-            configuration.ProcessTerminationTimeout = StayingArchive.EndLimit;
+            configuration.ProcessTerminationTimeout = ForegroundArchive.EndLimit;
         int code = await parsed.InvokeAsync(configuration);
         return await console.TryFlushAsync() ? code : ExitCode.Failed;
     }

@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Net;
 using Microsoft.Extensions.Logging;
 using ShardForge.Common;
+using ShardForge.Metadata.Messages;
 using ShardForge.Network;
 
 namespace ShardForge.Metadata.Formation;

@@ -1,3 +1,5 @@
+using ShardForge.Metadata.Group;
+
 namespace ShardForge.Metadata.Formation;
 
 /// <summary>Turns refusals of a node into the errors that its user gets.</summary>

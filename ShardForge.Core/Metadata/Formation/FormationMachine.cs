@@ -1,3 +1,5 @@
+using ShardForge.Metadata.Rebalancing;
+
 namespace ShardForge.Metadata.Formation;
 
 /// <summary>Decides how an empty node becomes a member: forms the cluster, or takes the record of one that is formed (R37). No clock, disk,

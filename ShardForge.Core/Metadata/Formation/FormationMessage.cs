@@ -1,3 +1,6 @@
+using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Group;
+
 namespace ShardForge.Metadata.Formation;
 
 /// <summary>What nodes say to each other before they are members (service <see cref="Network.PeerService.Formation"/>).</summary>

@@ -1,4 +1,5 @@
 using System.Net;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Network;
 
 namespace ShardForge.Metadata.Formation;

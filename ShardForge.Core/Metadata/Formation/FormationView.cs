@@ -1,3 +1,5 @@
+using ShardForge.Metadata.Group;
+
 namespace ShardForge.Metadata.Formation;
 
 /// <summary>How far a node is on its way into a cluster. On the wire: never give a number a second meaning.</summary>

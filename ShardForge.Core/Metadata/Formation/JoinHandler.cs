@@ -1,3 +1,6 @@
+using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Messages;
+
 namespace ShardForge.Metadata.Formation;
 
 /// <summary>Lets other nodes into the cluster: has the metadata group register a node that asks to join, or replace the empty data

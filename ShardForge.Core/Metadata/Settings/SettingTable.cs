@@ -1,3 +1,6 @@
+using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Group;
+
 namespace ShardForge.Metadata.Settings;
 
 /// <summary>The settings that were changed since the cluster was formed, and the last changes. Immutable; a part of

@@ -1,4 +1,5 @@
 using ShardForge.Mvcc;
+using ShardForge.Replication.Locks;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication.Feed;

@@ -1,4 +1,5 @@
 using System.Buffers;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Replication.Feed;
 

@@ -1,5 +1,7 @@
-using ShardForge.Consensus;
-using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Replication.Feed;
 

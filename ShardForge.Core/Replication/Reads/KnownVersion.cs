@@ -1,4 +1,5 @@
 using ShardForge.Mvcc;
+using ShardForge.Replication.Leaders;
 
 namespace ShardForge.Replication.Reads;
 

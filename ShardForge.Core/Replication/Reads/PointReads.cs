@@ -1,5 +1,9 @@
 using ShardForge.Common;
 using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication.Reads;
@@ -92,7 +96,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     public bool TryGetNow(KnownVersion known, Epoch epoch, Timestamp readAt, out byte[]? value)
     {
         value = null;
-        PoolWatch.NoteRead();
+        ThreadPoolMonitor.NoteRead();
         ShardShape shape = Core.Shape;
         Timestamp upTo = Timestamp.Earlier(readAt, Timestamps.LastKnown);
         if (FindLeaderOfSettled(shape, known.Key, epoch, readAt) is not { } leader)
@@ -390,9 +394,9 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         LockRecord met = LockRecord.Decode(bytes);
         switch (hints.LookAt(met, readAt, decided, out Timestamp commit))
         {
-            case LockSight.Undecided:
+            case LockVisibility.Undecided:
                 return Responses.Locked(key.ToArray(), met.WithoutValue());
-            case LockSight.Committed:
+            case LockVisibility.Committed:
                 Invariant.Check(commit > version.Timestamp);
                 byte[]? value = readAt == Timestamp.Max ? met.Value : met.ValueAt(readAt, commit);
                 return ValueOf(value, commit, VersionHeader.ExpiryAfter(commit, met.LifeMilliseconds), readAt, shape, ref expiry);

@@ -1,4 +1,5 @@
 using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
 using ShardForge.Replication.Upkeep;
 
 namespace ShardForge.Replication.Reads;

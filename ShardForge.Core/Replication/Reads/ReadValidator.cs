@@ -1,5 +1,9 @@
 using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
 using ShardForge.Replication.Feed;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication.Reads;
@@ -180,8 +184,8 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
             return null;
         return hints.LookAt(met, reads.Commit, reads.Decided, out Timestamp commit) switch
         {
-            LockSight.Undecided => Responses.Locked(key.ToArray(), met.WithoutValue()),
-            LockSight.Committed when commit > reads.Start => Responses.Conflict(
+            LockVisibility.Undecided => Responses.Locked(key.ToArray(), met.WithoutValue()),
+            LockVisibility.Committed when commit > reads.Start => Responses.Conflict(
                 key,
                 $"a value of transaction {met.Transaction} at {commit}, which its transaction, started at {reads.Start}, did not read"),
             _ => null,

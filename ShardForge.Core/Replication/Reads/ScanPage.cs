@@ -2,6 +2,7 @@ using System.Buffers;
 using System.Buffers.Binary;
 using ShardForge.Common;
 using ShardForge.Mvcc;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Replication.Reads;
 
@@ -18,7 +19,7 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
     private readonly ArrayBufferWriter<byte>? _expiries = request.Content == ScanContent.ValuesAndExpiries ? new() : null;
     private readonly IScanResult? _computed = request.Program?.Begin();
     private readonly long _bytesMax = request.Program is null ? request.BytesMax : (long)ProgramPageTimes * request.BytesMax;
-    private TurnClock _turn;
+    private TimeSlice _turn;
     private long _bytes;
     private int _count;
     private byte[]? _next;

@@ -1,5 +1,9 @@
 using ShardForge.Common;
 using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Upkeep;
 using ShardForge.Storage;
 
@@ -45,7 +49,7 @@ internal sealed class ScanReads(
                 ShardResponse response = ReadOn(shape, request, page);
                 if (!page.IsPaused || response.Status != ShardStatus.Ok)
                     return response;
-                await PoolTurn.Wait();
+                await ThreadPoolYield.Wait();
                 page.IsPaused = false;
             }
         }
@@ -168,7 +172,7 @@ internal sealed class ScanReads(
 
     // Refuses an incremental scan if tombstones written after its start may have been collected (R55).
     private ShardResponse? DeletesGone(ScanRequest request) =>
-        request.After < Core.Applied.DeletesLimit ? Responses.HistoryGone(request.After.Value, Core.Applied.DeletesLimit) : null;
+        request.After < Core.Applied.TombstoneLimit ? Responses.HistoryGone(request.After.Value, Core.Applied.TombstoneLimit) : null;
 
     // Adds the value from a committed transaction's lock. Returns false if the page is full.
     private static bool TryAdd(ScanPage page, LockCursor at, Timestamp commit, ScanRequest request)
@@ -206,10 +210,10 @@ internal sealed class ScanReads(
             LockRecord met = lockCursor.Lock!;
             switch (hints.LookAt(met, request.ReadAt, request.Decided, out Timestamp commit))
             {
-                case LockSight.Undecided:
+                case LockVisibility.Undecided:
                     page.EndBefore(lockCursor.Key);
                     return false;
-                case LockSight.Committed:
+                case LockVisibility.Committed:
                     if (!TryAdd(page, lockCursor, commit, request))
                         return true;
 

@@ -55,7 +55,7 @@ internal enum RowLockKeep : byte
 }
 
 /// <summary>The lock requested on one key of a <see cref="RowLockRequest"/>.</summary>
-internal readonly record struct RowLockWish(byte[] Key, RowLockLevel Level, RowLockKeep Keep)
+internal readonly record struct RowLockItem(byte[] Key, RowLockLevel Level, RowLockKeep Keep)
 {
     /// <summary>
     /// The level that the transaction held before. A lock that is not kept reverts to it, which makes the request idempotent.

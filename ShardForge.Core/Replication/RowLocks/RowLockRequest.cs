@@ -1,3 +1,5 @@
+using ShardForge.Replication.Protocol;
+
 namespace ShardForge.Replication.RowLocks;
 
 /// <summary>What a <see cref="RowLockRequest"/> does. The numbers are on the wire.</summary>
@@ -12,7 +14,7 @@ internal enum RowLockStep : byte
     /// <summary>Tells which keys are blocked, without locking or reading any.</summary>
     Peek = 2,
 
-    /// <summary>Sets each lock back to <see cref="RowLockWish.Held"/>, and leaves the queue.</summary>
+    /// <summary>Sets each lock back to <see cref="RowLockItem.Held"/>, and leaves the queue.</summary>
     Lower = 3,
 
     /// <summary>Releases all locks of the transaction in the shard.</summary>
@@ -40,7 +42,7 @@ internal sealed record RowLockRequest : ReadRequest
     /// <summary>For a release: whether an earlier request was never answered and may still arrive.</summary>
     public bool MayBeOvertaken { get; init; }
 
-    public IReadOnlyList<RowLockWish> Wishes { get; init; } = [];
+    public IReadOnlyList<RowLockItem> Wishes { get; init; } = [];
 
     /// <summary>Later writes of the keys get timestamps above this one, so the commit can validate them from it.</summary>
     public Timestamp Start { get; init; }
@@ -68,7 +70,7 @@ internal sealed record RowLockRequest : ReadRequest
         writer.Byte(KnowsValues ? (byte)1 : (byte)0);
         writer.Int32(WaitMilliseconds);
         writer.Count(Wishes.Count);
-        foreach (RowLockWish wish in Wishes)
+        foreach (RowLockItem wish in Wishes)
         {
             writer.Bytes(wish.Key);
             writer.Byte(wish.Level.Encoded);
@@ -99,12 +101,12 @@ internal sealed record RowLockRequest : ReadRequest
             : request;
     }
 
-    private static RowLockWish[] ReadWishes(ref ShardReader reader)
+    private static RowLockItem[] ReadWishes(ref ShardReader reader)
     {
-        RowLockWish[] wishes = new RowLockWish[reader.Count(elementBytesMin: 4)];
+        RowLockItem[] wishes = new RowLockItem[reader.Count(elementBytesMin: 4)];
         for (int i = 0; i < wishes.Length; i++)
         {
-            wishes[i] = new RowLockWish(reader.Bytes(), RowLockLevel.Decode(reader.Byte()), (RowLockKeep)reader.Byte())
+            wishes[i] = new RowLockItem(reader.Bytes(), RowLockLevel.Decode(reader.Byte()), (RowLockKeep)reader.Byte())
             {
                 Held = RowLockLevel.Decode(reader.Byte()),
             };

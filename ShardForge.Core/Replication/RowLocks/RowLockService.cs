@@ -1,3 +1,5 @@
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 
 namespace ShardForge.Replication.RowLocks;
@@ -85,7 +87,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
 
             if (CheckRanges(table.Shape, epoch) is { } other)
                 return other;
-            foreach (RowLockWish wish in request.Wishes)
+            foreach (RowLockItem wish in request.Wishes)
             {
                 if (CheckKey(table.Shape, epoch, wish.Key) is { } wrong)
                     return wrong;
@@ -125,7 +127,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
             : await ReadAllAsync(leader, table, request, results, cancellationToken).ConfigureAwait(false);
         if (refusal is null && request.Step == RowLockStep.Wait && results[0].IsBlocked)
         {
-            RowLockWish wish = request.Wishes[0];
+            RowLockItem wish = request.Wishes[0];
             Task ended = table.EnqueueAsync(request.Transaction, request.Number, wish.Key, wish.Level);
             long begun = Options.TimeProvider.GetTimestamp();
             TimeSpan longest = TimeSpan.FromMilliseconds(request.WaitMilliseconds);
@@ -151,11 +153,11 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         LeaderState leader, RowLockTable table, RowLockRequest request, RowLockResult[] results, CancellationToken cancellationToken)
     {
         Timestamp at = Timestamp.Later(request.Start, Timestamps.LastKnown);
-        List<RowLockWish>? unwanted = null;
+        List<RowLockItem>? unwanted = null;
         long bytes = 0;
         for (int i = 0; i < results.Length && bytes < AnswerBytesMax; i++)
         {
-            RowLockWish wish = request.Wishes[i];
+            RowLockItem wish = request.Wishes[i];
             bool isBlocked = results[i].IsBlocked;
 
             // A statement that has not read the row must not wait for one that was never committed.
@@ -170,7 +172,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
             {
                 if (leader.IsLost)
                     return NotLeader();
-                leader.KeyReads.Raise(wish.Key, at);
+                leader.KeyReadTimestampCache.Raise(wish.Key, at);
                 waiter = leader.WaitForKeyLocked(wish.Key);
             }
 
@@ -190,7 +192,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         return null;
     }
 
-    private ShardResponse? Read(ShardShape shape, RowLockRequest request, RowLockWish wish, out RowLockResult result)
+    private ShardResponse? Read(ShardShape shape, RowLockRequest request, RowLockItem wish, out RowLockResult result)
     {
         result = default;
         ShardResponse newest = reads.ReadChecked(shape, wish.Key, Timestamp.Max, request.Decided, out _);

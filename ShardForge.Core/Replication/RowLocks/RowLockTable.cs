@@ -76,7 +76,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             Owner owner = HearLocked(request.Transaction);
             for (int i = 0; i < results.Length && request.Number >= owner.NumberMin && !_isLost; i++)
             {
-                RowLockWish wish = request.Wishes[i];
+                RowLockItem wish = request.Wishes[i];
                 if (IsBlockedLocked(wish.Key, owner.Id, wish.Level, ref woken)
                     || (request.Step == RowLockStep.Wait && owner.Waiter?.Key.Key.AsSpan().SequenceEqual(wish.Key) == true))
                     continue;
@@ -115,7 +115,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     /// <summary>
     /// Downgrades each lock to the level that the request says was held before, and removes the transaction from its queue.
     /// </summary>
-    public void Lower(RowLockRequest request, IReadOnlyList<RowLockWish> wishes)
+    public void Lower(RowLockRequest request, IReadOnlyList<RowLockItem> wishes)
     {
         List<Waiter>? woken = null;
         lock (_gate)
@@ -124,7 +124,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             if (request.MayBeOvertaken)
                 owner.NumberMin = request.Number;
             DequeueLocked(owner, ref woken);
-            foreach (RowLockWish wish in wishes)
+            foreach (RowLockItem wish in wishes)
             {
                 if (_keys.TryGetValue(wish.Key, out LockedKey? key) && FindGrant(key, owner.Id) is { } grant
                     && grant.Level.Covers(wish.Held))

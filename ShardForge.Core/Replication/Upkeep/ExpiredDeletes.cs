@@ -1,4 +1,6 @@
 using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication.Upkeep;

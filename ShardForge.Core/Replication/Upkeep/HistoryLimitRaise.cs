@@ -1,3 +1,6 @@
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Locks;
+
 namespace ShardForge.Replication.Upkeep;
 
 /// <summary>Raises a shard's history limit, below which old versions may be garbage-collected (R28).</summary>
@@ -30,7 +33,7 @@ internal sealed class HistoryLimitRaise(ReplicaCore core, ReplicaLocks locks, Pr
                 if (limit >= lowest)
                     limit = lowest.Previous;
                 HeldHistory known = Core.Applied.Held;
-                if (limit <= Core.Applied.HistoryLimit && held.Number <= known.Number && held.DeletesLimit <= Core.Applied.DeletesLimit)
+                if (limit <= Core.Applied.HistoryLimit && held.Number <= known.Number && held.TombstoneLimit <= Core.Applied.TombstoneLimit)
                     return true;
                 command = new LimitCommand(Core.Continuations)
                 {
@@ -45,6 +48,6 @@ internal sealed class HistoryLimitRaise(ReplicaCore core, ReplicaLocks locks, Pr
         }
 
         proposals.Propose(leader);
-        return await command.WaitForFateAsync(cancellationToken).ConfigureAwait(false) == CommandFate.Applied;
+        return await command.WaitForFateAsync(cancellationToken).ConfigureAwait(false) == CommandOutcome.Applied;
     }
 }

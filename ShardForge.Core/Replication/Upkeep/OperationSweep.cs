@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using ShardForge.Mvcc;
-using ShardForge.Storage;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Leaders;
 
 namespace ShardForge.Replication.Upkeep;
 

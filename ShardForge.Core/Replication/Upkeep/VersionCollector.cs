@@ -1,4 +1,5 @@
 using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication.Upkeep;
@@ -51,7 +52,7 @@ internal sealed class VersionCollector(ReplicaCore core) : ReplicaPart(core)
         try
         {
             Timestamp limit = AppliedState.ReadRecord(engine.Engine).HistoryLimit;
-            Timestamp deletesLimit = AppliedState.ReadHeld(engine.Engine).DeletesLimitAt(limit);
+            Timestamp deletesLimit = AppliedState.ReadHeld(engine.Engine).TombstoneLimitAt(limit);
             StorageBatch batch = new();
             byte[]? upTo = CollectInto(batch, engine.Engine, limit, deletesLimit, _collectedUpTo, entriesMax);
             if (batch.Count > 0)
@@ -104,7 +105,7 @@ internal sealed class VersionCollector(ReplicaCore core) : ReplicaPart(core)
             Timestamp commit = MvccKey.ReadSuffix(key[^MvccKey.SuffixBytes..]);
             if (commit > limit)
                 continue;
-            bool isHeld = commit > deletesLimit && VersionHeader.IsDeleteMark(iterator.Value);
+            bool isHeld = commit > deletesLimit && VersionHeader.IsTombstone(iterator.Value);
             if (hasVisible || (!isHeld && !VersionHeader.Read(iterator.Value, out _).IsPresentAt(limit)))
                 batch.Delete(key);
             hasVisible = true;

@@ -1,5 +1,9 @@
 using ShardForge.Common;
 using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication.Writes;

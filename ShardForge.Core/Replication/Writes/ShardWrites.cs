@@ -1,3 +1,8 @@
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
+
 namespace ShardForge.Replication.Writes;
 
 /// <summary>Takes a write through the leader, from its arrival to its response.</summary>
@@ -9,7 +14,7 @@ namespace ShardForge.Replication.Writes;
 /// Once a write is queued for proposal, it stays registered until its outcome is known, even if the caller gives up (R09).
 /// </remarks>
 internal sealed class ShardWrites(
-    ReplicaCore core, ReplicaLocks locks, WriteEvaluation evaluation, LockEnds lockEnds, Proposals proposals, EngineStall stall)
+    ReplicaCore core, ReplicaLocks locks, WriteEvaluation evaluation, DeferredResolutions lockEnds, Proposals proposals, EngineStall stall)
     : ReplicaPart(core)
 {
     private const int StallsForDeletesMax = 6;
@@ -42,7 +47,7 @@ internal sealed class ShardWrites(
                     : NotLeader();
             }
 
-            write = new RegisteredWrite(request, new AwaitedFate(Core.Continuations)) { ChargedBytes = bytes, Leader = leader };
+            write = new RegisteredWrite(request, new AwaitedCommandOutcome(Core.Continuations)) { ChargedBytes = bytes, Leader = leader };
             if (request.EndsCommitted)
                 await lockEnds.LingerAsync(leader, request).ConfigureAwait(false);
         }
@@ -82,7 +87,7 @@ internal sealed class ShardWrites(
         }
 
         proposals.Propose(write.Leader);
-        CommandFate fate;
+        CommandOutcome fate;
         long begun = Options.Instruments.ProposalBegins();
         try
         {
@@ -103,7 +108,7 @@ internal sealed class ShardWrites(
 
     /// <summary>Registers a write with exclusive latches, for a caller that evaluates and proposes it itself.</summary>
     /// <returns>The write, or null if it is refused or would have to wait.</returns>
-    public RegisteredWrite? TryHold(WriteRequest request, AwaitedFate awaited, LeaderState leader, ShardShape shape, Epoch epoch)
+    public RegisteredWrite? TryHold(WriteRequest request, AwaitedCommandOutcome awaited, LeaderState leader, ShardShape shape, Epoch epoch)
     {
         RegisteredWrite write = new(request, awaited) { ChargedBytes = CheckWrites(request), Leader = leader, IsShared = false };
         if (CheckKeys(request, shape, epoch) is not null || TryRegister(write, out bool hasLatches) is not null)
@@ -178,24 +183,24 @@ internal sealed class ShardWrites(
         released.Wake();
     }
 
-    private ShardResponse AnswerOf(RegisteredWrite write, ShardShape shape, CommandFate fate)
+    private ShardResponse AnswerOf(RegisteredWrite write, ShardShape shape, CommandOutcome fate)
     {
         // A single-shard transaction ends here, so release its locks.
         if (write.Request is { Step: WriteStep.Commit, Start: not null })
         {
             write.Leader.PessimisticLocks.Release(write.Request.Id);
-            if (fate == CommandFate.Applied)
+            if (fate == CommandOutcome.Applied)
                 write.Leader.RowLocks?.End(write.Request.Id);
         }
 
         return fate switch
         {
-            CommandFate.Applied when write.ChangedValue is not null =>
+            CommandOutcome.Applied when write.ChangedValue is not null =>
                 Responses.Value(write.ChangedValue, write.CommitTimestamp, shape.Epoch),
-            CommandFate.Applied =>
+            CommandOutcome.Applied =>
                 write.Answer ?? Responses.Written(Timestamp.Later(write.CommitTimestamp, write.EarlierTimestamp), shape.Epoch),
-            CommandFate.NotWritten when Core.Shape != shape => Responses.WrongShard(Core.Shape.Epoch),
-            CommandFate.NotWritten =>
+            CommandOutcome.NotWritten when Core.Shape != shape => Responses.WrongShard(Core.Shape.Epoch),
+            CommandOutcome.NotWritten =>
                 write.Leader.IsLost || Core.Group!.HasRoom ? NotLeader() : Responses.DiskFull("the log is full"),
             _ => Responses.OutcomeUnknown(),
         };

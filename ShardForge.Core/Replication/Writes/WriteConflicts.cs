@@ -1,4 +1,7 @@
 using ShardForge.Mvcc;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication.Writes;

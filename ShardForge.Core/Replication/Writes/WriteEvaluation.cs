@@ -1,4 +1,8 @@
 using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 using ShardForge.Storage;
 

@@ -1,8 +1,7 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Common;
-using ShardForge.Mvcc;
-using ShardForge.Replication;
 using ShardForge.Replication.Feed;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Routing.Feed;
 
@@ -217,7 +216,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
                 ChangePage.Read(response.Value), response.Timestamp,
                 response is { Lock: { } held, LockedKey: { } key } ? (held, key) : null);
         }
-        catch (SlotsDividedException)
+        catch (FeedSlotsSplitException)
         {
             cursor.IsSplit = true;
         }
@@ -226,7 +225,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
     private static ShardRoute FindAll(SlotRange slots, ShardMap map)
     {
         ShardRoute route = map.Find(new Slot(slots.First));
-        return route.Slots.Last >= slots.Last ? route : throw new SlotsDividedException();
+        return route.Slots.Last >= slots.Last ? route : throw new FeedSlotsSplitException();
     }
 
     private Timestamp Reached(Timestamp upTo, out bool isHeldBack)
@@ -330,7 +329,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
             }
         }
         catch (Exception error)
-            when (error is ShardForgeException or SlotsDividedException or OperationCanceledException or ObjectDisposedException)
+            when (error is ShardForgeException or FeedSlotsSplitException or OperationCanceledException or ObjectDisposedException)
         {
             await Task.Delay(s_retryPause, _settings.TimeProvider, ending).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
@@ -361,13 +360,13 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
         {
             if (cursor.HeldBackBy is not { } held)
                 continue;
-            cursor.GoOn();
+            cursor.ClearBlockingLock();
             if (_router.Locks is not { } locks)
                 continue;
             using Deadline deadline = new(s_meetMax, _settings.TimeProvider, cancellationToken);
             try
             {
-                await locks.MeetAsync(held.Lock, held.Key, resolve: true, deadline).ConfigureAwait(false);
+                await locks.CheckLockAsync(held.Lock, held.Key, resolve: true, deadline).ConfigureAwait(false);
             }
             catch (Exception error) when (error is ShardForgeException or OperationCanceledException)
             {
@@ -384,7 +383,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
 }
 
 /// <summary>Signals that a split has spread a feed cursor's slots over several shards.</summary>
-internal sealed class SlotsDividedException() : Exception("The slots are in several shards.");
+internal sealed class FeedSlotsSplitException() : Exception("The slots are in several shards.");
 
 /// <summary>The dependencies and limits of a change feed.</summary>
 internal sealed record ChangeFeedSettings

@@ -44,7 +44,7 @@ internal sealed class FeedCursor(SlotRange slots, Timestamp resolved)
     }
 
     /// <summary>Forgets the blocking lock, so that the next round asks the shard again.</summary>
-    public void GoOn() => HeldBackBy = null;
+    public void ClearBlockingLock() => HeldBackBy = null;
 
     /// <summary>Moves the changes at or below a timestamp from the page to a list.</summary>
     public void Drain(Timestamp upTo, List<ChangeEvent> target)

@@ -4,6 +4,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Catalog;
 

@@ -1,4 +1,3 @@
-using ShardForge.Mvcc;
 using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Types;

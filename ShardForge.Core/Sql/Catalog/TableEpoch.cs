@@ -1,6 +1,7 @@
 using System.Buffers;
 using ShardForge.Sql.Encodings;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 
 namespace ShardForge.Sql.Catalog;
 

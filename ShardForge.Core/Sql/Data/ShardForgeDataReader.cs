@@ -2,7 +2,6 @@ using System.Collections;
 using System.Collections.ObjectModel;
 using System.Data;
 using System.Data.Common;
-using ShardForge.Sql.Execution;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
 

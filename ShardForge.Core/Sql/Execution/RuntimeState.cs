@@ -1,3 +1,5 @@
+using ShardForge.Sql.Language;
+
 namespace ShardForge.Sql.Execution;
 
 /// <summary>

@@ -1,6 +1,6 @@
 using ShardForge.Mvcc;
 using ShardForge.Sql.Types;
-using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Execution;
 

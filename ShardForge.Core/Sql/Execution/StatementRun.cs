@@ -1,6 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Sql.Execution.Changes.References;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution;
@@ -11,7 +12,7 @@ namespace ShardForge.Sql.Execution;
 internal sealed class StatementRun : IAsyncDisposable
 {
     private Dictionary<object, object>? _results;
-    private TurnClock _turn = new(unwatchedSteps: 64);
+    private TimeSlice _turn = new(unwatchedSteps: 64);
 
     /// <summary>An execution state for evaluating constant expressions.</summary>
     public static StatementRun ForConstants { get; } =
@@ -156,10 +157,10 @@ internal sealed class StatementRun : IAsyncDisposable
     /// Yields the thread after every few milliseconds of work, so that a statement that never waits blocks neither its caller nor the node.
     /// </summary>
     /// <remarks><paramref name="rows"/> is the work done since the last call. The default is the cost of starting an operator.</remarks>
-    public PoolTurn YieldIfDue(int rows = 16)
+    public ThreadPoolYield YieldIfDue(int rows = 16)
     {
         Cancellation.ThrowIfCancellationRequested();
-        return new PoolTurn(waits: _turn.IsOver(rows));
+        return new ThreadPoolYield(waits: _turn.IsOver(rows));
     }
 
     /// <summary>Disposes the cached state, including inputs that were not read to their end.</summary>

@@ -95,13 +95,13 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         if (run.FindResult<object>(query.Query) is not { } kept)
         {
             kept = query.Comparison is null ? await ReduceAsync(query, node, row, run).ConfigureAwait(false)
-                : await Membership.TryBuildAsync(query, row, run).ConfigureAwait(false) ?? (object)new SharedRowsNode(node, "subquery");
+                : await HashedInList.TryBuildAsync(query, row, run).ConfigureAwait(false) ?? (object)new SharedRowsNode(node, "subquery");
             run.KeepResult(query.Query, kept);
         }
 
         return kept switch
         {
-            Membership members => members.Find(row, run),
+            HashedInList members => members.Find(row, run),
             PlanNode shared => await ReduceAsync(query, shared, row, run).ConfigureAwait(false),
             _ => (SqlValue)kept,
         };

@@ -402,7 +402,7 @@ internal sealed class TableScanNode : PlanNode
         if ((run.FastPaths & FastPaths.Pushdown) == 0 || !CanPushFilterDown || range.Slots != SlotRange.All)
             return null;
         RowProgram program = new RowProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants();
-        if (run.Store.TryCompute(MergedScan.Behind(range.Keys, key, reverse: false), program, run.Cancellation) is not { } results)
+        if (run.Store.TryCompute(MergedScan.RangeAfter(range.Keys, key, reverse: false), program, run.Cancellation) is not { } results)
             return null;
         run.Store.Instruments.Count(FastPaths.Pushdown);
         return ProgramScans.InKeyOrderAsync(results);

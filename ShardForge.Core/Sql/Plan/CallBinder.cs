@@ -1,4 +1,3 @@
-using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Execution.Aggregates;
 using ShardForge.Sql.Language;

@@ -4,8 +4,6 @@ using ShardForge.Sql.Execution.Changes;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Expressions;
-using ShardForge.Sql.Security;
-using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan;
 

@@ -5,6 +5,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.Types;
 

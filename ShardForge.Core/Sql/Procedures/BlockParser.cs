@@ -2,7 +2,6 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Parsing;
 using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Plan.Expressions;
 
 namespace ShardForge.Sql.Procedures;
 

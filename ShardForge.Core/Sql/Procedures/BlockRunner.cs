@@ -162,7 +162,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
         {
             cancellationToken.ThrowIfCancellationRequested();
             if (++_rounds % RoundsPerYield == 0)
-                await PoolTurn.Wait();
+                await ThreadPoolYield.Wait();
             jump = await RunAsync(loop.Steps).ConfigureAwait(false);
             if (jump?.Kind == JumpKind.Continue && (jump.Target ?? loop.Label) == loop.Label)
                 jump = null;

@@ -89,7 +89,7 @@ internal sealed class SecurityRunner(DefinitionContext context)
     {
         const MembershipOptions All = MembershipOptions.Admin | MembershipOptions.Inherit | MembershipOptions.Set;
         _grants.Add(role, User, Role.Administrator, All, MembershipOptions.Admin);
-        MembershipOptions own = SettingValues.SplitNames(_server.Session.Settings.Get("createrole_self_grant")).Aggregate(
+        MembershipOptions own = SettingParser.SplitNames(_server.Session.Settings.Get("createrole_self_grant")).Aggregate(
             MembershipOptions.None, static (sum, word) => sum | Enum.Parse<MembershipOptions>(word, ignoreCase: true));
         if (own != MembershipOptions.None)
             _grants.Add(role, User, User, All, own);

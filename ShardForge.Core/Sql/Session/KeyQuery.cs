@@ -1,9 +1,9 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Session;
 

@@ -5,7 +5,7 @@ using ShardForge.Sql.Execution.Changes.References;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Types;
-using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Session;
 

@@ -1,5 +1,4 @@
 using System.Collections.Immutable;
-using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Security;
@@ -175,7 +174,7 @@ internal sealed class SessionSettings
             throw new SqlException("55P02", $"parameter \"{name}\" cannot be changed");
         string value = values.Count == 0 ? _defaults.GetValueOrDefault(key, "") : string.Join(", ", values);
         ImmutableSortedDictionary<string, string> before = Values;
-        Values = before.SetItem(key, key == "datestyle" ? DateStyles.Normalize(value, before[key]) : SettingValues.Normalize(key, value));
+        Values = before.SetItem(key, key == "datestyle" ? DateStyles.Normalize(value, before[key]) : SettingParser.Normalize(key, value));
         try
         {
             _ = View;
@@ -212,7 +211,7 @@ internal sealed class SessionSettings
     {
         Identity = identity;
         Values = _values.SetItem("session_authorization", identity.SessionUser.Name).SetItem("role", identity.SetRole?.Name ?? NoRole)
-            .SetItem("is_superuser", SettingValues.NameOf(identity.CurrentUser.IsSuperuser));
+            .SetItem("is_superuser", SettingParser.NameOf(identity.CurrentUser.IsSuperuser));
     }
 
     /// <summary>Runs RESET ALL, which resets everything except the session's identity.</summary>
@@ -313,7 +312,7 @@ internal sealed record SettingsView(
             _ => throw new SqlException(SqlState.InvalidParameterValue,
                 $"invalid value for parameter \"IntervalStyle\": \"{values["intervalstyle"]}\""),
         };
-        string[] path = SettingValues.SplitNames(values["search_path"]);
+        string[] path = SettingParser.SplitNames(values["search_path"]);
         FastPaths disabled = FastPathNames.All.Where(each => values[FastPathNames.SettingOf(each)] == "off")
             .Aggregate(FastPaths.None, static (all, each) => all | each);
         return new SettingsView(
@@ -323,7 +322,7 @@ internal sealed record SettingsView(
         {
             DateStyle = Enum.Parse<DateStyle>(dateStyle.Split(',')[0], ignoreCase: true),
             DisabledFastPaths = disabled,
-            DefaultLevel = SettingValues.LevelOf(values["default_transaction_isolation"]),
+            DefaultLevel = SettingParser.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
             LockTimeout = ParseTime(values, "lock_timeout"),
             DeadlockTimeout = ParseTime(values, "deadlock_timeout"),
@@ -335,5 +334,5 @@ internal sealed record SettingsView(
     }
 
     private static TimeSpan ParseTime(ImmutableSortedDictionary<string, string> values, string name) =>
-        TimeSpan.FromMilliseconds(SettingValues.ToMilliseconds(name, values[name]));
+        TimeSpan.FromMilliseconds(SettingParser.ToMilliseconds(name, values[name]));
 }

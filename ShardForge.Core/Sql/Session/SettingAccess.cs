@@ -17,7 +17,7 @@ internal static class SettingAccess
             return session.Settings.Find(key);
         SessionTransaction transaction = session.Transaction;
         return transaction.Status == TransactionStatus.Idle ? session.Settings.Find($"default_{key}")
-            : key == "transaction_isolation" ? SettingValues.NameOf(transaction.Level) : SettingValues.NameOf(transaction.IsReadOnly);
+            : key == "transaction_isolation" ? SettingParser.NameOf(transaction.Level) : SettingParser.NameOf(transaction.IsReadOnly);
     }
 
     /// <summary>
@@ -52,19 +52,19 @@ internal static class SettingAccess
             return;
         }
 
-        string value = SettingValues.Normalize(key, values.Count == 0 ? session.Settings.Get($"default_{key}") : values[0]);
+        string value = SettingParser.Normalize(key, values.Count == 0 ? session.Settings.Get($"default_{key}") : values[0]);
         if (session.Transaction.Status == TransactionStatus.Idle)
             return;
         session.Transaction.SetModes(key == "transaction_isolation"
-            ? new TransactionModes(0, SettingValues.LevelOf(value), IsReadOnly: null, IsDeferrable: null)
+            ? new TransactionModes(0, SettingParser.LevelOf(value), IsReadOnly: null, IsDeferrable: null)
             : new TransactionModes(0, Isolation: null, value == "on", IsDeferrable: null));
     }
 
     public static void SetDefaultModes(SessionSettings settings, TransactionModes modes)
     {
         if (modes.Isolation is { } level)
-            settings.Set("default_transaction_isolation", [SettingValues.NameOf(level)], isLocal: false);
+            settings.Set("default_transaction_isolation", [SettingParser.NameOf(level)], isLocal: false);
         if (modes.IsReadOnly is { } isReadOnly)
-            settings.Set("default_transaction_read_only", [SettingValues.NameOf(isReadOnly)], isLocal: false);
+            settings.Set("default_transaction_read_only", [SettingParser.NameOf(isReadOnly)], isLocal: false);
     }
 }

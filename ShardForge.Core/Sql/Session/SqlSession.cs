@@ -13,12 +13,12 @@ using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.Session.Leases;
 using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.Session.Notifications;
-using ShardForge.Sql.Session.SchemaChanges;
 using ShardForge.Sql.Session.Sequences;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Statistics;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
@@ -41,7 +41,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     // A sentinel result: the query calls a function that may write, so it needs a transaction and not just a snapshot.
     private static readonly StatementResult s_needsTransaction = new() { Tag = "" };
 
-    private readonly SeededRandom _random = new((ulong)(engine.Client.Context.NextRandom() * long.MaxValue));
+    private readonly SessionRandom _random = new((ulong)(engine.Client.Context.NextRandom() * long.MaxValue));
     private SessionChannels? _channels;
     private SessionNotices? _notices;
     private SessionLocks? _locks;
@@ -114,7 +114,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     }
 
     /// <summary>Releases the table locks of a transaction that has committed or rolled back.</summary>
-    public void NoteEnded(Transactions.ClientTransaction transaction)
+    public void NoteEnded(ClientTransaction transaction)
     {
         _endedRowLocks = transaction.RowLocksReleased;
         TableLocks.ReleaseSince(mark: 0);
@@ -191,7 +191,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             return await DescribeAsync(text, types, open, cancellationToken).ConfigureAwait(false);
         }
 
-        Transactions.ClientTransaction transaction =
+        ClientTransaction transaction =
             await Engine.Client.BeginTransactionAsync(s_reading, cancellationToken).ConfigureAwait(false);
         try
         {
@@ -242,7 +242,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             return found;
         }
 
-        Transactions.ClientTransaction transaction = await Engine.Client.BeginReadingAsync(s_reading, script.Cancellation)
+        ClientTransaction transaction = await Engine.Client.BeginReadingAsync(s_reading, script.Cancellation)
             .ConfigureAwait(false);
         try
         {

@@ -2,7 +2,7 @@ using ShardForge.Common;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Execution;
 using ShardForge.Storage;
-using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Session;
 
@@ -142,7 +142,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     }
 
     /// <remarks>Own writes in the range allow pushdown only if they are frozen, since otherwise they may be newer than the scan.</remarks>
-    public IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanProgram program, CancellationToken cancellationToken) =>
+    public IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanPushdown program, CancellationToken cancellationToken) =>
         IsValidated(range.Start.Span) || IsHidden(range.Start.Span) ? null
         : !Own.HasAny(range) ? Reads.ComputeAsync(range, MomentOf(range.Start.Span), program, cancellationToken)
         : Frozen is null ? null : Reads.TryCompute(range, MomentOf(range.Start.Span), Frozen, program, cancellationToken);

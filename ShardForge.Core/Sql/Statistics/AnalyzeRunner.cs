@@ -36,7 +36,7 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
             await store.RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
             long now = plan.Evaluation.StatementStart;
             TableStatistics found = await new TableSampler(table, store.ScanAsync, cancellationToken)
-                .AnalyzeAsync(new SeededRandom((ulong)table.Id)).ConfigureAwait(false);
+                .AnalyzeAsync(new SessionRandom((ulong)table.Id)).ConfigureAwait(false);
             EvaluationContext asOwner = plan.Evaluation.As(plan.Catalog.Security.GetOwner(CatalogObjects.OidOf(table.Id)));
             if (describesColumns && found.Rows > 0 && Authorization.FindIndexDenial(asOwner, table, table.Indexes) is { } denial)
                 throw denial;

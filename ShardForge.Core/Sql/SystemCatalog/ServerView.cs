@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Statistics;

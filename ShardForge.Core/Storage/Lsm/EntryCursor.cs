@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
+using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm;
 
@@ -26,7 +27,8 @@ internal abstract unsafe class EntryCursor : IDisposable
 
     public ReadOnlySpan<byte> Value => new(_value, _valueBytes);
 
-    /// <summary>The key's first bytes (<see cref="Common.KeyWord"/>), cached here by the merging cursor to speed up comparisons.</summary>
+    /// <summary>The key's first bytes (<see cref="Common.AbbreviatedKey"/>), cached here by the merging cursor to speed up
+    /// comparisons.</summary>
     internal ulong Word { get; set; }
 
     public abstract void SeekFirst();
@@ -52,7 +54,7 @@ internal abstract unsafe class EntryCursor : IDisposable
     /// <param name="sequence">The reader's sequence number.</param>
     /// <param name="end">The exclusive upper bound of the keys, or empty for no bound.</param>
     /// <returns>False if nothing was read and the cursor has not moved.</returns>
-    public virtual bool TryReadAhead(EntriesAhead entries, ulong sequence, ReadOnlySpan<byte> end) => false;
+    public virtual bool TryReadAhead(ReadAheadBatch entries, ulong sequence, ReadOnlySpan<byte> end) => false;
 
     public abstract void MovePrevious();
 
@@ -60,7 +62,7 @@ internal abstract unsafe class EntryCursor : IDisposable
 
     /// <summary>Sets the current entry. Its bytes must stay at the same address until the next move.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    protected void StandOn(byte* key, int keyBytes, ulong trailer, byte* value, int valueBytes)
+    protected void SetCurrent(byte* key, int keyBytes, ulong trailer, byte* value, int valueBytes)
     {
         _key = key;
         _keyBytes = keyBytes;
@@ -71,15 +73,15 @@ internal abstract unsafe class EntryCursor : IDisposable
     }
 
     /// <summary>Sets the current entry from spans over native memory.</summary>
-    protected void StandOn(ReadOnlySpan<byte> key, ulong trailer, ReadOnlySpan<byte> value) =>
-        StandOn(
+    protected void SetCurrent(ReadOnlySpan<byte> key, ulong trailer, ReadOnlySpan<byte> value) =>
+        SetCurrent(
             (byte*)Unsafe.AsPointer(ref MemoryMarshal.GetReference(key)), key.Length, trailer,
             (byte*)Unsafe.AsPointer(ref MemoryMarshal.GetReference(value)), value.Length);
 
     /// <summary>Sets the current entry to that of another cursor.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    protected void StandOn(EntryCursor other) => StandOn(other._key, other._keyBytes, other.Trailer, other._value, other._valueBytes);
+    protected void SetCurrent(EntryCursor other) => SetCurrent(other._key, other._keyBytes, other.Trailer, other._value, other._valueBytes);
 
     /// <summary>Marks the cursor as having no current entry.</summary>
-    protected void StandNowhere() => IsValid = false;
+    protected void Invalidate() => IsValid = false;
 }

@@ -39,7 +39,7 @@ internal sealed class LsmCheckpoint(LsmEnvironment environment, LsmContents cont
         {
             throw new ObjectDisposedException($"{environment.Name} was disposed during the checkpoint; nothing is left of it.", error);
         }
-        catch (Exception error) when (error is not ShardForgeException && Faults.Passes(error))
+        catch (Exception error) when (error is not ShardForgeException && Faults.IsTransient(error))
         {
             // Only the checkpoint has failed; the engine is unaffected.
             throw health.Refused(error);

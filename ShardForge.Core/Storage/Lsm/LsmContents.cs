@@ -68,7 +68,7 @@ internal sealed class LsmContents(LsmEnvironment environment)
     }
 
     /// <summary>Returns the current read state, which stays valid until the caller leaves its read epoch.</summary>
-    public ReadState PresentState()
+    public ReadState CurrentState()
     {
         ReadState? state = Volatile.Read(ref _state);
         ObjectDisposedException.ThrowIf(state is null || environment.IsDisposed, typeof(IStorageEngine));
@@ -80,7 +80,7 @@ internal sealed class LsmContents(LsmEnvironment environment)
     {
         while (true)
         {
-            ReadState state = PresentState();
+            ReadState state = CurrentState();
 
             // This fails only if the state was just replaced, in which case the new state is already installed.
             if (state.TryAddReference())

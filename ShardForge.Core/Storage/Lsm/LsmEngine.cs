@@ -31,7 +31,7 @@ namespace ShardForge.Storage.Lsm;
 /// <para><b>Failure.</b> After a transient error, data that cannot be stored stays in memory. Any other error stops writes until the engine
 /// is reopened from its files (<see cref="LsmHealth"/>). Reads continue in both cases.</para>
 /// </remarks>
-internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IManyVersions
+internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersionGet
 {
     public const string EngineName = "lsm", ExpiringEngineName = "lsm with time to live";
     public const uint FormatVersion = 1;

@@ -38,7 +38,7 @@ internal sealed class LsmFiles(
 
     public string TablePath(ulong number) => Path.Combine(directory, TableName(number));
 
-    public string LogPath(ulong number) => Path.Combine(directory, Wal.LogFormat.FileName(number));
+    public string LogPath(ulong number) => Path.Combine(directory, Wal.WalFormat.FileName(number));
 
     public override TableReader OpenTable(TableFile table)
     {

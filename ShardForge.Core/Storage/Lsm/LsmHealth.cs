@@ -7,9 +7,9 @@ namespace ShardForge.Storage.Lsm;
 /// Tracks background errors, and with them whether the engine accepts writes, rejects them for now, or has failed for good.
 /// </summary>
 /// <remarks>
-/// After a transient error (<see cref="Faults.Passes"/>) such as a full disk, unflushed data stays in memory. Once the memtables are full,
-/// writes fail with a transient error, and a later write makes the background jobs retry. Any other error is permanent. Callers that wait
-/// for a job get either kind of error. Stalled writers are woken after every flush, compaction and failure.
+/// After a transient error (<see cref="Faults.IsTransient"/>) such as a full disk, unflushed data stays in memory. Once the memtables are
+/// full, writes fail with a transient error, and a later write makes the background jobs retry. Any other error is permanent. Callers that
+/// wait for a job get either kind of error. Stalled writers are woken after every flush, compaction and failure.
 /// </remarks>
 internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents)
 {
@@ -29,7 +29,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
     public Exception? Failure => _failure;
 
     /// <summary>Whether background jobs are paused after a transient error. The caller holds the gate.</summary>
-    public bool IsHinderedLocked => _hindrance is not null;
+    public bool IsPausedLocked => _hindrance is not null;
 
     /// <summary>
     /// Whether the manifest on disk may contain an edit that was not applied in memory. The files of that edit must then not be deleted.
@@ -51,7 +51,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
     /// Clears a transient error if the retry interval has passed. Otherwise throws, so that the caller does not wait for a job that will
     /// not start.
     /// </summary>
-    public void ThrowIfHinderedLocked()
+    public void ThrowIfPausedLocked()
     {
         if (_hindrance is { } error && Stopwatch.GetElapsedTime(_hinderedAt) < s_hindranceRetry)
             throw Refused(error);
@@ -97,7 +97,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
     {
         lock (_gate)
         {
-            ThrowIfHinderedLocked();
+            ThrowIfPausedLocked();
             ScheduleLocked();
         }
     }
@@ -122,8 +122,8 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
     {
         if (error is OperationCanceledException && environment.Stop.IsCancellationRequested)
             return;
-        if (Faults.Passes(error) && !contents.Versions.IsEditInDoubt)
-            OnHindered(error);
+        if (Faults.IsTransient(error) && !contents.Versions.IsEditInDoubt)
+            OnTransientFailure(error);
         else
             Fail(error);
     }
@@ -164,7 +164,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
 
     private string Ended(Exception failure) => $"{environment.Name} takes no more writes since a failure: {failure.Message}";
 
-    private void OnHindered(Exception error)
+    private void OnTransientFailure(Exception error)
     {
         List<TaskCompletionSource> waiters = [];
         bool isNew;

@@ -98,7 +98,7 @@ internal sealed class LsmRecovery(LsmEnvironment environment, LsmContents conten
             if (logs.Length > 0)
             {
                 if (edit.Added.Count > 0)
-                    outputs.FlushNames();
+                    outputs.SyncDirectory();
                 edit.LogNumber = versions.NewFileNumber();
                 environment.Counters.AddDiskBytes(versions.Apply(edit, static version => version.Release()));
             }
@@ -136,7 +136,7 @@ internal sealed class LsmRecovery(LsmEnvironment environment, LsmContents conten
         Memtable memtable = contents.NewMemtable(logNumber: 0);
         try
         {
-            new LogRecovery(_fileSystem, _files.Directory).Run(logs, contents.Versions.LastSequence + 1, cleanLog, (sequence, payload) =>
+            new WalRecovery(_fileSystem, _files.Directory).Run(logs, contents.Versions.LastSequence + 1, cleanLog, (sequence, payload) =>
             {
                 cancellationToken.ThrowIfCancellationRequested();
                 if (memtable.UsedBytes >= environment.Shared.MemtableBytes(environment.Options))

@@ -44,7 +44,7 @@ internal sealed class LsmShared : IDisposable
 
     public RateLimit RateLimit { get; }
 
-    public MergePace MergePace { get; } = new(static () => ThreadPool.PendingWorkItemCount > 0);
+    public CompactionThrottle CompactionThrottle { get; } = new(static () => ThreadPool.PendingWorkItemCount > 0);
 
     /// <summary>Called when a background job finds the disk full.</summary>
     public Action? DiskIsFull { get; init; }

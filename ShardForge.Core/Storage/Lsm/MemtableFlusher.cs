@@ -38,7 +38,7 @@ internal sealed class MemtableFlusher : IBackgroundWork
 
     public void ScheduleLocked()
     {
-        if (!_scheduled && _contents.ImmutableCountLocked > 0 && !_leftToIngestion && !_health.IsHinderedLocked)
+        if (!_scheduled && _contents.ImmutableCountLocked > 0 && !_leftToIngestion && !_health.IsPausedLocked)
             _scheduled = _jobs.StartLocked(_run, urgent: true);
     }
 
@@ -63,7 +63,7 @@ internal sealed class MemtableFlusher : IBackgroundWork
             // Check again under the gate: failure and disposal collect the waiters under it, and would miss one added later.
             _environment.ThrowIfDisposed();
             _health.ThrowIfFailed();
-            _health.ThrowIfHinderedLocked();
+            _health.ThrowIfPausedLocked();
             TaskCompletionSource waiter = LsmHealth.NewSignal();
             _waiters.Add((sequence, waiter));
             ScheduleLocked();
@@ -81,12 +81,12 @@ internal sealed class MemtableFlusher : IBackgroundWork
     }
 
     /// <summary>
-    /// Suspends flushes until <see cref="TakeBack"/>, so that an ingestion can flush the memtable itself. The caller holds the gate.
+    /// Suspends flushes until <see cref="Resume"/>, so that an ingestion can flush the memtable itself. The caller holds the gate.
     /// </summary>
     public void LeaveToIngestionLocked() => _leftToIngestion = true;
 
     /// <summary>Resumes flushes after an ingestion.</summary>
-    public void TakeBack()
+    public void Resume()
     {
         lock (_gate)
         {
@@ -158,7 +158,7 @@ internal sealed class MemtableFlusher : IBackgroundWork
         try
         {
             _outputs.WriteMemtable(memtable, edit);
-            _outputs.FlushNames();
+            _outputs.SyncDirectory();
             if (_contents.Log is not null)
             {
                 lock (_gate)

@@ -1,3 +1,5 @@
+using ShardForge.Storage.Lsm.Memtables;
+
 namespace ShardForge.Storage.Lsm;
 
 /// <summary>An index of range tombstones that finds the newest one covering a key, for a reader at any sequence number.</summary>

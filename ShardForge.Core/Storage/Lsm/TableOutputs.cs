@@ -48,7 +48,7 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
             {
                 ulong number = contents.Versions.NewFileNumber();
                 file = environment.FileSystem.Open(_files.TablePath(number), FileOpenMode.CreateNew);
-                return (number, new TableWriter(file, number, environment.Options, contents.SuffixBytes, written, buffers));
+                return (number, new SstWriter(file, number, environment.Options, contents.SuffixBytes, written, buffers));
             }, (number, summary) =>
             {
                 edit.Added.Add((level, number, summary));
@@ -69,7 +69,7 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
     }
 
     /// <summary>Fsyncs the directory, so that the new SSTables' directory entries are durable.</summary>
-    public void FlushNames() => environment.FileSystem.FlushDirectory(_files.Directory);
+    public void SyncDirectory() => environment.FileSystem.FlushDirectory(_files.Directory);
 
     /// <summary>
     /// Commits an edit and installs the new version. Any failure except a harmless full disk fails the engine, because the manifest and

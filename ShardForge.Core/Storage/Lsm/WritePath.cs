@@ -23,7 +23,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
     private readonly Lock _gate = environment.Gate;
     private readonly LsmOptions _options = environment.Options;
     private readonly WriteHistory _history = new();
-    private readonly WritePace _pace = new(environment.Options.LevelZeroSlowdownTables, environment.Options.LevelZeroStopTables);
+    private readonly WriteThrottle _pace = new(environment.Options.LevelZeroSlowdownTables, environment.Options.LevelZeroStopTables);
     private Pause? _pause;                               // the throttling pause for the next writes; set under the write latch
 
     // Guarded by the write latch.
@@ -108,8 +108,8 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         }
     }
 
-    /// <summary>Blocks other writers until <see cref="LetGo"/>.</summary>
-    public async Task HoldAsync(CancellationToken cancellationToken)
+    /// <summary>Blocks other writers until <see cref="ResumeWriters"/>.</summary>
+    public async Task BlockWritersAsync(CancellationToken cancellationToken)
     {
         while (true)
         {
@@ -129,7 +129,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
         }
     }
 
-    public void LetGo()
+    public void ResumeWriters()
     {
         lock (_writeLatch)
             _isHeld = false;
@@ -345,7 +345,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
             contents.Log.Roll(number, isFull);
             return number;
         }
-        catch (IOException error) when (Faults.Passes(error))
+        catch (IOException error) when (Faults.IsTransient(error))
         {
             throw health.Refused(error);
         }

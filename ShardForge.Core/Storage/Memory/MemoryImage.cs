@@ -28,7 +28,7 @@ internal static class MemoryImage
 
     /// <returns>Bytes written.</returns>
     public static long Write(IFileSystem files, string directory, MemoryState state, bool hasLog, CancellationToken cancellationToken) =>
-        StorageFiles.WriteWhole(files, Path.Combine(directory, FileName), file => WriteTo(file, state, hasLog, cancellationToken));
+        StorageFiles.WriteAtomically(files, Path.Combine(directory, FileName), file => WriteTo(file, state, hasLog, cancellationToken));
 
     /// <exception cref="CorruptionException">The image is corrupt or missing.</exception>
     public static MemoryState Read(

@@ -73,7 +73,7 @@ internal sealed class MemoryRedoLog : IDisposable
         BinaryPrimitives.WriteInt64LittleEndian(header.AsSpan(16), baseSequence);
         uint crc = HeaderCrc(header);
         BinaryPrimitives.WriteUInt32LittleEndian(header.AsSpan(12), crc);
-        StorageFiles.WriteWhole(files, path, file => file.Write(header, 0));
+        StorageFiles.WriteAtomically(files, path, file => file.Write(header, 0));
         return new MemoryRedoLog(files.Open(path, FileOpenMode.ReadWrite), crc, HeaderBytes, baseSequence);
     }
 

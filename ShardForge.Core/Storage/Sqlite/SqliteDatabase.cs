@@ -98,7 +98,7 @@ internal static class SqliteDatabase
     /// </summary>
     private static void TakeLogIn(SqliteSession session, SqliteLogPromise? promise)
     {
-        promise?.TakeBack();
+        promise?.Withdraw();
         try
         {
             session.Execute("PRAGMA wal_checkpoint(TRUNCATE)");

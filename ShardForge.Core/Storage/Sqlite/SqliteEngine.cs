@@ -244,7 +244,7 @@ internal sealed class SqliteEngine : ITransactionalEngine
             }
             finally
             {
-                view.LetGo();
+                view.Release();
             }
         }
 

@@ -142,7 +142,7 @@ internal sealed class SqliteFolder : IDisposable
     private static void CopyIn(IFileSystem files, string realPath, string path)
     {
         using IFile source = PhysicalFileSystem.Instance.Open(realPath, FileOpenMode.Read);
-        StorageFiles.WriteWhole(files, path, target => Copy(source, target));
+        StorageFiles.WriteAtomically(files, path, target => Copy(source, target));
     }
 
     private static void CopyOut(IFileSystem files, string path, string realPath)

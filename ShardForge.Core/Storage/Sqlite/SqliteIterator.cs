@@ -43,7 +43,7 @@ internal sealed class SqliteIterator(SqliteEngine engine, SqliteReadView view, K
     {
         lock (_view.Session.Gate)
             EndSearch();
-        _view.LetGo();
+        _view.Release();
     }
 
     private bool Search(SqliteSearch search, ReadOnlySpan<byte> place)

@@ -56,7 +56,7 @@ internal sealed class SqliteLogPromise : IDisposable
                 file.Preallocate(SlotBytes + UsedBytes);
             SqliteLogPromise promise = new(file, databasePath, number) { _promises = promised.Frames > 0 };
             if (promised.Frames > 0 && !SqliteLogFile.Verify(databasePath, promised))
-                promise.TakeBack();
+                promise.Withdraw();
             return promise;
         }
         catch
@@ -73,7 +73,7 @@ internal sealed class SqliteLogPromise : IDisposable
     {
         try
         {
-            promise?.TakeBack();
+            promise?.Withdraw();
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
@@ -94,7 +94,7 @@ internal sealed class SqliteLogPromise : IDisposable
     }
 
     /// <summary>Durably withdraws the promise. Call it before SQLite removes or truncates the WAL.</summary>
-    public void TakeBack()
+    public void Withdraw()
     {
         if (!_promises)
             return;

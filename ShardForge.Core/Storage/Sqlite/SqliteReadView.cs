@@ -56,7 +56,7 @@ internal sealed class SqliteReadView
         return false;
     }
 
-    public void LetGo()
+    public void Release()
     {
         if (Interlocked.Decrement(ref _holders) == 0)
             EndTransaction(_readers, Session);
@@ -103,5 +103,5 @@ internal sealed class SqliteSnapshot(SqliteEngine engine, SqliteReadView view) :
         return view;
     }
 
-    public void Dispose() => Interlocked.Exchange(ref _view, null)?.LetGo();
+    public void Dispose() => Interlocked.Exchange(ref _view, null)?.Release();
 }

@@ -119,7 +119,7 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
             Synchronize(full: true);
             using (SqliteStatement vacuum = new(_session, "PRAGMA incremental_vacuum"))
                 vacuum.Run();
-            _promise?.TakeBack();
+            _promise?.Withdraw();
 
             // Do not wait for readers, because an open snapshot may need the WAL for a long time.
             _ = SQLitePCL.raw.sqlite3_busy_timeout(_session.Handle, 0);

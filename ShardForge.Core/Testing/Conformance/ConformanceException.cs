@@ -1,3 +1,5 @@
+using ShardForge.Storage;
+
 namespace ShardForge.Testing;
 
 /// <summary>A storage engine violates the contract of <see cref="Storage.IStorageEngine"/>.</summary>

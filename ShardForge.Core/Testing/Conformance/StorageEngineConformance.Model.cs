@@ -1,5 +1,3 @@
-using ShardForge.Storage;
-
 namespace ShardForge.Testing;
 
 public static partial class StorageEngineConformance

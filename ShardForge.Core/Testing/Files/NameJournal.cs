@@ -115,7 +115,7 @@ internal sealed class NameJournal(
         for (int i = 0; i < changes.Length; i++)
         {
             if (keeps[i])
-                DoAgain(changes[i]);
+                Redo(changes[i]);
         }
 
         _changes.Clear();
@@ -210,7 +210,7 @@ internal sealed class NameJournal(
         }
     }
 
-    private void DoAgain(NameChange change)
+    private void Redo(NameChange change)
     {
         switch (change.Kind)
         {

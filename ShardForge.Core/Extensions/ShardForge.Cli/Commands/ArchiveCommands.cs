@@ -33,7 +33,7 @@ internal static class ArchiveCommands
             using StoreAddress place = new(session.Get(store));
             if (session.Get(stay) || place.Folder is not { } folder)
             {
-                StayingArchive archive = new(session, place.Open(), place.Folder ?? session.Get(store), options);
+                ForegroundArchive archive = new(session, place.Open(), place.Folder ?? session.Get(store), options);
                 return await TellEndAsync(session, await archive.RunAsync(admin, token));
             }
 

@@ -7,7 +7,7 @@ internal enum StoreErrorKind
     Final,
 
     /// <summary>A transient error, such as a network failure or throttling.</summary>
-    MayPass,
+    Transient,
 
     /// <summary>There is no such object, or no such upload.</summary>
     Absent,
@@ -30,9 +30,9 @@ internal readonly record struct StoreError(StoreErrorKind Kind, string Cause)
         for (Exception? cause = error; cause is not null; cause = cause.InnerException)
         {
             if (cause is OperationCanceledException or TimeoutException)
-                return new StoreError(StoreErrorKind.MayPass, "no answer in time");
+                return new StoreError(StoreErrorKind.Transient, "no answer in time");
             if (cause is HttpRequestException or IOException or System.Net.Sockets.SocketException)
-                return new StoreError(StoreErrorKind.MayPass, $"the connection failed ({cause.GetBaseException().Message.TrimEnd('.')})");
+                return new StoreError(StoreErrorKind.Transient, $"the connection failed ({cause.GetBaseException().Message.TrimEnd('.')})");
         }
 
         return new StoreError(StoreErrorKind.Final, error.GetType().Name);
@@ -44,7 +44,7 @@ internal readonly record struct StoreError(StoreErrorKind Kind, string Cause)
         404 => StoreErrorKind.Absent,
         412 => StoreErrorKind.ConditionFailed,
         416 => StoreErrorKind.BehindTheEnd,
-        408 or 429 or 500 or 502 or 503 or 504 => StoreErrorKind.MayPass,
+        408 or 429 or 500 or 502 or 503 or 504 => StoreErrorKind.Transient,
         _ => StoreErrorKind.Final,
     };
 }

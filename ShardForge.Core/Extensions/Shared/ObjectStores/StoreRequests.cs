@@ -36,7 +36,7 @@ internal sealed class StoreRequests(
             {
                 cancellationToken.ThrowIfCancellationRequested();
                 StoreError meaning = explain(error);
-                if (meaning.Kind != StoreErrorKind.MayPass || tries >= triesMax)
+                if (meaning.Kind != StoreErrorKind.Transient || tries >= triesMax)
                     throw Failed(action, name, meaning, error, tries);
             }
 
@@ -67,7 +67,7 @@ internal sealed class StoreRequests(
         {
             cancellationToken.ThrowIfCancellationRequested();
             StoreError meaning = explain(error);
-            if (meaning.Kind == StoreErrorKind.MayPass && broken < BrokenReadsMax)
+            if (meaning.Kind == StoreErrorKind.Transient && broken < BrokenReadsMax)
                 return null;
             throw Failed("read", name, meaning, error, broken + 1);
         }

@@ -26,7 +26,7 @@ internal static class DeferredKeys
             .Chunk(PlanNode.BatchRowsMax))
         {
             KeyToLock[] keys = Array.ConvertAll(some, each => new KeyToLock(each.Table,
-                new RowLockWish(each.Table.Storage.GuardKeyOf(each.Index, each.Row), RowLockLevel.Writer, RowLockKeep.Always), wait));
+                new RowLockItem(each.Table.Storage.GuardKeyOf(each.Index, each.Row), RowLockLevel.Writer, RowLockKeep.Always), wait));
             await run.Transaction.Rows.LockAsync(keys, Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, run.Cancellation)
                 .ConfigureAwait(false);
         }

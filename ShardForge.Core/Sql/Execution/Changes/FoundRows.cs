@@ -75,7 +75,7 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
         TableScanNode lookup = (TableScanNode)source;
         if (lookup.SingleKeyOf(run, seed) is not { } key)
             return null;
-        KeyToLock wanted = new(target.Table, new RowLockWish(key, level, RowLockKeep.IfPresent), Language.Syntax.LockWait.SkipLocked);
+        KeyToLock wanted = new(target.Table, new RowLockItem(key, level, RowLockKeep.IfPresent), Language.Syntax.LockWait.SkipLocked);
         RowLockResult result = (await run.Transaction.Rows
             .LockAsync([wanted], Timestamp.Max, knowsValues: false, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false))[0];
         return result.IsBlocked ? throw new StatementOutdatedException()

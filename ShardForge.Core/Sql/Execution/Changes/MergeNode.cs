@@ -1,6 +1,5 @@
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;

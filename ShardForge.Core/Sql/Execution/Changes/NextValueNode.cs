@@ -1,5 +1,4 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Security;

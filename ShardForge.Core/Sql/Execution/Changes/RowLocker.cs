@@ -4,12 +4,12 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Locks;
-using ShardForge.Transactions;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Sql.Execution.Changes;
 
 /// <summary>A key to lock, with its table and the wait policy for when another transaction holds the lock.</summary>
-internal readonly record struct KeyToLock(Table Table, RowLockWish Wish, LockWait Wait = LockWait.Wait);
+internal readonly record struct KeyToLock(Table Table, RowLockItem Wish, LockWait Wait = LockWait.Wait);
 
 /// <summary>Takes row locks for the statements of one transaction, in the order in which the keys are given (R52).</summary>
 /// <remarks>
@@ -32,7 +32,7 @@ internal sealed class RowLocker(TransactionStore store)
     /// <summary>Locks a key of a system table for a write, and reads it.</summary>
     public async ValueTask<byte[]?> LockSystemKeyAsync(byte[] key, CancellationToken cancellationToken)
     {
-        RowLockWish wish = new(key, new RowLockLevel(RowLockMode.Update, Writes: true), RowLockKeep.Always);
+        RowLockItem wish = new(key, new RowLockLevel(RowLockMode.Update, Writes: true), RowLockKeep.Always);
         RowLockResult result = Locks.Find(key).Level.Covers(wish.Level) && FindOwn(key) is { } own ? own
             : await WaitAsync(new KeyToLock(SystemTables.Version, wish), Timestamp.Max, knowsValue: false, cancellationToken)
                 .ConfigureAwait(false);
@@ -79,7 +79,7 @@ internal sealed class RowLocker(TransactionStore store)
         Table table, IEnumerable<(byte[] Key, RowLockLevel Level)> rows, CancellationToken cancellationToken)
     {
         KeyToLock[] weaker = !LocksRowsOf(table) ? [] : [.. rows.Where(row => !Locks.Find(row.Key).Level.Covers(row.Level))
-            .Select(row => new KeyToLock(table, new RowLockWish(row.Key, row.Level, RowLockKeep.Always)))];
+            .Select(row => new KeyToLock(table, new RowLockItem(row.Key, row.Level, RowLockKeep.Always)))];
         if (weaker.Length > 0)
             await LockAsync(weaker, Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, cancellationToken).ConfigureAwait(false);
     }
@@ -108,7 +108,7 @@ internal sealed class RowLocker(TransactionStore store)
         {
             if (!ReferenceEquals(table, keys[i].Table))
                 (table, locks) = (keys[i].Table, LocksRowsOf(keys[i].Table));
-            RowLockWish wish = keys[i].Wish;
+            RowLockItem wish = keys[i].Wish;
 
             // No other transaction sees a row that this transaction has inserted, so its lock needs no upgrade.
             if (FindOwn(wish.Key) is { } own && Locks.Find(wish.Key).Level is var held
@@ -140,7 +140,7 @@ internal sealed class RowLocker(TransactionStore store)
     private async ValueTask<int> TryLockAsync(IReadOnlyList<KeyToLock> keys, List<int> open, RowLockResult[] results, Timestamp snapshot,
         bool knowsValues, CancellationToken cancellationToken)
     {
-        RowLockWish[] wishes = new RowLockWish[open.Count];
+        RowLockItem[] wishes = new RowLockItem[open.Count];
         KeyClaim[] before = new KeyClaim[open.Count];
         for (int i = 0; i < wishes.Length; i++)
             before[i] = Locks.Find((wishes[i] = keys[open[i]].Wish).Key);

@@ -58,7 +58,7 @@ internal static class RowVersions
         return locked;
     }
 
-    public static KeyToLock KeyOf(RowToLock row) => new(row.Table, new RowLockWish(row.Key, row.Level, RowLockKeep.IfPresent), row.Wait);
+    public static KeyToLock KeyOf(RowToLock row) => new(row.Table, new RowLockItem(row.Key, row.Level, RowLockKeep.IfPresent), row.Wait);
 
     public static TransactionConflictException Conflict() =>
         new("A row has changed since the transaction's snapshot. Nothing was written.");

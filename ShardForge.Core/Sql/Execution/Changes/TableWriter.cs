@@ -1,4 +1,3 @@
-using ShardForge.Common;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;

@@ -41,7 +41,7 @@ internal sealed class UniqueKeys(Table table, StatementRun run)
     }
 
     public KeyToLock Wish(byte[] key, RowLockKeep keep, LockWait wait = LockWait.Wait) =>
-        new(table, new RowLockWish(key, RowLockLevel.Writer, keep), wait);
+        new(table, new RowLockItem(key, RowLockLevel.Writer, keep), wait);
 
     /// <summary>Returns the unique keys that a new row takes. A hidden primary key is never generated twice, so it needs no lock.</summary>
     public IEnumerable<byte[]> KeysOfNew(byte[] key, SqlValue[] row)

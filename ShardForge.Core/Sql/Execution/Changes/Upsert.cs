@@ -3,7 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Types;
-using ShardForge.Transactions;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Sql.Execution.Changes;
 
@@ -71,7 +71,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
     /// </summary>
     private KeyToLock RowWish(byte[] key, RowLockKeep keep, LockWait wait) => action.Update is not { } update
         ? Keys.Wish(key, RowLockKeep.Never, wait)
-        : new KeyToLock(table, new RowLockWish(
+        : new KeyToLock(table, new RowLockItem(
             key, new RowLockLevel(update.AssignsKey ? RowLockMode.Update : RowLockMode.NoKeyUpdate, Writes: true), keep), wait);
 
     /// <summary>Tries to write one row. Returns the key to wait for before trying again, or null if the row is done.</summary>

@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.Runtime.CompilerServices;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;

@@ -1,5 +1,4 @@
 using ShardForge.Sql.Execution.Aggregates;
-using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 

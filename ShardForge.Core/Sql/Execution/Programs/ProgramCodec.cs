@@ -1,5 +1,5 @@
 using System.Buffers;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Encodings;
 using ShardForge.Sql.Execution.Aggregates;
@@ -100,7 +100,7 @@ internal static class ProgramCodec
     }
 
     /// <summary>Deserializes a program from another node. Returns null if this build cannot run it.</summary>
-    public static IScanProgram? TryDecode(byte[] bytes, CancellationToken cancellationToken)
+    public static IScanPushdown? TryDecode(byte[] bytes, CancellationToken cancellationToken)
     {
         try
         {

@@ -32,7 +32,7 @@ internal static class ProgramScans
             run.Work++;
             page.Add(key, value);
             if (mayCompute && ++count == FirstRows)
-                rest = store.TryCompute(MergedScan.Behind(range.Keys, key, reverse: false), program.WithConstants(), run.Cancellation);
+                rest = store.TryCompute(MergedScan.RangeAfter(range.Keys, key, reverse: false), program.WithConstants(), run.Cancellation);
             if (!page.IsFull)
                 continue;
             foreach (List<SqlValue[]> rows in page.Finish())

@@ -19,7 +19,7 @@ namespace ShardForge.Sql.Execution.Programs;
 /// <param name="Seed">The initial contents of each row.</param>
 /// <param name="Run">The statement's execution state.</param>
 internal sealed record RowProgram(RowDecoder Decoder, BoundExpression[] Filter, RowStage? Stage, SqlValue[] Seed, StatementRun Run)
-    : IScanProgram
+    : IScanPushdown
 {
     /// <summary>
     /// Whether the program came from another node. Errors are not sent back: that node gets the raw entries, and raises the error itself.

@@ -1,4 +1,3 @@
-using ShardForge.Sql.Execution.Spilling;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Programs;

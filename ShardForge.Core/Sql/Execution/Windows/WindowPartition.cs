@@ -1,5 +1,4 @@
 using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 
@@ -12,7 +11,7 @@ internal sealed class WindowPartition
     private readonly List<SqlValue[]> _rows;
     private readonly StatementRun _run;
     private readonly PeerGroups _peers;
-    private readonly FrameReader _frames;
+    private readonly WindowFrameReader _frames;
 
     public WindowPartition(WindowCall call, List<SqlValue[]> rows, StatementRun run)
     {
@@ -20,7 +19,7 @@ internal sealed class WindowPartition
         _rows = rows;
         _run = run;
         _peers = new PeerGroups(call.OrderBy, rows, run);
-        _frames = new FrameReader(call, _peers, run);
+        _frames = new WindowFrameReader(call, _peers, run);
     }
 
     public void Compute()

@@ -1,7 +1,6 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
-using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Joins;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;

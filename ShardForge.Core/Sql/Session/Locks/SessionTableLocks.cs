@@ -1,4 +1,5 @@
 using ShardForge.Common;
+using ShardForge.Sql.Language;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Locks;

@@ -1,6 +1,7 @@
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 

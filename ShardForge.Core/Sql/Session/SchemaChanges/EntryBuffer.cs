@@ -2,7 +2,7 @@ using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using ShardForge.Common;
-using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
@@ -130,7 +130,7 @@ internal sealed class EntryBuffer(int expectedCount = 0)
             if (depth == first.Length)
                 return first.ToArray();
             for (int i = 0; i < places.Length; i++)
-                heads[i] = KeyWord.Of(KeyOf(places[i])[depth..]);
+                heads[i] = AbbreviatedKey.Of(KeyOf(places[i])[depth..]);
             RadixSort.Sort(heads, places);
             for (int end = heads.Length, start = end - 1; end > 0; end = start--)
             {

@@ -26,7 +26,7 @@ internal sealed record RowRewrite(Func<SqlValue[], StatementRun, ValueTask<SqlVa
 /// <summary>
 /// The work that a schema change does for each existing row: converting it, checking constraints, and computing index entries.
 /// </summary>
-internal sealed class RowConversion : IScanProgram
+internal sealed class RowConversion : IScanPushdown
 {
     private readonly Table _old;
     private readonly RowRewrite? _rewrite;

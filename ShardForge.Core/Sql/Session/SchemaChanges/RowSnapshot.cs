@@ -1,6 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Storage;
-using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Session.SchemaChanges;
 

@@ -1,4 +1,3 @@
-using ShardForge.Common;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Transactions;

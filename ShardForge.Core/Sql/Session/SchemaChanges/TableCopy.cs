@@ -23,7 +23,7 @@ internal sealed class TableCopy(
     private readonly StoreClient _client = context.Schema.Service.Client;
     private readonly CancellationToken _cancellation = context.Cancellation;
     private EntryBuffer _entries = new();
-    private TurnClock _turn;
+    private TimeSlice _turn;
     private bool _mayHaveEntries;
 
     private bool IsFull => isBulk && _entries.Bytes >= Math.Min(SortedBytesMax, _client.Context.Limits.StatementBytesMax);
@@ -137,7 +137,7 @@ internal sealed class TableCopy(
         SqlValue[][] rows = new SqlValue[stored.Count][];
         for (int i = 0; i < rows.Length; i++)
         {
-            await new PoolTurn(waits: _turn.IsOver());
+            await new ThreadPoolYield(waits: _turn.IsOver());
             _cancellation.ThrowIfCancellationRequested();
             rows[i] = await conversion.ConvertAsync(stored[i]).ConfigureAwait(false);
             conversion.AddEntries(rows[i], _entries);

@@ -1,6 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Catalog;
-using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Session.Sequences;
 

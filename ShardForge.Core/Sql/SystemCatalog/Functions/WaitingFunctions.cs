@@ -1,4 +1,5 @@
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan;
 using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.SystemCatalog.Functions;

@@ -1,5 +1,4 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Catalog;
 using static ShardForge.Sql.SystemCatalog.Cell;

@@ -1,6 +1,5 @@
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Objects;
-using ShardForge.Sql.Security;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Cursors;

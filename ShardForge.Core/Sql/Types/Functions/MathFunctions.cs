@@ -27,7 +27,7 @@ internal static class MathFunctions
                     $"setseed parameter {Formats.FloatFormat.ToText(seed)} is out of allowed range [-1,1]");
             }
 
-            (context.Random as SeededRandom)?.Restart(seed);
+            (context.Random as SessionRandom)?.Restart(seed);
             return SqlValue.From("");
         }, Volatility.Volatile);
         WidthBuckets.AddTo(catalog);

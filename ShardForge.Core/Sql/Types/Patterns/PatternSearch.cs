@@ -1,3 +1,5 @@
+using ShardForge.Sql.Language;
+
 namespace ShardForge.Sql.Types.Patterns;
 
 /// <summary>One text that a regular expression is tried on, and the work that this has cost. One thread at a time.</summary>

@@ -28,7 +28,7 @@ internal sealed class CompactionJob : IDisposable
         Manual = manual;
         Version = version;
         _stop = CancellationTokenSource.CreateLinkedTokenSource(stop, manual?.Stop ?? CancellationToken.None);
-        Parts = new CompactionPart[cuts.Count + 1];
+        Parts = new Subcompaction[cuts.Count + 1];
         for (int index = 0; index < Parts.Length; index++)
             Parts[index] = new(index == 0 ? null : cuts[index - 1], index == cuts.Count ? null : cuts[index]);
         _openParts = Parts.Length;
@@ -40,7 +40,7 @@ internal sealed class CompactionJob : IDisposable
 
     public LsmVersion Version { get; }
 
-    public CompactionPart[] Parts { get; }
+    public Subcompaction[] Parts { get; }
 
     public CancellationToken Stop => _stop.Token;
 
@@ -73,7 +73,7 @@ internal sealed class CompactionJob : IDisposable
 }
 
 /// <summary>A subcompaction: its key range and the SSTables that it wrote.</summary>
-internal sealed class CompactionPart(byte[]? start, byte[]? end)
+internal sealed class Subcompaction(byte[]? start, byte[]? end)
 {
     public byte[]? Start => start;
 

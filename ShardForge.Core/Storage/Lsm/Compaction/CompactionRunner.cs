@@ -24,7 +24,7 @@ internal sealed class CompactionRunner(
     {
         for (int index = 1; index < job.Parts.Length; index++)
         {
-            CompactionPart part = job.Parts[index];
+            Subcompaction part = job.Parts[index];
             bool started;
             lock (_gate)
                 started = jobs.StartLocked(() => RunOtherPart(job, part), urgent: false);
@@ -39,7 +39,7 @@ internal sealed class CompactionRunner(
         RunPart(job, job.Parts[0]);
     }
 
-    private void RunOtherPart(CompactionJob job, CompactionPart part)
+    private void RunOtherPart(CompactionJob job, Subcompaction part)
     {
         try
         {
@@ -55,7 +55,7 @@ internal sealed class CompactionRunner(
         }
     }
 
-    private void RunPart(CompactionJob job, CompactionPart part)
+    private void RunPart(CompactionJob job, Subcompaction part)
     {
         try
         {
@@ -88,7 +88,7 @@ internal sealed class CompactionRunner(
 
         if (job.Failure is { } failure)
         {
-            foreach (CompactionPart part in job.Parts)
+            foreach (Subcompaction part in job.Parts)
                 outputs.Delete(part.Edit);
 
             // Report the failure before ended(), which schedules the next compaction and must know about a full disk or a failure.
@@ -122,14 +122,14 @@ internal sealed class CompactionRunner(
             }
         }
 
-        foreach (CompactionPart part in job.Parts)
+        foreach (Subcompaction part in job.Parts)
         {
             edit.Added.AddRange(part.Edit.Added);
             bytes += part.BytesWritten;
         }
 
         if (bytes > 0)
-            outputs.FlushNames();
+            outputs.SyncDirectory();
         outputs.Apply(edit, InstallVersion);
         return bytes;
     }
@@ -143,7 +143,7 @@ internal sealed class CompactionRunner(
         version.Release();
     }
 
-    private void Merge(CompactionJob job, CompactionPart part)
+    private void Merge(CompactionJob job, Subcompaction part)
     {
         CompactionPick pick = job.Pick;
         List<EntryCursor> cursors = [];
@@ -177,7 +177,7 @@ internal sealed class CompactionRunner(
             VersionSuffixBytes = contents.SuffixBytes,
             Filter = snapshots.Length > 0 && snapshots[0] < filterSequence ? null : filter,
             Yield = environment.Context.Resources is null ? workers.RunUrgent
-                : environment.Shared.MergePace.CreateYield(workers.RunUrgent, job.Stop),
+                : environment.Shared.CompactionThrottle.CreateYield(workers.RunUrgent, job.Stop),
             Start = part.Start,
             End = part.End,
         };

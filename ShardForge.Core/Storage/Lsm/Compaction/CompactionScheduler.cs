@@ -93,7 +93,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
             {
                 _environment.ThrowIfDisposed();
                 _health.ThrowIfFailed();
-                _health.ThrowIfHinderedLocked();
+                _health.ThrowIfPausedLocked();
                 _manual.Enqueue(compaction);
             }
         }
@@ -112,7 +112,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     public void ScheduleLocked()
     {
         NoteBehindLocked();
-        if (!_jobs.MayRunLocked || _isQueued || _health.IsHinderedLocked || _jobCount >= _environment.Shared.Workers.CompactionsMax)
+        if (!_jobs.MayRunLocked || _isQueued || _health.IsPausedLocked || _jobCount >= _environment.Shared.Workers.CompactionsMax)
             return;
         if (!IsDueLocked() || !_jobs.StartLocked(_run, urgent: false))
             return;
@@ -130,7 +130,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
             return;
         try
         {
-            _reads.Look(_environment.Counters.Reads, _environment.Counters.Writes);
+            _reads.Sample(_environment.Counters.Reads, _environment.Counters.Writes);
             if (!_isDisposed && IsCalmLocked())
                 ScheduleLocked();
         }
@@ -188,7 +188,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         long usual = _options.LevelZeroTables, tablesMax = Math.Min(2 * usual, (usual + _options.LevelZeroSlowdownTables) / 2);
         bool isBehind = !_isDisposed && (_manual.Count > 0 || _contents.LevelZeroCount >= tablesMax);
         if (isBehind != _isBehind)
-            _environment.Shared.MergePace.NoteBehind(_isBehind = isBehind);
+            _environment.Shared.CompactionThrottle.NoteBehind(_isBehind = isBehind);
     }
 
     private void BeginLate()
@@ -226,7 +226,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     {
         LsmVersion version = _contents.Versions.Current;
         return _comingRanges == 0 && _contents.ImmutableCountLocked == 0 && (_contents.Log is null
-            ? _reads.Pays(version.LevelBytes(0) + version.LevelBytes(1), _environment.Counters.Writes)
+            ? _reads.JustifiesCompaction(version.LevelBytes(0) + version.LevelBytes(1), _environment.Counters.Writes)
             : _contents.Active.Bytes <= _environment.Shared.MemtableBytes(_options) / CalmMemtableShare);
     }
 
@@ -239,7 +239,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
             lock (_gate)
             {
                 _isQueued = false;
-                if (_jobs.MayRunLocked && !_health.IsHinderedLocked)
+                if (_jobs.MayRunLocked && !_health.IsPausedLocked)
                     job = TakeLocked(out ended);
                 if (job is null)
                     _jobCount--;
@@ -293,7 +293,8 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         Invariant.Require(version.TryAddReference());
         _running.Add(pick);
         int free = Math.Max(1, _environment.Shared.Workers.CompactionsMax - _jobCount + 1);
-        return new CompactionJob(pick, manual, version, CompactionCuts.Choose(pick, free, _options.TableBytes), _environment.Stop.Token);
+        return new CompactionJob(
+            pick, manual, version, SubcompactionSplitter.Choose(pick, free, _options.TableBytes), _environment.Stop.Token);
     }
 
     /// <summary>Removes a finished compaction from the running list and schedules the next.</summary>

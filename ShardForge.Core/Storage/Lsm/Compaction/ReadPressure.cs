@@ -7,7 +7,7 @@ namespace ShardForge.Storage.Lsm.Compaction;
 /// </remarks>
 internal sealed class ReadPressure
 {
-    /// <summary>A thread calls <see cref="Look"/> after this many of its reads.</summary>
+    /// <summary>A thread calls <see cref="Sample"/> after this many of its reads.</summary>
     public const int ReadsBetweenLooks = 4_096;
 
     // A bulk load reads each key that it writes, and must not count as read-heavy.
@@ -19,12 +19,13 @@ internal sealed class ReadPressure
     private long _reads, _writes, _readsInCalm;
 
     /// <summary>Samples the engine's cumulative read and write counts.</summary>
-    public void Look(long reads, long writes)
+    public void Sample(long reads, long writes)
     {
         _readsInCalm = reads - _reads >= (writes - _writes) * ReadsPerWriteMin ? _readsInCalm + reads - _reads : 0;
         (_reads, _writes) = (reads, writes);
     }
 
     /// <summary>Whether the recent reads justify a compaction of the given size, given the engine's current write count.</summary>
-    public bool Pays(long mergedBytes, long writes) => writes - _writes < ReadsBetweenLooks && _readsInCalm > mergedBytes / BytesPerRead;
+    public bool JustifiesCompaction(long mergedBytes, long writes) =>
+        writes - _writes < ReadsBetweenLooks && _readsInCalm > mergedBytes / BytesPerRead;
 }

@@ -15,7 +15,7 @@ namespace ShardForge.Storage.Lsm.Compaction;
 /// oldest stripe go through the owner's filter (<see cref="ICompactionFilterSource"/>), if there is one.</para>
 /// SSTables are split only between key groups, and range tombstones are clipped to their SSTable. Not thread-safe.
 /// </remarks>
-internal sealed class TableMerge(MergeTask task, Func<(ulong Number, TableWriter Writer)> newTable, Action<ulong, TableSummary> finished)
+internal sealed class TableMerge(MergeTask task, Func<(ulong Number, SstWriter Writer)> newTable, Action<ulong, TableSummary> finished)
 {
     private readonly List<RangeTombstone> _kept = [];
     private readonly int[] _deeperAt = new int[task.Deeper.Length];
@@ -23,7 +23,7 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, TableWriter
     private int _lastKeyBytes;
     private ulong _lastStripe;
     private bool _hasLastKey;
-    private TableWriter? _writer;
+    private SstWriter? _writer;
     private ulong _number;
     private byte[]? _cut = task.Start;
 

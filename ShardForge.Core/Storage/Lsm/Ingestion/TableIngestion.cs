@@ -35,7 +35,7 @@ internal sealed class TableIngestion(
         try
         {
             await environment.Threads.RunAsync(thread, () => LinkTables(paths, tables, stop.Token)).ConfigureAwait(false);
-            await writes.HoldAsync(cancellationToken).ConfigureAwait(false);
+            await writes.BlockWritersAsync(cancellationToken).ConfigureAwait(false);
             try
             {
                 Memtable left = await writes.LeaveMemtableAsync(cancellationToken).ConfigureAwait(false);
@@ -46,15 +46,15 @@ internal sealed class TableIngestion(
             finally
             {
                 // Resume flushes and writes, whether or not the ingestion succeeded.
-                flusher.TakeBack();
-                writes.LetGo();
+                flusher.Resume();
+                writes.ResumeWriters();
             }
         }
         catch (OperationCanceledException error) when (!cancellationToken.IsCancellationRequested)
         {
             throw new ObjectDisposedException($"{environment.Name} was disposed during the ingestion; nothing is left of it.", error);
         }
-        catch (Exception error) when (error is not ShardForgeException && Faults.Passes(error) && !health.IsEditInDoubt)
+        catch (Exception error) when (error is not ShardForgeException && Faults.IsTransient(error) && !health.IsEditInDoubt)
         {
             throw health.Refused(error);
         }
@@ -89,7 +89,7 @@ internal sealed class TableIngestion(
 
         if (!TableRange.AreDisjoint(tables.Select(table => table.ToTable(_files, contents.SuffixBytes))))
             throw new ArgumentException("Two of the tables share a range of keys. Nothing was written.", nameof(paths));
-        outputs.FlushNames();
+        outputs.SyncDirectory();
     }
 
     /// <summary>Links or copies a file and fsyncs its content, which the user may not have done. The caller fsyncs the directory.</summary>
@@ -123,7 +123,7 @@ internal sealed class TableIngestion(
             if (!left.IsEmpty)
             {
                 outputs.WriteMemtable(left, flushed);
-                outputs.FlushNames();
+                outputs.SyncDirectory();
                 edit.Added.AddRange(flushed.Added);
             }
 
@@ -134,7 +134,7 @@ internal sealed class TableIngestion(
             outputs.Apply(edit, version => Install(version, sequence, range, left, due));
             done = true;
         }
-        catch (Exception error) when (error is not OperationCanceledException && (!Faults.Passes(error) || health.IsEditInDoubt))
+        catch (Exception error) when (error is not OperationCanceledException && (!Faults.IsTransient(error) || health.IsEditInDoubt))
         {
             health.Fail(error);
             throw;

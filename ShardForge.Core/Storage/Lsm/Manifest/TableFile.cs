@@ -1,4 +1,3 @@
-using ShardForge.Common;
 using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Manifest;

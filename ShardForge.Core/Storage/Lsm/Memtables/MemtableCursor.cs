@@ -50,8 +50,8 @@ internal sealed unsafe class MemtableCursor(SkipList entries) : EntryCursor
     private void Stand()
     {
         if (_position.Entry == null)
-            StandNowhere();
+            Invalidate();
         else
-            StandOn(SkipBlock.Key(_position.Entry), SkipBlock.Trailer(_position.Entry), SkipBlock.Value(_position.Entry));
+            SetCurrent(SkipBlock.Key(_position.Entry), SkipBlock.Trailer(_position.Entry), SkipBlock.Value(_position.Entry));
     }
 }

@@ -159,7 +159,7 @@ internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
 
     private void Run()
     {
-        ThreadWeight.Least();
+        ThreadNiceness.Least();
         while (true)
         {
             lock (_gate)

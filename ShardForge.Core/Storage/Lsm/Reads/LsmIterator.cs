@@ -11,7 +11,7 @@ namespace ShardForge.Storage.Lsm.Reads;
 /// pins its read state, and so its memory and files, until it is disposed, even after the engine closes. Not thread-safe. <c>MoveNext</c>,
 /// <c>Key</c> and <c>Value</c> have fast paths that follow the same rules as <see cref="RangeIterator"/>.
 /// </remarks>
-internal sealed class LsmIterator : RangeIterator, IReadsAhead
+internal sealed class LsmIterator : RangeIterator, IBatchIterator
 {
     /// <summary>After skipping this many entries, a seek is cheaper than more steps.</summary>
     private const int SkipsBeforeSeek = 16;
@@ -44,7 +44,7 @@ internal sealed class LsmIterator : RangeIterator, IReadsAhead
         _sequence = sequence;
         _start = range.Start.ToArray();
         _end = range.HasEnd ? range.End.ToArray() : null;
-        _endWord = KeyWord.Of(_end);
+        _endWord = AbbreviatedKey.Of(_end);
         _tombstones = state.TombstoneSets();
         _cursors = pool.Rent();
         _cursors.FillsCache = fillsCache;
@@ -77,7 +77,7 @@ internal sealed class LsmIterator : RangeIterator, IReadsAhead
         return Settle(isPlain ? _end is null || IsBefore(key, _end) : FindForward(skipsKey: true));
     }
 
-    public EntriesAhead? ReadAhead()
+    public ReadAheadBatch? ReadAhead()
     {
         if (!CanStep || _copied || _tombstones.Length > 0)
             return null;
@@ -89,7 +89,7 @@ internal sealed class LsmIterator : RangeIterator, IReadsAhead
 
     // The end of the range is usually far away, so the first eight bytes decide.
     private bool IsBefore(ReadOnlySpan<byte> key, byte[] end) =>
-        KeyWord.Of(key) is var word && word != _endWord ? word < _endWord : key.SequenceCompareTo(end) < 0;
+        AbbreviatedKey.Of(key) is var word && word != _endWord ? word < _endWord : key.SequenceCompareTo(end) < 0;
 
     protected override void ThrowIfUnusable()
     {

@@ -34,7 +34,7 @@ internal sealed class MergeCursor : EntryCursor
         if (_heap.Length < count)
             _heap = new EntryCursor[cursors.Length];
         _count = 0;
-        StandNowhere();
+        Invalidate();
     }
 
     public override void SeekFirst()
@@ -77,13 +77,13 @@ internal sealed class MergeCursor : EntryCursor
         EntryCursor top = _heap[0];
         top.MoveNext();
         if (top.IsValid && (_count == 1 || StaysOnTop(top)))
-            StandOn(top);
+            SetCurrent(top);
         else
             FixTop(top);
     }
 
     /// <summary>Reads ahead in the top cursor, up to the current key of the next cursor.</summary>
-    public override bool TryReadAhead(EntriesAhead entries, ulong sequence, ReadOnlySpan<byte> end)
+    public override bool TryReadAhead(ReadAheadBatch entries, ulong sequence, ReadOnlySpan<byte> end)
     {
         Invariant.Check(!_backward);
         for (int child = 1; child < Math.Min(_count, 3); child++)
@@ -97,7 +97,7 @@ internal sealed class MergeCursor : EntryCursor
 
         if (!_heap[0].TryReadAhead(entries, sequence, end))
             return false;
-        StandOn(_heap[0]);
+        SetCurrent(_heap[0]);
         return true;
     }
 
@@ -114,7 +114,7 @@ internal sealed class MergeCursor : EntryCursor
         foreach (EntryCursor cursor in Cursors)
             cursor.Dispose();
         _count = 0;
-        StandNowhere();
+        Invalidate();
     }
 
     private ReadOnlySpan<EntryCursor> Cursors => _cursors.AsSpan(0, _cursorCount);
@@ -122,7 +122,7 @@ internal sealed class MergeCursor : EntryCursor
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private bool StaysOnTop(EntryCursor top)
     {
-        ulong word = top.Word = KeyWord.Of(top.Key);
+        ulong word = top.Word = AbbreviatedKey.Of(top.Key);
         return word < _heap[1].Word && (_count == 2 || word < _heap[2].Word);
     }
 
@@ -130,11 +130,11 @@ internal sealed class MergeCursor : EntryCursor
     {
         if (top.IsValid)
         {
-            top.Word = KeyWord.Of(top.Key);
+            top.Word = AbbreviatedKey.Of(top.Key);
         }
         else if (--_count == 0)
         {
-            StandNowhere();
+            Invalidate();
             return;
         }
         else
@@ -144,7 +144,7 @@ internal sealed class MergeCursor : EntryCursor
         }
 
         SiftDown(0);
-        StandOn(_heap[0]);
+        SetCurrent(_heap[0]);
     }
 
     private void Rebuild(bool backward)
@@ -155,19 +155,19 @@ internal sealed class MergeCursor : EntryCursor
         {
             if (!cursor.IsValid)
                 continue;
-            cursor.Word = KeyWord.Of(cursor.Key);
+            cursor.Word = AbbreviatedKey.Of(cursor.Key);
             _heap[_count++] = cursor;
         }
 
         if (_count == 0)
         {
-            StandNowhere();
+            Invalidate();
             return;
         }
 
         for (int index = (_count / 2) - 1; index >= 0; index--)
             SiftDown(index);
-        StandOn(_heap[0]);
+        SetCurrent(_heap[0]);
     }
 
     private void SiftDown(int index)

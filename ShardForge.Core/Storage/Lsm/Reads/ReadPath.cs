@@ -19,7 +19,7 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
         ArgumentNullException.ThrowIfNull(value);
         StorageArguments.CheckKey(key);
         using ReadEpoch epoch = ReadEpoch.Enter();
-        ReadState state = contents.PresentState();
+        ReadState state = contents.CurrentState();
         _counters.CountRead();
         return state.TryGet(key, SequenceOf(snapshot), value);
     }
@@ -30,30 +30,30 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
         ArgumentNullException.ThrowIfNull(value);
         StorageArguments.CheckVersion(key, suffixBytes, suffix);
         using ReadEpoch epoch = ReadEpoch.Enter();
-        ReadState state = contents.PresentState();
+        ReadState state = contents.CurrentState();
         if (_counters.CountRead() % ReadPressure.ReadsBetweenLooks == 0)
             compactions.NoteReads();
         ulong sequence = SequenceOf(snapshot);
         if (suffixBytes > 0 && suffixBytes == contents.SuffixBytes && key.Length > suffixBytes)
         {
-            VersionRead read = state.TryGetVersion(key, sequence, suffix, value);
-            if (read != VersionRead.NeedsMerge)
-                return read == VersionRead.Found;
+            LsmVersionRead read = state.TryGetVersion(key, sequence, suffix, value);
+            if (read != LsmVersionRead.NeedsMerge)
+                return read == LsmVersionRead.Found;
         }
 
         return TryGetVersionByMerge(key, suffixBytes, snapshot, suffix, value);
     }
 
-    /// <summary>See <see cref="IManyVersions"/>.</summary>
+    /// <summary>See <see cref="IMultiVersionGet"/>.</summary>
     public void GetVersions(ByteList keys, int suffixBytes, ByteList values, Span<int> found)
     {
         using ReadEpoch epoch = ReadEpoch.Enter();
-        ReadState state = contents.PresentState();
+        ReadState state = contents.CurrentState();
         _counters.CountReads(keys.Count);
         if (suffixBytes > 0 && suffixBytes == contents.SuffixBytes)
             state.GetVersions(keys, SequenceOf(snapshot: null), values, found);
         else
-            found.Fill(IManyVersions.Unknown);
+            found.Fill(IMultiVersionGet.Unknown);
     }
 
     /// <summary>Reads many keys from one read state at one sequence number, in key order for block locality.</summary>
@@ -73,7 +73,7 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
         byte[]?[] values = new byte[]?[sorted.Length];
         ArrayBufferWriter<byte> value = new();
         using ReadEpoch epoch = ReadEpoch.Enter();
-        ReadState state = contents.PresentState();
+        ReadState state = contents.CurrentState();
         ulong sequence = SequenceOf(snapshot);
         foreach ((ReadOnlyMemory<byte> key, int place) in sorted)
         {
@@ -95,7 +95,7 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
         try
         {
             return new LsmIterator(
-                environment, _cursors, range, state, SequenceOf(options?.Snapshot), fillsCache: options?.PassesCacheBy != true);
+                environment, _cursors, range, state, SequenceOf(options?.Snapshot), fillsCache: options?.BypassesCache != true);
         }
         catch
         {

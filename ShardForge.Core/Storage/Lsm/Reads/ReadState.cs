@@ -134,10 +134,10 @@ internal sealed class ReadState : IRetired
     /// (R26). The caller is in a read epoch.
     /// </summary>
     [SkipLocalsInit]
-    public VersionRead TryGetVersion(ReadOnlySpan<byte> key, ulong sequence, Span<byte> suffix, IBufferWriter<byte> value)
+    public LsmVersionRead TryGetVersion(ReadOnlySpan<byte> key, ulong sequence, Span<byte> suffix, IBufferWriter<byte> value)
     {
         if (HasTombstones)
-            return VersionRead.NeedsMerge;
+            return LsmVersionRead.NeedsMerge;
 
         // Each Bloom filter probe is a CPU cache miss, so prefetch them all while the memtables are searched.
         ulong hash = _runs.Length == 0 ? 0 : BloomFilter.Hash(key, _suffixBytes);
@@ -149,10 +149,10 @@ internal sealed class ReadState : IRetired
         }
 
         VersionSeek seek = new(sequence, suffix[.._suffixBytes], value);
-        VersionRead read = VersionRead.NotHere;
-        for (int i = 0; i < _memtables.Length && read == VersionRead.NotHere; i++)
+        LsmVersionRead read = LsmVersionRead.NotHere;
+        for (int i = 0; i < _memtables.Length && read == LsmVersionRead.NotHere; i++)
             read = seek.In(_memtables[i], key);
-        for (int i = 0; i < _runs.Length && read == VersionRead.NotHere; i++)
+        for (int i = 0; i < _runs.Length && read == LsmVersionRead.NotHere; i++)
         {
             if (tables[i] == _runs[i].Count)
                 continue;
@@ -169,15 +169,15 @@ internal sealed class ReadState : IRetired
         return read;
     }
 
-    /// <summary>Implements <see cref="IManyVersions"/>. The caller is in a read epoch.</summary>
+    /// <summary>Implements <see cref="IMultiVersionGet"/>. The caller is in a read epoch.</summary>
     public void GetVersions(ByteList keys, ulong sequence, ByteList values, Span<int> found)
     {
         bool needsMerge = HasTombstones;
-        found.Fill(needsMerge ? IManyVersions.Unknown : IManyVersions.Absent);
+        found.Fill(needsMerge ? IMultiVersionGet.Unknown : IMultiVersionGet.Absent);
         if (needsMerge)
             return;
         VersionSeek seek = new(sequence, stackalloc byte[_suffixBytes], values);
-        ManyVersionsSeek many = new(seek, keys, values, found);
+        MultiVersionSeek many = new(seek, keys, values, found);
         foreach (Memtable memtable in _memtables)
             many.Search(memtable);
         foreach (TableRun run in _runs)

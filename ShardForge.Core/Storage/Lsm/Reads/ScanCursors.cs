@@ -24,7 +24,7 @@ internal sealed class ScanCursors
     /// <summary>Whether the blocks read are added to the block cache.</summary>
     public bool FillsCache { get; set; } = true;
 
-    public EntriesAhead Ahead => field ??= new();
+    public ReadAheadBatch Ahead => field ??= new();
 
     public ReadOnlySpan<byte> SavedKey => _key.AsSpan(0, _keyBytes);
 

@@ -20,7 +20,7 @@ internal sealed class TableRun
         _prefixBytes = tables[0].End.AsSpan().CommonPrefixLength(tables[^1].End);
         _endWords = new ulong[tables.Length];
         for (int at = 0; at < tables.Length; at++)
-            _endWords[at] = KeyWord.Of(tables[at].End.AsSpan(_prefixBytes));
+            _endWords[at] = AbbreviatedKey.Of(tables[at].End.AsSpan(_prefixBytes));
     }
 
     public int Count => _tables.Length;
@@ -52,7 +52,7 @@ internal sealed class TableRun
             if (!key.StartsWith(prefix))
                 return key.SequenceCompareTo(prefix) < 0 ? 0 : _tables.Length;
             fixed (ulong* words = _endWords)
-                low = KeyWord.LowerBound(words, 0, _tables.Length, KeyWord.Of(key[_prefixBytes..]));
+                low = AbbreviatedKey.LowerBound(words, 0, _tables.Length, AbbreviatedKey.Of(key[_prefixBytes..]));
         }
 
         // Resolve ties between abbreviated keys with the full keys. Ties are rare, because SSTables are large.

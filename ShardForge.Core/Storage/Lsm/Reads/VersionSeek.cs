@@ -5,7 +5,7 @@ using ShardForge.Storage.Lsm.Table;
 namespace ShardForge.Storage.Lsm.Reads;
 
 /// <summary>The result of a versioned point lookup in one memtable or SSTable.</summary>
-internal enum VersionRead
+internal enum LsmVersionRead
 {
     NotHere,
     Found,
@@ -30,7 +30,7 @@ internal readonly ref struct VersionSeek(ulong sequence, Span<byte> suffix, IBuf
 
     public ulong Trailer => EntryTrailer.Visible(sequence);
 
-    public VersionRead In(Memtable memtable, ReadOnlySpan<byte> key)
+    public LsmVersionRead In(Memtable memtable, ReadOnlySpan<byte> key)
     {
         ReadOnlySpan<byte> from = key;
         while (memtable.TrySeek(from, Trailer, out ReadOnlySpan<byte> found, out ulong trailer, out ReadOnlySpan<byte> bytes)
@@ -44,30 +44,30 @@ internal readonly ref struct VersionSeek(ulong sequence, Span<byte> suffix, IBuf
             }
 
             if (EntryTrailer.Kind(trailer) != EntryKind.Put)
-                return VersionRead.NeedsMerge;
+                return LsmVersionRead.NeedsMerge;
             found[^SuffixBytes..].CopyTo(_suffix);
             value.Write(bytes);
-            return VersionRead.Found;
+            return LsmVersionRead.Found;
         }
 
-        return VersionRead.NotHere;
+        return LsmVersionRead.NotHere;
     }
 
     /// <summary>Searches an SSTable. <paramref name="block"/> is the result of <see cref="TableReader.FindBlock"/> for the key.</summary>
-    public VersionRead In(TableReader table, int block, ReadOnlySpan<byte> key, ulong hash)
+    public LsmVersionRead In(TableReader table, int block, ReadOnlySpan<byte> key, ulong hash)
     {
         TableHit hit = default;
         try
         {
             if (!table.TrySeek(block, key, hash, Trailer, nextBlock: true, ref hit) || !hit.Found.IsInGroup(key, SuffixBytes))
-                return VersionRead.NotHere;
+                return LsmVersionRead.NotHere;
 
             // An entry newer than the snapshot, or a tombstone, is rare enough to leave to the general path.
             if (EntryTrailer.Sequence(hit.Found.Trailer) > sequence || EntryTrailer.Kind(hit.Found.Trailer) != EntryKind.Put)
-                return VersionRead.NeedsMerge;
+                return LsmVersionRead.NeedsMerge;
             hit.Found.CopySuffix(_suffix);
             value.Write(hit.Found.Value);
-            return VersionRead.Found;
+            return LsmVersionRead.Found;
         }
         finally
         {

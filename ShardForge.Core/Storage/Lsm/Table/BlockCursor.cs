@@ -128,10 +128,10 @@ internal sealed unsafe class BlockCursor
     }
 
     /// <summary>See <see cref="EntryCursor.TryReadAhead"/>.</summary>
-    public bool TryReadAhead(EntriesAhead entries, ulong sequence, ReadOnlySpan<byte> end)
+    public bool TryReadAhead(ReadAheadBatch entries, ulong sequence, ReadOnlySpan<byte> end)
     {
-        byte* next = _value + _valueBytes, key = entries.KeyRoom, keysEnd = key + EntriesAhead.KeyBytesMax, restartKey = _key;
-        int count = 0, countMax = Math.Min(EntriesAhead.CountMax, _block.EntryCount - _entry - 1);
+        byte* next = _value + _valueBytes, key = entries.KeyRoom, keysEnd = key + ReadAheadBatch.KeyBytesMax, restartKey = _key;
+        int count = 0, countMax = Math.Min(ReadAheadBatch.CountMax, _block.EntryCount - _entry - 1);
         for (; count < countMax; count++)
         {
             ulong trailer = _block.Trailer(_entry + 1);
@@ -175,7 +175,7 @@ internal sealed unsafe class BlockCursor
             Vector128.Load(source + at).Store(target + at);
     }
 
-    private void StandOn(in EntriesAhead.Entry entry)
+    private void StandOn(in ReadAheadBatch.Entry entry)
     {
         (_keyBytes, _valueBytes) = (entry.Key.Length, entry.Value.Length);
         if (_keyBytes > _room)

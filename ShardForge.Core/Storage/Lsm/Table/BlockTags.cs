@@ -170,7 +170,7 @@ internal static unsafe class BlockTags
 
     private static ushort Tag(ulong hash) => (ushort)(hash >> 16);
 
-    private static uint Word(ReadOnlySpan<byte> key) => (uint)(KeyWord.Of(key) >> 32);
+    private static uint Word(ReadOnlySpan<byte> key) => (uint)(AbbreviatedKey.Of(key) >> 32);
 
     private static int Compare(CachedBlock* block, in BlockView view, int entry, ReadOnlySpan<byte> key, ulong trailer)
     {

@@ -6,7 +6,7 @@ namespace ShardForge.Storage.Lsm.Table;
 /// <summary>A radix index that narrows the search among an SSTable's separators to a few neighbors, by arithmetic on the key.</summary>
 /// <remarks>
 /// <code>
-/// word     the eight bytes of a key after the prefix common to this node's separators (KeyWord)
+/// word     the eight bytes of a key after the prefix common to this node's separators (AbbreviatedKey)
 /// bucket   (word - first word) >> shift: evenly spread keys need a look at few words
 /// </code>
 /// Keys usually cluster under a few prefixes, so a crowded bucket becomes a child node whose words start after the longer prefix that its
@@ -34,7 +34,7 @@ internal sealed unsafe class SeparatorBuckets
         _prefixBytes = first.CommonPrefixLength(separators.RestartKey(end - 1));
         _prefix = first[outerBytes.._prefixBytes].ToArray();
         for (int at = from; at < end; at++)
-            words[at] = KeyWord.Of(separators.RestartKey(at)[_prefixBytes..]);
+            words[at] = AbbreviatedKey.Of(separators.RestartKey(at)[_prefixBytes..]);
         (_first, _last) = (words[from], words[end - 1]);
 
         // Use at least two buckets, because a shift by 64 bits would not shift at all.
@@ -74,7 +74,7 @@ internal sealed unsafe class SeparatorBuckets
             if (!key.StartsWith(node._prefix))
                 return NoneAt(key.SequenceCompareTo(node._prefix) < 0 ? starts[0] : starts[^1]);
             key = key[node._prefix.Length..];
-            ulong word = KeyWord.Of(key);
+            ulong word = AbbreviatedKey.Of(key);
             if (word < node._first || word > node._last)
                 return NoneAt(word < node._first ? starts[0] : starts[^1]);
             int bucket = node.BucketOf(word), from = starts[bucket], end = starts[bucket + 1];

@@ -6,12 +6,12 @@ namespace ShardForge.Storage.Lsm.Table;
 /// <remarks>Used by one writer at a time.</remarks>
 internal sealed class TableBuffers : IDisposable
 {
-    public const int PendingKeptMax = 2 * TableWriter.PendingBytes;
+    public const int PendingKeptMax = 2 * SstWriter.PendingBytes;
 
     private const int HashesKeptMax = 64 * 1024;
 
     /// <summary>Output that has not been written to the file yet.</summary>
-    public NativeList<byte> Pending { get; } = new(TableWriter.PendingBytes);
+    public NativeList<byte> Pending { get; } = new(SstWriter.PendingBytes);
 
     /// <summary>The hashes of the key groups, for the Bloom filter.</summary>
     public NativeList<ulong> Hashes { get; } = new(512);

@@ -77,7 +77,7 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
             ToFirstFrom(_block + 1);
     }
 
-    public override bool TryReadAhead(EntriesAhead entries, ulong sequence, ReadOnlySpan<byte> end)
+    public override bool TryReadAhead(ReadAheadBatch entries, ulong sequence, ReadOnlySpan<byte> end)
     {
         if (!_data.TryReadAhead(entries, sequence, _table!.EndsBefore(_block, end) ? [] : end))
             return false;
@@ -113,7 +113,7 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
 
     private int LastBlock => _table!.BlockCount - 1;
 
-    private void Stand() => StandOn(_data.KeyAt, _data.KeyBytes, _data.Trailer, _data.ValueAt, _data.ValueBytes);
+    private void Stand() => SetCurrent(_data.KeyAt, _data.KeyBytes, _data.Trailer, _data.ValueAt, _data.ValueBytes);
 
     private void ToFirstFrom(int block)
     {
@@ -173,7 +173,7 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
 
     private void Unpin()
     {
-        StandNowhere();
+        Invalidate();
         _data.Close();
         _pin.Release();
         _pin = default;

@@ -21,7 +21,7 @@ internal sealed unsafe class TableReader : IDisposable
     private byte* _filter;
     private int _filterBytes, _tagRoom, _suffixBytes;
     private long _dataEndOffset;
-    private TableIndex? _index;
+    private SstIndex? _index;
 
     private TableReader(IFile file, long fileBytes, TableFooter footer, ulong ingestedAt, BlockCache cache, LsmCounters counters)
     {
@@ -97,7 +97,7 @@ internal sealed unsafe class TableReader : IDisposable
     /// <param name="hit">Receives the entry. The caller must release it in every case.</param>
     public bool TrySeek(int block, ReadOnlySpan<byte> key, ulong hash, ulong trailer, bool nextBlock, ref TableHit hit)
     {
-        TableIndex index = _index!;
+        SstIndex index = _index!;
         int number = block, end = Math.Min(index.BlockCount, nextBlock ? block + 2 : block + 1);
         try
         {
@@ -339,10 +339,10 @@ internal sealed unsafe class TableReader : IDisposable
 
         // Load the index last, because a non-null index marks the reader as fully opened.
         block = BlockReader.Read(_file, _tableId, footer.Index, out bytes);
-        TableIndex? index = null;
+        SstIndex? index = null;
         try
         {
-            index = TableIndex.TryCreate(block, bytes)
+            index = SstIndex.TryCreate(block, bytes)
                 ?? throw new CorruptionException(
                     Path, footer.Index.Offset, "the index has a valid checksum, but its content is malformed.");
         }

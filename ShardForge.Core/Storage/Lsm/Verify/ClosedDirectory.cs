@@ -67,7 +67,7 @@ internal sealed class ClosedDirectory : IDisposable
 
     public string TablePath(ulong number) => System.IO.Path.Combine(Path, LsmFiles.TableName(number));
 
-    public string LogPath(ulong number) => System.IO.Path.Combine(Path, LogFormat.FileName(number));
+    public string LogPath(ulong number) => System.IO.Path.Combine(Path, WalFormat.FileName(number));
 
     public void Dispose() => _lock.Dispose();
 

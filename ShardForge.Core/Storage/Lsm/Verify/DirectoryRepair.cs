@@ -52,7 +52,7 @@ internal sealed class DirectoryRepair(StorageEngineContext context, string targe
         ulong targetNumber = _nextNumber++;
         string path = Path.Combine(target, LsmFiles.TableName(targetNumber));
         using IFile file = _files.Open(path, FileOpenMode.CreateNew);
-        TableWriter writer = new(file, targetNumber, _options, suffixBytes, static _ => { });
+        SstWriter writer = new(file, targetNumber, _options, suffixBytes, static _ => { });
         TableCheck table = new(_files, source.TablePath(number), number, summary, _damage, cancellationToken);
         table.Run(writer.Add);
         table.Tombstones.Sort(RangeTombstone.InBlockOrder);
@@ -71,7 +71,8 @@ internal sealed class DirectoryRepair(StorageEngineContext context, string targe
 
     private void MergeSaved(int suffixBytes)
     {
-        List<(int, ulong, TableSummary)> merged = new SavedTables(_files, target, _options, suffixBytes, _saved, cancellationToken).Merge(
+        List<(int, ulong, TableSummary)> merged = new SalvagedTableMerger(_files, target, _options, suffixBytes, _saved, cancellationToken)
+            .Merge(
             ref _nextNumber);
         foreach ((_, ulong number, _) in _saved)
             _files.Delete(Path.Combine(target, LsmFiles.TableName(number)));

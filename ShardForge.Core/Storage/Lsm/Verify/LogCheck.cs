@@ -35,7 +35,7 @@ internal sealed class LogCheck(ClosedDirectory directory, List<StorageDamage> da
     {
         try
         {
-            new LogRecovery(directory.Files, directory.Path).Run(logs, nextSequence, clean, (sequence, payload) =>
+            new WalRecovery(directory.Files, directory.Path).Run(logs, nextSequence, clean, (sequence, payload) =>
             {
                 cancellationToken.ThrowIfCancellationRequested();
                 StorageBatch operations = new();
@@ -61,7 +61,7 @@ internal sealed class LogCheck(ClosedDirectory directory, List<StorageDamage> da
     {
         using IFile file = directory.Files.Open(directory.LogPath(number), FileOpenMode.Read);
         byte[] bytes = new byte[(int)Math.Min(file.Length, int.MaxValue / 2)];
-        bool found = LogFormat.TryReadRecord(bytes.AsSpan(0, file.Read(bytes, 0)), number, LogFormat.HeaderBytes, out LogRecord record);
+        bool found = WalFormat.TryReadRecord(bytes.AsSpan(0, file.Read(bytes, 0)), number, WalFormat.HeaderBytes, out LogRecord record);
         sequence = record.Sequence;
         return found;
     }

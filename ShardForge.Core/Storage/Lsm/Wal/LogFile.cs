@@ -4,7 +4,7 @@ using ShardForge.Common;
 namespace ShardForge.Storage.Lsm.Wal;
 
 /// <summary>
-/// One write-ahead log file open for writing, memory-mapped if the volume allows it. <see cref="LogFormat"/> describes the format.
+/// One write-ahead log file open for writing, memory-mapped if the volume allows it. <see cref="WalFormat"/> describes the format.
 /// </summary>
 /// <remarks>
 /// <code>
@@ -22,7 +22,7 @@ namespace ShardForge.Storage.Lsm.Wal;
 internal sealed unsafe class LogFile : IDisposable
 {
     /// <summary>Space reserved after every batch, so that a promise record always fits after the file's last batch.</summary>
-    private static readonly int s_promiseBytes = LogFormat.RecordBytes(0);
+    private static readonly int s_promiseBytes = WalFormat.RecordBytes(0);
 
     private const int WriteBytesMax = 1024, HeadBytes = 8;
 
@@ -47,7 +47,7 @@ internal sealed unsafe class LogFile : IDisposable
         _directory = directory;
         Number = number;
         Capacity = capacity;
-        _file = files.Open(System.IO.Path.Combine(directory, LogFormat.FileName(number)), FileOpenMode.CreateNew);
+        _file = files.Open(System.IO.Path.Combine(directory, WalFormat.FileName(number)), FileOpenMode.CreateNew);
         try
         {
             if (isMapped)
@@ -73,7 +73,7 @@ internal sealed unsafe class LogFile : IDisposable
 
     public long Capacity { get; }
 
-    public string Path => System.IO.Path.Combine(_directory, LogFormat.FileName(Number));
+    public string Path => System.IO.Path.Combine(_directory, WalFormat.FileName(Number));
 
     /// <summary>The offset of the next record.</summary>
     public long EndOffset => Volatile.Read(ref _endOffset);
@@ -82,11 +82,11 @@ internal sealed unsafe class LogFile : IDisposable
     public long DurableOffset => Volatile.Read(ref _durableOffset);
 
     /// <summary>Returns the file length needed for one batch of the given size.</summary>
-    public static long CapacityFor(int payloadBytes) => (long)LogFormat.HeaderBytes + LogFormat.RecordBytes(payloadBytes) + s_promiseBytes;
+    public static long CapacityFor(int payloadBytes) => (long)WalFormat.HeaderBytes + WalFormat.RecordBytes(payloadBytes) + s_promiseBytes;
 
     public bool HasRoomForPromise => _endOffset + s_promiseBytes <= Capacity;
 
-    public bool HasRoomFor(int payloadBytes) => _endOffset + LogFormat.RecordBytes(payloadBytes) + s_promiseBytes <= Capacity;
+    public bool HasRoomFor(int payloadBytes) => _endOffset + WalFormat.RecordBytes(payloadBytes) + s_promiseBytes <= Capacity;
 
     /// <summary>Maps the file and does slow work in advance, so that appends need not.</summary>
     /// <param name="isFlushed">True if the log is being fsynced: the zeros are then fsynced now instead of with the first record. Otherwise
@@ -115,17 +115,17 @@ internal sealed unsafe class LogFile : IDisposable
         if (number != Number)
         {
             string path = Path;
-            _files.Rename(path, System.IO.Path.Combine(_directory, LogFormat.FileName(number)));
+            _files.Rename(path, System.IO.Path.Combine(_directory, WalFormat.FileName(number)));
             Number = number;
         }
 
         if (_region is not null)
-            LogFormat.Header(number).CopyTo(new Span<byte>((void*)_region.Address, LogFormat.HeaderBytes));
+            WalFormat.Header(number).CopyTo(new Span<byte>((void*)_region.Address, WalFormat.HeaderBytes));
         else
-            _file.Write(LogFormat.Header(number), 0);
+            _file.Write(WalFormat.Header(number), 0);
         _nameIsDurable = false;
         Volatile.Write(ref _durableOffset, 0);
-        Volatile.Write(ref _endOffset, LogFormat.HeaderBytes);
+        Volatile.Write(ref _endOffset, WalFormat.HeaderBytes);
     }
 
     /// <summary>Appends a record. The caller has checked that it fits.</summary>
@@ -134,9 +134,9 @@ internal sealed unsafe class LogFile : IDisposable
     /// <param name="payload">The encoded batch, or empty for a promise.</param>
     /// <param name="byWrite">Prefers a write system call to the map, which is faster for a single record that is fsynced at once.</param>
     /// <returns>The size of the record.</returns>
-    public int Append(LogRecordKind kind, ulong sequence, ReadOnlySpan<byte> payload, bool byWrite)
+    public int Append(WalRecordKind kind, ulong sequence, ReadOnlySpan<byte> payload, bool byWrite)
     {
-        int bytes = LogFormat.RecordBytes(payload.Length);
+        int bytes = WalFormat.RecordBytes(payload.Length);
         Invariant.Require(_endOffset + bytes <= Capacity);
         if (_region is null)
         {
@@ -145,7 +145,7 @@ internal sealed unsafe class LogFile : IDisposable
         else if (byWrite && bytes <= WriteBytesMax)
         {
             Span<byte> record = stackalloc byte[WriteBytesMax];
-            LogFormat.WriteRecord(record[..bytes], Number, _endOffset, kind, sequence, DurableOffset, payload);
+            WalFormat.WriteRecord(record[..bytes], Number, _endOffset, kind, sequence, DurableOffset, payload);
             try
             {
                 _file.Write(record[..bytes], _endOffset);
@@ -160,7 +160,7 @@ internal sealed unsafe class LogFile : IDisposable
         }
         else
         {
-            LogFormat.WriteRecord(
+            WalFormat.WriteRecord(
                 new Span<byte>((byte*)_region.Address + _endOffset, bytes), Number, _endOffset, kind, sequence, DurableOffset, payload);
         }
 
@@ -169,14 +169,14 @@ internal sealed unsafe class LogFile : IDisposable
     }
 
     // Write the length and checksum last, so that a record cut short by a full disk is never valid. There may be no space to erase it.
-    private void AppendByWrite(LogRecordKind kind, ulong sequence, ReadOnlySpan<byte> payload, int bytes)
+    private void AppendByWrite(WalRecordKind kind, ulong sequence, ReadOnlySpan<byte> payload, int bytes)
     {
         Invariant.Require(!_isMapped);
         byte[] buffer = ArrayPool<byte>.Shared.Rent(bytes);
         try
         {
             Span<byte> record = buffer.AsSpan(0, bytes);
-            LogFormat.WriteRecord(record, Number, _endOffset, kind, sequence, DurableOffset, payload);
+            WalFormat.WriteRecord(record, Number, _endOffset, kind, sequence, DurableOffset, payload);
             _file.Write(record[HeadBytes..], _endOffset + HeadBytes);
             _file.Write(record[..HeadBytes], _endOffset);
         }

@@ -8,7 +8,7 @@ namespace ShardForge.Storage.Lsm.Wal;
 /// commit).
 /// </summary>
 /// <remarks>
-/// Built from <see cref="LogFormat"/>, <see cref="LogFile"/> and <see cref="LogFilePool"/>, and read by <see cref="LogRecovery"/>. Each
+/// Built from <see cref="WalFormat"/>, <see cref="LogFile"/> and <see cref="LogFilePool"/>, and read by <see cref="WalRecovery"/>. Each
 /// memtable starts a new file and may continue in more; files grow under heavy writes. A log position is a byte count over all files. Files
 /// are fsynced in order, so the durable part is always a prefix.
 /// <para><b>Threads.</b> <see cref="Append"/> and <see cref="Roll"/> run under the engine's write latch; an append is normally a memory
@@ -108,7 +108,7 @@ internal sealed class WriteAheadLog : IDisposable
         // Fsyncing a page dirtied through the map needs a TLB shootdown on all CPUs, which a write call avoids. With several writers, one
         // fsync amortizes that cost.
         bool byWrite = durability == StorageDurability.Flushed && Volatile.Read(ref _served) <= 1;
-        int bytes = _current.Append(LogRecordKind.Batch, sequence, batch, byWrite);
+        int bytes = _current.Append(WalRecordKind.Batch, sequence, batch, byWrite);
         _nextSequence = sequence + (ulong)operationCount;
         _counters.AddLogBytes(bytes);
         long appended = _appended + bytes;
@@ -439,7 +439,7 @@ internal sealed class WriteAheadLog : IDisposable
                 return;
             try
             {
-                _counters.AddLogBytes(_current.Append(LogRecordKind.Promise, _nextSequence, [], byWrite: false));
+                _counters.AddLogBytes(_current.Append(WalRecordKind.Promise, _nextSequence, [], byWrite: false));
             }
             catch (IOException error) when (DiskErrors.IsDiskFull(error))
             {

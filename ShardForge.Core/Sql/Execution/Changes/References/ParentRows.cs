@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.Types;

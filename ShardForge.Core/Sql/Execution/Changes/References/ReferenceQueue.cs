@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Session;

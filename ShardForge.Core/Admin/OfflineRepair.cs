@@ -1,0 +1,161 @@
+using ShardForge.Common;
+using ShardForge.Consensus.NodeLog;
+using ShardForge.Metadata.Formats;
+using ShardForge.Mvcc;
+using ShardForge.Storage;
+
+namespace ShardForge.Admin;
+
+/// <summary>
+/// Verifies the files of a stopped node, and repairs them by copying the intact data into a new directory. The source is never modified.
+/// </summary>
+internal static class OfflineRepair
+{
+    private const string LockName = "LOCK", ReserveName = "reserve";
+
+    public static async Task<DataVerification> VerifyAsync(string directory, CancellationToken cancellationToken)
+    {
+        OverlayFileSystem files = new();
+        List<StorageDamage> damage = [];
+        List<string> skipped = [];
+        int replicas = 0, fileCount = 0;
+        long bytes = 0;
+        foreach ((string name, ulong magic) in new[] { (MetadataFile.FormationName, MetadataFile.FormationMagic),
+            (MetadataFile.TopologyName, MetadataFile.TopologyMagic) })
+            CheckMetadata(files, Path.Combine(directory, name), magic, damage);
+        if (CheckLog(files, directory) is { } broken)
+            damage.Add(broken);
+        foreach (string path in files.ListFiles(Path.Combine(directory, "log")))
+        {
+            fileCount++;
+            bytes += new FileInfo(path).Length;
+        }
+
+        foreach (string generation in GenerationsOf(files, directory))
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            replicas++;
+            if (!files.FileExists(Path.Combine(generation, EngineMarker.FileName)))
+            {
+                CheckMetadata(files, Path.Combine(generation, MetadataFile.ImageName), MetadataFile.ImageMagic, damage);
+                continue;
+            }
+
+            try
+            {
+                StorageVerification found = await StorageEngines.VerifyAsync(
+                    new StorageEngineContext { Directory = generation, FileSystem = files }, cancellationToken).ConfigureAwait(false);
+                damage.AddRange(found.Damage);
+                fileCount += found.Files;
+                bytes += found.Bytes;
+            }
+            catch (ConfigurationException error)
+            {
+                skipped.Add(error.Message);
+            }
+        }
+
+        return new DataVerification { Damage = damage, Replicas = replicas, Files = fileCount, Bytes = bytes, Skipped = skipped };
+    }
+
+    public static async Task<DataRepair> RepairAsync(string directory, string target, CancellationToken cancellationToken)
+    {
+        if (Directory.Exists(target) && Directory.EnumerateFileSystemEntries(target).Any())
+            throw new InvalidOperationException($"{target} is not empty. Nothing was written.");
+        OverlayFileSystem files = new();
+        if (CheckLog(files, directory) is { } broken)
+            throw new CorruptionException(broken.Path, broken.Offset, $"{broken.Reason} Nothing was written.");
+        bool existed = Directory.Exists(target);
+        List<StorageDamage> damage = [];
+        int copied = 0, repaired = 0;
+        long entries = 0;
+        try
+        {
+            CopyFiles(directory, target, cancellationToken);
+            CopyFiles(Path.Combine(directory, "log"), Path.Combine(target, "log"), cancellationToken);
+            foreach (string generation in GenerationsOf(files, directory))
+            {
+                string copy = Path.Combine(target, Path.GetRelativePath(directory, generation));
+                StorageVerification found = await TryVerifyAsync(files, generation, cancellationToken).ConfigureAwait(false);
+                if (found.IsIntact)
+                {
+                    CopyFiles(generation, copy, cancellationToken);
+                    copied++;
+                    continue;
+                }
+
+                StorageEngineContext context = new() { Directory = generation, VersionSuffixBytes = MvccKey.SuffixBytes };
+                StorageRepair saved = await StorageEngines.RepairAsync(context, copy, cancellationToken).ConfigureAwait(false);
+                damage.AddRange(saved.Damage);
+                entries += saved.EntriesSaved + saved.OperationsSaved;
+                repaired++;
+            }
+        }
+        catch
+        {
+            Directory.Delete(target, recursive: true);
+            if (existed)
+                FilePermissions.Private.CreateDirectory(target);
+            throw;
+        }
+
+        return new DataRepair { Damage = damage, ReplicasCopied = copied, ReplicasRepaired = repaired, EntriesSaved = entries };
+    }
+
+    /// <summary>Returns the corruption that startup would find in the write-ahead log, or null if there is none.</summary>
+    private static StorageDamage? CheckLog(OverlayFileSystem files, string directory)
+    {
+        string path = Path.Combine(directory, "log");
+        try
+        {
+            using LogRecovery? log = LogRecovery.Read(new LogSegmentStore(files, path));
+            return log is null ? new StorageDamage(path, 0, "the node log is gone.") : null;
+        }
+        catch (CorruptionException error)
+        {
+            return new StorageDamage(error.Path, error.Offset, error.Message);
+        }
+    }
+
+    private static void CheckMetadata(OverlayFileSystem files, string path, ulong magic, List<StorageDamage> damage)
+    {
+        try
+        {
+            MetadataFile.TryLoad(files, path, magic);
+        }
+        catch (CorruptionException error)
+        {
+            damage.Add(new StorageDamage(error.Path, error.Offset, error.Message));
+        }
+    }
+
+    private static IEnumerable<string> GenerationsOf(OverlayFileSystem files, string directory) =>
+        files.ListDirectories(Path.Combine(directory, "shards")).Order(StringComparer.Ordinal).SelectMany(replica =>
+            files.ListDirectories(replica).Order(StringComparer.Ordinal));
+
+    /// <summary>Verifies a replica's files. Files of an engine that cannot be verified count as intact and are copied unchanged.</summary>
+    private static async Task<StorageVerification> TryVerifyAsync(
+        OverlayFileSystem files, string generation, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await StorageEngines.VerifyAsync(
+                new StorageEngineContext { Directory = generation, FileSystem = files }, cancellationToken).ConfigureAwait(false);
+        }
+        catch (ConfigurationException)
+        {
+            return new StorageVerification();
+        }
+    }
+
+    private static void CopyFiles(string source, string target, CancellationToken cancellationToken)
+    {
+        FilePermissions.Private.CreateDirectory(target);
+        foreach (string file in Directory.EnumerateFiles(source))
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            if (Path.GetFileName(file) is not (LockName or ReserveName))
+                File.Copy(file, Path.Combine(target, Path.GetFileName(file)));
+        }
+    }
+}

@@ -1,0 +1,19 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Execution;
+
+namespace ShardForge.Admin.Restoring;
+
+/// <summary>A read-only, forward-only row store over the catalog rows of a backup, for <see cref="CatalogReader"/>.</summary>
+internal sealed class BackupCatalogRowStore(SortedDictionary<byte[], byte[]> rows) : IRowStore
+{
+    public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
+        new(keys.Select(key => rows.GetValueOrDefault(key.ToArray())).ToArray());
+
+    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+        PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
+        rows.Where(row => range.Contains(row.Key)).ToAsyncEnumerable();
+
+    public void Put(byte[] key, byte[]? value) => throw new NotSupportedException();
+
+    public Guid NextRowId() => throw new NotSupportedException();
+}

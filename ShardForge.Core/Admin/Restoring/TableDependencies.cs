@@ -1,0 +1,93 @@
+using ShardForge.Sql.Catalog;
+
+namespace ShardForge.Admin.Restoring;
+
+/// <summary>The dependencies of a set of tables: the types, routines, extensions and sequences that they need.</summary>
+/// <remarks>
+/// An expression or routine body depends on every object whose name appears in it as a word. This also finds names in strings, as in
+/// <c>nextval('s')</c>, and errs on the side of too many.
+/// </remarks>
+internal sealed class TableDependencies
+{
+    private readonly CatalogImage _catalog;
+    private readonly HashSet<long> _tables;
+    private readonly Dictionary<long, SchemaObject> _objects = [];
+    private readonly Dictionary<long, Sequence> _sequences = [];
+    private readonly HashSet<long> _shaping;
+    private readonly Queue<SchemaObject> _unread = new();
+
+    public TableDependencies(CatalogImage catalog, IReadOnlyList<Table> tables)
+    {
+        _catalog = catalog;
+        _tables = [.. tables.Select(static table => table.Id)];
+        Column[] columns = [.. tables.SelectMany(static table => table.Columns)];
+        Add(columns.Select(static column => column.DeclaredType.Oid),
+            tables.SelectMany(static table => table.Indexes).SelectMany(static index => index.Expressions));
+        Follow();
+        _shaping = [.. _objects.Keys];
+        Add([], columns.SelectMany(static column => new[] { column.Default, column.Generated }));
+        Add([], tables.SelectMany(static table => table.Checks).Select(static check => check.Condition));
+        Follow();
+        foreach (Sequence sequence in catalog.Sequences)
+        {
+            if (_tables.Contains(sequence.OwnerTable) || Array.Exists(columns, column => column.SequenceId == sequence.Id))
+                _sequences[sequence.Id] = sequence;
+        }
+    }
+
+    public IEnumerable<SchemaObject> Objects => _objects.Values;
+
+    /// <summary>Whether stored rows or entries of an index depend on how an object is defined.</summary>
+    public bool ShapesRows(SchemaObject item) => _shaping.Contains(item.Id);
+
+    /// <summary>The sequences to import: those that the tables own, and other needed ones that the target catalog lacks.</summary>
+    public IEnumerable<Sequence> SequencesMissingIn(CatalogImage target) => _sequences.Values
+        .Where(sequence => _tables.Contains(sequence.OwnerTable) || !target.TryGetSequence(sequence.Schema, sequence.Name, out _));
+
+    private void Follow()
+    {
+        while (_unread.TryDequeue(out SchemaObject? item))
+        {
+            if (item is UserType type)
+                Add(type.Parts.Select(static part => part.Type), [type.Default, .. type.Checks.Select(static check => check.Condition)]);
+            else if (item is Routine routine)
+                Add(TypesOf(routine), [routine.Body, routine.Extension, .. routine.Parameters.Select(static each => each.Default)]);
+            else
+                Add([], _catalog.Defined.Routines.Values.Where(each => each.Extension == item.Name).Select(static each => each.Name));
+        }
+    }
+
+    private void Add(IEnumerable<uint> types, IEnumerable<string?> texts)
+    {
+        HashSet<uint> oids = [.. types.Select(CatalogTypes.SourceOf)];
+        string text = string.Join(' ', texts);
+        foreach (SchemaObject item in _catalog.Defined.All)
+        {
+            if ((oids.Contains(item.Oid) || Names(text, item.Name)) && !HasRowType(item) && _objects.TryAdd(item.Id, item))
+                _unread.Enqueue(item);
+        }
+
+        foreach (Sequence sequence in _catalog.Sequences.Where(sequence => Names(text, sequence.Name)))
+            _sequences[sequence.Id] = sequence;
+    }
+
+    // A routine that takes or returns a table's row type belongs to that table, and is not imported as a dependency.
+    private bool HasRowType(SchemaObject item) =>
+        item is Routine routine && TypesOf(routine).Any(type => _catalog.Defined.Types.Find(type) is null);
+
+    private static IEnumerable<uint> TypesOf(Routine routine) => routine.Parameters.Select(static each => each.Type).Append(routine.Result);
+
+    private static bool Names(string text, string name)
+    {
+        name = name.Replace("\"", "\"\"", StringComparison.Ordinal);
+        for (int at = -1; (at = text.IndexOf(name, at + 1, StringComparison.OrdinalIgnoreCase)) >= 0;)
+        {
+            if (!IsInWord(at - 1) && !IsInWord(at + name.Length))
+                return true;
+        }
+
+        return false;
+
+        bool IsInWord(int at) => at >= 0 && at < text.Length && (char.IsLetterOrDigit(text[at]) || text[at] == '_');
+    }
+}

@@ -1,0 +1,153 @@
+using System.Diagnostics;
+
+namespace ShardForge.Common;
+
+/// <summary>
+/// Counters thread-pool starvation. When callers block or occupy the pool's threads, writes, heartbeats and responses still need a thread.
+/// </summary>
+/// <remarks>
+/// The runtime adds only a few threads per second to a pool whose threads block (<c>Parallel.For</c> with <c>Wait()</c>, synchronous
+/// controllers), and meanwhile writes time out although the node is healthy. A dedicated thread therefore checks whether queued work
+/// completes, and raises the pool's minimum while none does (<see cref="PoolGrowth"/>). All nodes in a process share that thread. With an
+/// empty queue, a check costs two reads every <see cref="s_pause"/> and, on Unix, opening and closing one file descriptor for
+/// <see cref="SpareDescriptors"/>.
+/// </remarks>
+internal sealed class ThreadPoolMonitor : IDisposable
+{
+    private static readonly TimeSpan s_pause = TimeSpan.FromMilliseconds(100), s_shortPause = TimeSpan.FromMilliseconds(20);
+    private static readonly Lock s_gate = new();
+    private static readonly List<ThreadPoolMonitor> s_users = [];
+    private static readonly AutoResetEvent s_wake = new(initialState: false);
+    private static Thread? s_thread;
+    private static volatile bool s_hasRead;     // a pool thread served a read since the last sample
+
+    private readonly Action<int> _onStarved;
+
+    private ThreadPoolMonitor(Action<int> onStarved) => _onStarved = onStarved;
+
+    /// <summary>Watches the pool until the result is disposed.</summary>
+    /// <param name="onStarved">Called with the pool's thread count once for each episode of starvation. Runs on the watch thread, so it
+    /// must be short and must not throw.</param>
+    public static ThreadPoolMonitor Start(Action<int> onStarved)
+    {
+        ThreadPoolMonitor watch = new(onStarved);
+        lock (s_gate)
+        {
+            s_users.Add(watch);
+            if (s_thread is null)
+            {
+                s_thread = new Thread(Run) { Name = "shardforge-pool", IsBackground = true };
+                s_thread.UnsafeStart();
+            }
+        }
+
+        return watch;
+    }
+
+    /// <summary>Records that a read was served on its caller's thread. Nearly always this only reads a flag.</summary>
+    public static void NoteRead()
+    {
+        if (!s_hasRead && Thread.CurrentThread.IsThreadPoolThread)
+            s_hasRead = true;
+    }
+
+    /// <summary>Stops this user's watch. May be called more than once.</summary>
+    public void Dispose()
+    {
+        lock (s_gate)
+        {
+            s_users.Remove(this);
+            if (s_users.Count == 0)
+                s_wake.Set();
+        }
+    }
+
+    private static void Run()
+    {
+        ThreadPool.GetMinThreads(out int usual, out _);
+        PoolGrowth growth = new(usual);
+        Probe probe = new();
+        int minimum = usual;
+        SpareDescriptors.Hold();
+        TimeSpan processorTime = default;
+        long lookedAt = 0, endedCount = 0;
+        while (!IsOver(minimum, usual))
+        {
+            s_wake.WaitOne(probe.IsWaiting ? s_shortPause : s_pause);
+            SpareDescriptors.Look();
+            if (SpareDescriptors.AreShort)
+                continue;       // do not ask for threads now: if the pool cannot start one, the process aborts
+
+            // If this thread wakes late or CPU usage is high, threads are waiting for CPUs. A loop of awaited reads is treated as blocking
+            // instead: the reads complete synchronously, though the caller expects each await to release the thread.
+            bool isStuck = probe.IsWaiting && ThreadPool.CompletedWorkItemCount == endedCount;
+            TimeSpan passed = Stopwatch.GetElapsedTime(lookedAt);
+            bool computes = isStuck && !s_hasRead && (passed >= s_shortPause * 2
+                || Environment.CpuUsage.TotalTime - processorTime >= passed * Environment.ProcessorCount * 0.5);
+            int threads = ThreadPool.ThreadCount;
+            if (growth.Sample(isStuck, threads, computes))
+                minimum = ChangeMinimum(minimum, growth.MinimumThreads);
+            if (growth.IsWorthTelling)
+                Tell(threads);
+            if (probe.IsWaiting || ThreadPool.PendingWorkItemCount > 0)
+            {
+                processorTime = Environment.CpuUsage.TotalTime;
+                endedCount = ThreadPool.CompletedWorkItemCount;
+                lookedAt = Stopwatch.GetTimestamp();
+                s_hasRead = false;
+                probe.Queue();
+            }
+        }
+    }
+
+    /// <summary>If no user is left, restores the host's minimum and returns true. The next user starts a new watch thread.</summary>
+    private static bool IsOver(int minimum, int usual)
+    {
+        lock (s_gate)
+        {
+            if (s_users.Count > 0)
+                return false;
+            s_thread = null;
+            SpareDescriptors.Release();
+            ChangeMinimum(minimum, usual);
+            return true;
+        }
+    }
+
+    /// <summary>Changes the minimum number of worker threads, unless the host has changed it since this class last did.</summary>
+    /// <returns>The value that this class last set.</returns>
+    private static int ChangeMinimum(int from, int to)
+    {
+        ThreadPool.GetMinThreads(out int now, out int completionPorts);
+        ThreadPool.GetMaxThreads(out int most, out _);
+        return now == from && ThreadPool.SetMinThreads(Math.Min(to, most), completionPorts) ? Math.Min(to, most) : from;
+    }
+
+    private static void Tell(int threads)
+    {
+        ThreadPoolMonitor[] users;
+        lock (s_gate)
+            users = [.. s_users];
+        foreach (ThreadPoolMonitor user in users)
+            user._onStarved(threads);
+    }
+
+    /// <summary>A work item placed at the back of the pool's global queue, to detect whether the queue moves.</summary>
+    private sealed class Probe : IThreadPoolWorkItem
+    {
+        private volatile bool _isWaiting;
+
+        public bool IsWaiting => _isWaiting;
+
+        /// <summary>Queues the probe, unless it is still waiting.</summary>
+        public void Queue()
+        {
+            if (_isWaiting)
+                return;
+            _isWaiting = true;
+            ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+        }
+
+        void IThreadPoolWorkItem.Execute() => _isWaiting = false;
+    }
+}

@@ -1,0 +1,25 @@
+using System.Runtime.CompilerServices;
+
+namespace ShardForge.Common;
+
+/// <summary>
+/// An awaitable that yields to the back of the thread pool's global queue. Used to let other callers join shared work, and to keep long
+/// work from monopolizing threads. The default value does not yield.
+/// </summary>
+/// <remarks><c>ForceYielding</c> is not enough: it goes to the front of the thread's local queue, so no other work runs first.</remarks>
+internal readonly struct ThreadPoolYield(bool waits) : ICriticalNotifyCompletion
+{
+    public bool IsCompleted => !waits;
+
+    public static ThreadPoolYield Wait() => new(waits: true);
+
+    public ThreadPoolYield GetAwaiter() => this;
+
+    public void GetResult() { }
+
+    public void OnCompleted(Action continuation) =>
+        ThreadPool.QueueUserWorkItem(static continuation => continuation(), continuation, preferLocal: false);
+
+    public void UnsafeOnCompleted(Action continuation) =>
+        ThreadPool.UnsafeQueueUserWorkItem(static continuation => continuation(), continuation, preferLocal: false);
+}

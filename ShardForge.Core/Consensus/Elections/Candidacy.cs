@@ -1,0 +1,286 @@
+using System.Buffers.Binary;
+using System.Diagnostics;
+using ShardForge.Consensus.Messages;
+using ShardForge.Consensus.OnDotNext;
+using ShardForge.Network;
+
+namespace ShardForge.Consensus.Elections;
+
+/// <summary>Controls when this replica starts an election, and when it must not vote because a leader's lease depends on it.</summary>
+/// <remarks>
+/// <para>The lease promise. A leader counts its lease (R04) from each follower response, so the follower must not help elect anyone else
+/// for that long. DotNext's leader stickiness is not enough, for two reasons. First, DotNext checks for a recent leader <em>before</em> it
+/// waits for its lock, and an append may be ahead in the lock's queue, so it could answer a leader and then vote within that lease. Second,
+/// its protection time is the election timeout, which is very short during a campaign.</para>
+/// <para>So the promise is kept here, and both sides check again after the lock. An accepted append records the promise, then checks for a
+/// newer term. A granted vote, also one for the replica itself, raises the term, then checks for a promise. At least one sees the
+/// other.</para>
+/// <para>The election timer belongs to DotNext, but its timeout is set here and is normally random. A <em>campaign</em> is a period with a
+/// short timeout, for the target of a leadership transfer and for the preferred first leader of a new group. The other replicas of a new
+/// group get a long timeout, so that the preferred one wins.</para>
+/// </remarks>
+internal sealed class Candidacy(RaftGroup group)
+{
+    /// <summary>
+    /// The interval between the first attempts of a campaign. Later attempts wait a quarter of the campaign's age. Otherwise the vote
+    /// requests of many groups could keep a busy machine from opening the replicas that must answer them.
+    /// </summary>
+    private const int CampaignMilliseconds = 10;
+
+    private readonly long _openedAt = Stopwatch.GetTimestamp();
+    private readonly long _leaseTicks = Ticks.Of(group.Options.LeaseDuration);
+    private readonly Lock _gate = new();
+
+    /// <summary>The term of the leader that was last answered, and the stopwatch time of the answer. Guarded by the lock.</summary>
+    private (Term Term, long At) _promise;
+
+    private long _letGoIn;                      // the last term whose leader announced a leadership transfer
+    private int _settledElectionTimeout;        // the timeout to restore after a temporary one, or 0
+    private bool _isHeldBack, _hasElectionTimer;
+    private long _campaignSince, _campaignUntil;
+    private TimeSpan? _slack;                   // the slack included in the current election timeout
+
+    /// <summary>Completes when all requested restarts of DotNext's election timer are done.</summary>
+    public Task TimerRestarted { get; private set; } = Task.CompletedTask;
+
+    /// <summary>Starts the election timer.</summary>
+    /// <param name="isElected">Whether this replica is already the leader.</param>
+    public void Start(bool isElected)
+    {
+        lock (_gate)
+        {
+            if (group.OpenedAs.IsNew && !isElected)
+            {
+                if (group.OpenedAs.IsPreferredFirstLeader)
+                    BeginCampaignLocked();
+                else
+                    HoldBackLocked();
+            }
+
+            group.Election.Follow();
+            _hasElectionTimer = true;
+        }
+    }
+
+    /// <summary>Picks a new random election timeout on the first call, and whenever the node's slack has changed.</summary>
+    public void ApplySlack()
+    {
+        if (!LeaderElection.CanSteer)
+            return;
+        lock (_gate)
+        {
+            if (_slack == group.Node.Slack)
+                return;
+            bool isLess = _slack > group.Node.Slack;
+            _slack = group.Node.Slack;
+            group.Election.SetElectionTimeouts(group.Node.Patience, group.Node.PatienceMax);
+            int drawn = group.Node.DrawElectionTimeout(group.LocalReplica);
+            if (_settledElectionTimeout == 0)
+                group.Election.ElectionTimeoutMilliseconds = drawn;
+            else
+                _settledElectionTimeout = drawn;
+            if (isLess)
+                WaitAnewLocked();
+        }
+    }
+
+    /// <summary>
+    /// Whether this replica may vote. After a restart it waits for one lease duration, because its earlier promises are lost (R05).
+    /// </summary>
+    public bool MayVote() => group.OpenedAs.IsNew || group.Members.View.IsAlone || Stopwatch.GetTimestamp() - _openedAt >= _leaseTicks;
+
+    /// <summary>
+    /// Records the lease promise before a leader is answered. The caller must then check that the leader's term is still current.
+    /// </summary>
+    public void Promise(Term term)
+    {
+        lock (_gate)
+        {
+            if (term < _promise.Term || IsLetGo(term))
+                return;
+            _promise = (term, Stopwatch.GetTimestamp());
+            EndCampaignLocked();        // an earlier leader's transfer message may have raced with the append
+            if (!_isHeldBack)
+                return;
+            _isHeldBack = false;
+            WaitAnewLocked();
+        }
+    }
+
+    /// <summary>
+    /// Whether a leader's lease may depend on this replica (R04), or a leader was answered at or after <paramref name="since"/>. If so, the
+    /// replica must not vote, even for itself.
+    /// </summary>
+    public bool HasPromised(long since)
+    {
+        lock (_gate)
+        {
+            return _promise.Term.Value > Volatile.Read(ref _letGoIn)
+                && (_promise.At >= since || Stopwatch.GetTimestamp() - _promise.At < _leaseTicks);
+        }
+    }
+
+    /// <summary>Called just before this replica increments its term and votes for itself.</summary>
+    public void OnStands()
+    {
+        lock (_gate)
+        {
+            // DotNext uses the same field as the time limit of the vote, so restore the normal timeout now.
+            EndCampaignLocked();
+            _isHeldBack = false;
+        }
+    }
+
+    /// <summary>
+    /// Handles a leadership transfer message, in which the leader steps down and names its successor. See <see cref="LeaderHandOver"/>.
+    /// </summary>
+    public PeerBuffer OnHandOver(RaftHeader header, ReadOnlyMemory<byte> body)
+    {
+        if (body.Length < 8)
+            throw new InvalidDataException($"Invalid leadership transfer message: {body.Length} bytes instead of 8.");
+        ReplicaId heir = new(BinaryPrimitives.ReadUInt64LittleEndian(body.Span));
+        Term term = group.Log.Stored.Term;
+        // Ignore a message from another term or from a non-leader: it would end a lease that is not the sender's (R04).
+        if (header.Term == term && group.Feed.IsLeader(header.Sender, term) && MayVote())
+        {
+            Volatile.Write(ref _letGoIn, term.Value);
+            ForgetLeader(term);
+            if (heir == group.LocalReplica)
+                TakeOver(term);
+        }
+
+        return RaftMessage.Answer(RaftMessageKind.HandOver, RaftAnswerCode.Ok, term);
+    }
+
+    /// <summary>
+    /// Whether the leader of <paramref name="term"/> has transferred its leadership, so that its messages must be ignored.
+    /// </summary>
+    public bool IsLetGo(Term term) => Volatile.Read(ref _letGoIn) == term.Value;
+
+    /// <summary>
+    /// Clears DotNext's record of contact with the leader of <paramref name="term"/>, so that this replica may vote at once.
+    /// </summary>
+    public void ForgetLeader(Term term)
+    {
+        if (LeaderElection.CanSteer && group.Log.Stored.Term == term)
+            group.Election.ForgetLeaderContact();
+    }
+
+    /// <summary>Called at the start of each election attempt. During a campaign, lengthens the wait before the next attempt.</summary>
+    public void OnAsksForVotes()
+    {
+        lock (_gate)
+        {
+            if (_campaignUntil == 0)
+                return;
+            if (Stopwatch.GetTimestamp() > _campaignUntil)
+            {
+                EndCampaignLocked();
+                return;
+            }
+
+            int tried = (int)Stopwatch.GetElapsedTime(_campaignSince).TotalMilliseconds;
+            group.Election.ElectionTimeoutMilliseconds = Math.Clamp(
+                tried / 4, CampaignMilliseconds, Math.Max(CampaignMilliseconds, _settledElectionTimeout));
+        }
+    }
+
+    /// <summary>
+    /// Restores the normal election timeout. Call this before answering a leader, because the timeout is also how long DotNext refuses
+    /// votes after hearing a leader.
+    /// </summary>
+    public void EndCampaign()
+    {
+        if (Volatile.Read(ref _settledElectionTimeout) == 0)
+            return;
+        lock (_gate)
+            EndCampaignLocked();
+    }
+
+    /// <summary>Starts an election now, to succeed the leader of <paramref name="term"/>.</summary>
+    private void TakeOver(Term term)
+    {
+        lock (_gate)
+        {
+            // A newer leader may have been elected since the transfer message was checked.
+            if (_promise.Term > term)
+                return;
+            BeginCampaignLocked();
+            TimerRestarted = TakeOverAsync(TimerRestarted);
+        }
+
+        async Task TakeOverAsync(Task before)
+        {
+            await before.ConfigureAwait(false);
+            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+            await RestartTimerAsync().ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>
+    /// Restarts the election timer with the current timeout. DotNext's timer keeps the timeout with which the replica became a follower, so
+    /// a temporarily long timeout would otherwise delay failover for as long as it follows.
+    /// </summary>
+    private void WaitAnewLocked()
+    {
+        TimerRestarted = WaitAsync(TimerRestarted);
+
+        async Task WaitAsync(Task before)
+        {
+            await before.ConfigureAwait(false);
+            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+            // A leader or candidate has no such timer, and a restart would make it step down.
+            if (group.Election.IsFollowing)
+                await RestartTimerAsync().ConfigureAwait(false);
+        }
+    }
+
+    private async Task RestartTimerAsync()
+    {
+        // A restart before the first start would leave a second timer running forever.
+        if (!Volatile.Read(ref _hasElectionTimer))
+            return;
+        try
+        {
+            await group.Election.RestartTimerAsync(group.Stopping).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException)
+        {
+            // The replica is closing.
+        }
+    }
+
+    /// <summary>
+    /// Lengthens the timeout of a new replica so that the preferred leader wins, even if nodes open slowly. The delay ends when any leader
+    /// is heard.
+    /// </summary>
+    private void HoldBackLocked()
+    {
+        if (!LeaderElection.CanSteer)
+            return;
+        _isHeldBack = true;
+        _settledElectionTimeout = group.Election.ElectionTimeoutMilliseconds;
+        group.Election.ElectionTimeoutMilliseconds = _settledElectionTimeout + (2 * (int)group.Node.PatienceMax.TotalMilliseconds);
+    }
+
+    /// <summary>Starts a campaign: elections are retried quickly until there is a leader, or for a limited time.</summary>
+    private void BeginCampaignLocked()
+    {
+        if (!LeaderElection.CanSteer)
+            return;
+        if (_settledElectionTimeout == 0)
+            _settledElectionTimeout = group.Election.ElectionTimeoutMilliseconds;
+        group.Election.ElectionTimeoutMilliseconds = CampaignMilliseconds;
+        _campaignSince = Stopwatch.GetTimestamp();
+        _campaignUntil = _campaignSince + Ticks.Of(group.Node.PatienceMax * 4);
+    }
+
+    private void EndCampaignLocked()
+    {
+        if (_settledElectionTimeout == 0)
+            return;
+        group.Election.ElectionTimeoutMilliseconds = _settledElectionTimeout;
+        _settledElectionTimeout = 0;
+        _campaignUntil = 0;
+    }
+}

@@ -1,0 +1,118 @@
+using System.Diagnostics;
+using ShardForge.Consensus.Members;
+
+namespace ShardForge.Consensus.Elections;
+
+/// <summary>The leader's duties: starting a leadership, advancing the commit index, the lease, and read barriers.</summary>
+/// <remarks>
+/// A leadership begins when DotNext reports the election, after the replica has appended the term's first, empty entry, called the
+/// <em>barrier</em>. Entries of earlier terms are committed together with the barrier, never before it.
+/// </remarks>
+internal sealed class LeaderRole(RaftGroup group)
+{
+    private readonly long _leaseTicks = Ticks.Of(group.Options.LeaseDuration);
+    private readonly Lock _gate = new();
+    private RaftLeadership? _latest;
+    private (Term Term, LogIndex Index) _barrier;           // under _gate
+    private int _confirmations;                             // waiting read barriers, for which rounds must contact followers
+
+    /// <summary>
+    /// This replica's latest leadership, which may have ended. <see cref="GroupMembers"/> sets it atomically with reading the members.
+    /// </summary>
+    public RaftLeadership? Latest
+    {
+        get => Volatile.Read(ref _latest);
+        set => Volatile.Write(ref _latest, value);
+    }
+
+    /// <summary>The current leadership, or null if this replica is not the leader.</summary>
+    public RaftLeadership? Current => Latest is { IsOver: false } leadership ? leadership : null;
+
+    /// <summary>Whether a majority of the members has disk space (R34). Always true on a replica that is not the leader.</summary>
+    public bool MajorityHasRoom => Current is not { } leadership || leadership.MajorityHasRoom;
+
+    /// <summary>Whether a read barrier is waiting for a round that starts after its call.</summary>
+    public bool IsConfirming => Volatile.Read(ref _confirmations) != 0;
+
+    /// <summary>
+    /// The leadership of <paramref name="term"/>, even if it has ended, or null if that is not the latest term that this replica led.
+    /// </summary>
+    public RaftLeadership? In(Term term) => Latest is { } leadership && leadership.Term == term ? leadership : null;
+
+    /// <summary>The highest index that all members are known to have, or 0 if this replica is not the leader.</summary>
+    public LogIndex HeldByAll() => Current is { } leadership ? leadership.MatchedByAll(group.Log.Stored.LastIndex) : default;
+
+    /// <summary>Records the index of the no-op entry that starts this replica's term as leader.</summary>
+    public void SetBarrier(Term term, LogIndex index)
+    {
+        lock (_gate)
+            _barrier = (term, index);
+    }
+
+    /// <summary>Starts the leadership after this replica has won the election for its current term.</summary>
+    public void Begin()
+    {
+        Term term = group.Log.Stored.Term;
+        CancellationToken token = group.Election.RoleToken;
+        LogIndex barrier;
+        lock (_gate)
+        {
+            Invariant.Require(_barrier.Term == term);
+            barrier = _barrier.Index;
+        }
+
+        RaftLeadership leadership = group.Members.BeginLeadership(term, barrier, token);
+
+        // The callback runs during the step-down, before DotNext accepts anything from another leader.
+        token.UnsafeRegister(static feed => ((StatusFeed)feed!).Publish(), group.Feed);
+        group.Feed.Publish();
+        Commit(leadership);     // in a single-member group the barrier may already be durable
+    }
+
+    /// <summary>
+    /// Commits the entries that are durable on a majority that includes this replica, once they reach the barrier. A leader commits nowhere
+    /// else.
+    /// </summary>
+    public void Commit(RaftLeadership leadership)
+    {
+        // Read the durable index before checking the leadership, so that it cannot refer to another leader's entries.
+        LogIndex durable = group.Log.Stored.DurableIndex;
+        if (leadership.IsOver || group.IsStopped)
+            return;
+        LogIndex held = leadership.HeldByMajority(durable);
+        if (held >= leadership.Barrier && held > group.Log.Committed)
+            group.Log.Commit(held);
+    }
+
+    /// <inheritdoc cref="IRaftGroup.HasLease"/>
+    public bool HasLease(Term term) =>
+        In(term) is { } leadership && !group.IsStopped
+        && (leadership.LeadsAlone || leadership.HasLease(Stopwatch.GetTimestamp(), _leaseTicks));
+
+    /// <inheritdoc cref="IRaftGroup.ConfirmLeadershipAsync"/>
+    public async ValueTask<LogIndex?> ConfirmAsync(Term term, CancellationToken cancellationToken)
+    {
+        if (Current is not { } leadership || leadership.Term != term || group.IsStopped)
+            return null;
+        if (!group.Members.View.IsAlone)
+        {
+            Interlocked.Increment(ref _confirmations);
+            try
+            {
+                if (!await group.Election.RunRoundAsync(cancellationToken).ConfigureAwait(false))
+                    return null;
+            }
+            finally
+            {
+                Interlocked.Decrement(ref _confirmations);
+            }
+        }
+
+        // The round proves something only if this same leadership is still in place.
+        if (leadership.IsOver || group.IsStopped)
+            return null;
+        // Wait for the barrier at least: a new leader knows what its predecessors committed only once its own first entry is committed.
+        LogIndex commit = group.Log.Committed;
+        return commit > leadership.Barrier ? commit : leadership.Barrier;
+    }
+}

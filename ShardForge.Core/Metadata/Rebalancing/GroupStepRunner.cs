@@ -1,0 +1,169 @@
+using System.Diagnostics;
+using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
+using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Messages;
+
+namespace ShardForge.Metadata.Rebalancing;
+
+/// <summary>Carries out the recorded steps of placement for the groups that this node leads: changes of members, splits, hand-overs of
+/// leadership.</summary>
+/// <remarks><see cref="GroupSteps"/> decides what is next for a group; <see cref="PlacementLoop"/> shows who does what. One step of a group
+/// runs at a time; a step that takes long keeps no other group waiting.
+/// <para>Threads: one loop looks, and starts the steps.</para></remarks>
+/// <param name="options">The node's.</param>
+/// <param name="known">The cluster's state, with the steps in it.</param>
+/// <param name="client">Has the end of a step recorded.</param>
+/// <param name="findGroup">The open group of a shard on this node.</param>
+/// <param name="split">Splits a shard that this node leads; true: the split is committed.</param>
+/// <param name="stop">The end of the node.</param>
+internal sealed class GroupStepRunner(
+    MetadataOptions options, KnownClusterState known, MetadataClient client, Func<ShardId, IRaftGroup?> findGroup,
+    Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split, CancellationToken stop)
+{
+    /// <summary>How long a group's leader tries one step before it begins it anew. Far above what the largest shard takes to be copied:
+    /// each try copies from the start.</summary>
+    private static readonly TimeSpan s_stepLimit = TimeSpan.FromHours(12);
+
+    /// <summary>The same for a step that copies nothing: a member that should not be there is taken out.</summary>
+    private static readonly TimeSpan s_takeOutLimit = TimeSpan.FromSeconds(15);
+
+    /// <summary>Between two tries to give leadership to the preferred replica.</summary>
+    private static readonly TimeSpan s_preferenceInterval = TimeSpan.FromSeconds(2);
+
+    private static readonly TimeSpan s_lookInterval = TimeSpan.FromMilliseconds(250), s_recheckInterval = TimeSpan.FromMilliseconds(500);
+
+    private readonly Dictionary<ShardId, Task> _running = [];
+    private readonly Dictionary<ShardId, long> _ledSince = [];
+
+    public async Task RunAsync()
+    {
+        try
+        {
+            while (true)
+            {
+                ClusterState state = known.State;
+                Look(ShardId.Metadata, state.MetadataGroup, null);
+                foreach (ShardInfo shard in state.Shards)
+                    Look(shard.Shard, shard.Group, shard);
+                await known.WaitForNewsAsync(state.Version, s_lookInterval).ConfigureAwait(false);
+            }
+        }
+        finally
+        {
+            await Task.WhenAll(_running.Values).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    /// <summary>Starts the next step of one group, if this node leads it and none is running.</summary>
+    private void Look(ShardId shard, GroupInfo group, ShardInfo? info)
+    {
+        if (_running.TryGetValue(shard, out Task? running))
+        {
+            if (!running.IsCompleted)
+                return;
+            _running.Remove(shard);
+        }
+
+        if (findGroup(shard) is not { Status: { IsLeader: true } status } raft)
+            _ledSince.Remove(shard);
+        else if (info?.Split is { } recorded)
+            _running.Add(shard, RunStepAsync(s_stepLimit, limit => SplitAsync(recorded, info, limit)));
+        else if (GroupSteps.Next(known.State, shard, group, status.Members, raft.LocalReplica, client.IsReachable) is { } step)
+            _running.Add(shard,
+                RunStepAsync(step is CarryOutStep ? s_stepLimit : s_takeOutLimit, limit => StepAsync(shard, step, raft, status, limit)));
+        else if (group.Change is null && info is not null && IsToHandOver(info, raft, status))
+            _running.Add(shard, MetadataLoop.RunAsync(options, () => HandOverAsync(info, raft), stop));
+    }
+
+    /// <summary>A step that does not end in its time, or whose replica is closed, is left: the next look finds what there is to do
+    /// then.</summary>
+    private Task RunStepAsync(TimeSpan stepLimit, Func<CancellationToken, Task> run) => MetadataLoop.RunAsync(options, async () =>
+    {
+        using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(stop);
+        limit.CancelAfter(stepLimit);
+        try
+        {
+            await run(limit.Token).ConfigureAwait(false);
+        }
+        catch (Exception error)
+            when (error is ObjectDisposedException || (error is OperationCanceledException && !stop.IsCancellationRequested))
+        {
+        }
+    }, stop);
+
+    private async Task SplitAsync(ShardSplit recorded, ShardInfo shard, CancellationToken cancellationToken)
+    {
+        if (await split(recorded, shard, cancellationToken).ConfigureAwait(false))
+            await client.ProposeAsync(new EndSplitCommand(shard.Shard, recorded.Child), cancellationToken).ConfigureAwait(false);
+    }
+
+    private async Task StepAsync(ShardId shard, GroupStep step, IRaftGroup raft, RaftStatus status, CancellationToken cancellationToken)
+    {
+        switch (step)
+        {
+            case CarryOutStep { Change: { Kind: MemberChange.Remove } leaving } when leaving.Replica.Replica == raft.LocalReplica
+                && status.Members.Count > 1:
+                await raft.TransferLeadershipAsync(null, cancellationToken).ConfigureAwait(false);
+                break;
+            case CarryOutStep { Change: var change }:
+                await ChangeMemberAsync(shard, change, raft, status, cancellationToken).ConfigureAwait(false);
+                break;
+            case TakeOutStep { Member: var member }:
+                await raft.ChangeMemberAsync(status.Term, member, MemberChange.Remove, cancellationToken).ConfigureAwait(false);
+                break;
+            case RecordStep { Command: var command }:
+                await client.ProposeAsync(command, cancellationToken).ConfigureAwait(false);
+                break;
+        }
+    }
+
+    private async Task ChangeMemberAsync(ShardId shard, ReplicaChange change, IRaftGroup raft, RaftStatus status,
+        CancellationToken cancellationToken)
+    {
+        // Ends the try when the step is cancelled meanwhile, or a newer state names another.
+        using CancellationTokenSource outdated = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        Task<bool> changing = raft.ChangeMemberAsync(status.Term, change.Replica, change.Kind, outdated.Token).AsTask();
+        while (!changing.IsCompleted)
+        {
+            ClusterState seen = known.State;
+            if (seen.FindGroup(shard)?.Change != change)
+                await outdated.CancelAsync().ConfigureAwait(false);
+            await Task.WhenAny(changing, known.WaitForNewsAsync(seen.Version, s_recheckInterval)).ConfigureAwait(false);
+        }
+
+        if (await changing.ConfigureAwait(false))
+        {
+            ReplicaId changed = change.Replica.Replica;
+            MetadataCommand end = change.Kind == MemberChange.Add ? new EndAddCommand(shard, changed)
+                : new EndChangeCommand(shard, changed);
+            await client.ProposeAsync(end, cancellationToken).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Whether another replica should lead, is there, and this one has led long enough that leadership does not go round and
+    /// round.</summary>
+    private bool IsToHandOver(ShardInfo shard, IRaftGroup raft, RaftStatus status)
+    {
+        if (shard.PreferredLeader == raft.LocalReplica || !status.Members.Any(member => member.Replica == shard.PreferredLeader))
+            return false;
+        long now = Stopwatch.GetTimestamp();
+        if (_ledSince.TryAdd(shard.Shard, now) || Stopwatch.GetElapsedTime(_ledSince[shard.Shard], now) < s_preferenceInterval)
+            return false;
+        _ledSince[shard.Shard] = now;
+        return shard.Group.NodeOf(shard.PreferredLeader) is { } nodeId && client.IsReachable(nodeId);
+    }
+
+    private async Task HandOverAsync(ShardInfo shard, IRaftGroup raft)
+    {
+        try
+        {
+            if (await raft.TransferLeadershipAsync(shard.PreferredLeader, stop).ConfigureAwait(false))
+                MetadataLog.HandedOver(options.Logger, options.NodeId, shard.Shard, shard.PreferredLeader);
+        }
+        catch (ObjectDisposedException)
+        {
+            // The replica was closed.
+        }
+    }
+}

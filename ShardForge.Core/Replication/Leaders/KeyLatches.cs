@@ -1,0 +1,79 @@
+namespace ShardForge.Replication.Leaders;
+
+/// <summary>
+/// Tracks the writes registered on each key, and which of them hold the key's latch (R09). Guarded by the replica's gate.
+/// </summary>
+/// <remarks>
+/// Keys are identified only by their 64-bit hashes. Colliding keys share a latch, which causes a needless wait but no error. Most keys have
+/// one write, which is stored directly in the table; a <see cref="KeyQueue"/> replaces it when a second write arrives.
+/// </remarks>
+internal sealed class KeyLatches
+{
+    private readonly LatchTable _byHash = new();
+
+    /// <summary>
+    /// Queues a write on all its keys. Afterwards, <see cref="RegisteredWrite.BlockedKeyCount"/> is the number of latches that it awaits.
+    /// </summary>
+    public void Add(RegisteredWrite write)
+    {
+        for (int i = 0; i < write.KeyHashes.Length; i++)
+        {
+            _byHash.PrefetchAhead(write.KeyHashes, i);
+            ref object? there = ref _byHash.GetOrAdd(write.KeyHashes[i], write);
+            if (there == write)
+                continue;
+            if (there is not KeyQueue queue)
+                there = queue = new KeyQueue((RegisteredWrite)there!);
+            queue.Add(write);
+        }
+    }
+
+    /// <summary>Removes a write, and grants its latches to the next writes.</summary>
+    public void Remove(RegisteredWrite write, ReleasedWaiters released)
+    {
+        for (int i = 0; i < write.KeyHashes.Length; i++)
+        {
+            _byHash.PrefetchAhead(write.KeyHashes, i);
+            ulong hash = write.KeyHashes[i];
+            if (write.IsQueued && _byHash[hash] is KeyQueue queue)
+            {
+                queue.Remove(write, released);
+                if (!queue.IsEmpty)
+                    continue;
+            }
+
+            object? removed = _byHash.Remove(hash);
+            Invariant.Check(removed is null or KeyQueue { IsEmpty: true } || removed == write);
+        }
+    }
+
+    /// <summary>Records that a write has been assigned its commit timestamp.</summary>
+    public void NoteFixed(RegisteredWrite write)
+    {
+        if (!write.IsQueued)
+            return;
+        foreach (ulong hash in write.KeyHashes)
+        {
+            if (_byHash[hash] is KeyQueue queue)
+                queue.HighestFixed = Timestamp.Later(queue.HighestFixed, write.CommitTimestamp);
+        }
+    }
+
+    /// <summary>Returns the highest commit timestamp assigned on a key since the key last had no registered write.</summary>
+    public Timestamp HighestFixed(ulong hash) => _byHash[hash] switch
+    {
+        KeyQueue queue => queue.HighestFixed,
+        RegisteredWrite only => only.CommitTimestamp,
+        _ => default,
+    };
+
+    public bool Contains(ulong hash) => _byHash[hash] is not null;
+
+    /// <summary>Returns the writes registered on a key, in arrival order.</summary>
+    public IReadOnlyList<RegisteredWrite> On(ReadOnlySpan<byte> key) => _byHash[KeyComparer.Hash(key)] switch
+    {
+        KeyQueue queue => queue.Writes,
+        RegisteredWrite only => new[] { only },
+        _ => Array.Empty<RegisteredWrite>(),
+    };
+}

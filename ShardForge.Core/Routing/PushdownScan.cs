@@ -1,0 +1,121 @@
+using ShardForge.Common;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Reads;
+
+namespace ShardForge.Routing;
+
+/// <summary>A scan with pushdown: the shards of a range evaluate a program over their entries in parallel, at one timestamp.</summary>
+/// <remarks><code>
+/// shard 1   page 1 ─► page 2 ─► page 3          results:   1.1  2.1  3.1  1.2  2.2  1.3
+/// shard 2   page 1 ─► page 2                    a shard's next page starts when its previous one is returned
+/// shard 3   page 1
+/// </code>
+/// The next result always comes from the shard with the lowest unread key. The order therefore depends only on the data, and a consumer
+/// that needs key order buffers at most one page per shard. If a shard is split during the scan, the scan continues in both halves (R40),
+/// as in <see cref="MergedScan"/>.
+/// </remarks>
+internal sealed class PushdownScan(Router router, ScanSettings settings, Timestamp readAt, IScanPushdown program)
+{
+    /// <summary>The limit on concurrent page requests. Each one occupies a thread and buffers a page of results.</summary>
+    private const int PagesAtOnceMax = 16;
+
+    private const int PageEntriesMax = 16_384;
+
+    private static readonly Comparer<Part> s_order = Comparer<Part>.Create(static (x, y) =>
+        x.Rest.Start.Span.SequenceCompareTo(y.Rest.Start.Span) is not 0 and int order ? order : x.Shard.Slots.First - y.Shard.Slots.First);
+
+    private sealed record Part(ShardRoute Shard, KeyRange Rest);
+
+    private sealed record Page(IScanResult? Result, IReadOnlyList<Part> Next)
+    {
+        public static Page Completed(IScanResult result, IReadOnlyList<Part> next)
+        {
+            result.Complete();
+            return new Page(result, next);
+        }
+    }
+
+    public async IAsyncEnumerable<IScanResult> RunAsync(
+        KeyRange range, [System.Runtime.CompilerServices.EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        Dictionary<Part, Task<Page>> running = new(ReferenceEqualityComparer.Instance);
+        SortedSet<Part> parts = new(await FindPartsAsync(range, SlotRange.All, cancellationToken).ConfigureAwait(false), s_order);
+        try
+        {
+            StartFirst(parts, running, ending.Token);
+            while (parts.Min is { } first)
+            {
+                Page page = await running[first].ConfigureAwait(false);
+                running.Remove(first);
+                parts.Remove(first);
+                parts.UnionWith(page.Next);
+                StartFirst(parts, running, ending.Token);
+                if (page.Result is null)
+                    continue;
+                page.Result.NoteRest(parts.Min?.Rest.Start);
+                yield return page.Result;
+            }
+        }
+        finally
+        {
+            await ending.CancelAsync().ConfigureAwait(false);
+            await ((Task)Task.WhenAll(running.Values)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private void StartFirst(SortedSet<Part> parts, Dictionary<Part, Task<Page>> running, CancellationToken cancellationToken)
+    {
+        foreach (Part part in parts.Take(PagesAtOnceMax))
+        {
+            if (!running.ContainsKey(part))
+                running.Add(part, Task.Run(() => ReadAsync(part, cancellationToken), cancellationToken));
+        }
+    }
+
+    private async Task<List<Part>> FindPartsAsync(KeyRange range, SlotRange slots, CancellationToken cancellationToken)
+    {
+        using Deadline deadline = settings.StartDeadline(cancellationToken);
+        ShardMap map = await router.GetMapAsync(deadline).ConfigureAwait(false);
+        return [.. map.Shards.Where(shard => slots.Contains(new Slot(shard.Slots.First))).Select(shard => new Part(shard, range))];
+    }
+
+    private async Task<Page> ReadAsync(Part part, CancellationToken cancellationToken)
+    {
+        ScanRequest request = new()
+        {
+            Range = part.Rest,
+            ReadAt = readAt,
+            Program = program,
+            EntriesMax = PageEntriesMax,
+            BytesMax = settings.PageBytesMax,
+        };
+        ShardResponse response;
+        try
+        {
+            using Deadline deadline = settings.StartDeadline(cancellationToken);
+            response = await router.ReadAsync(
+                request, (_, map) => map.Find(part.Shard.Shard, part.Shard.Epoch), deadline, settings.FromNearest).ConfigureAwait(false);
+        }
+        catch (ShardChangedException)
+        {
+            return new Page(null, await FindPartsAsync(part.Rest, part.Shard.Slots, cancellationToken).ConfigureAwait(false));
+        }
+
+        if ((response.Entries is [{ Key: [] } only] ? program.Decode(only.Value) : response.Computed) is { } computed)
+            return Page.Completed(computed, response.HasMore ? [part with { Rest = part.Rest.BeginningAt(response.Value!) }] : []);
+        IScanResult result = program.Begin();
+        TimeSlice turn = default;
+        for (int i = 0; i < response.Entries.Count; i++)
+        {
+            await new ThreadPoolYield(waits: turn.IsOver());
+            if (i > 0 && result.IsFull)
+                return Page.Completed(result, [part with { Rest = part.Rest.BeginningAt(response.Entries[i].Key) }]);
+            result.Add(response.Entries[i].Key, response.Entries[i].Value);
+        }
+
+        return Page.Completed(
+            result, response.HasMore ? [part with { Rest = MergedScan.RangeAfter(part.Rest, response.Entries[^1].Key, reverse: false) }]
+                : []);
+    }
+}

@@ -1,0 +1,252 @@
+using K4os.Compression.LZ4;
+using ShardForge.Common;
+
+namespace ShardForge.Storage.Lsm.Table;
+
+/// <summary>Writes one SSTable from entries in sorted order. <see cref="TableFormat"/> describes the format.</summary>
+/// <remarks>
+/// The file is written under its final name: nothing reads it until a manifest edit adds it, and otherwise the next open deletes it. Not
+/// thread-safe. After a failure the caller closes and deletes the file. Buffers that the writer created itself are freed by <c>Finish</c>,
+/// or else by the garbage collector.
+/// </remarks>
+internal sealed class SstWriter(
+    IFile file, ulong number, LsmOptions options, int suffixBytes, Action<int> written, TableBuffers? buffers = null)
+{
+    /// <summary>The initial size of the output buffer.</summary>
+    public const int PendingBytes = WriteBytes + (16 * 1024);
+
+    private const int WriteBytes = 256 * 1024;
+
+    // After this many consecutive incompressible blocks, compression is tried on only one block in this many, because it is the largest
+    // cost of writing.
+    private const int ProbeBlocks = 16;
+
+    private long _plainBlocks;
+    private readonly TableBuffers _buffers = (buffers ?? new TableBuffers()).Begin(options.RestartInterval);
+    private byte[] _lastKey = new byte[64];
+    private byte[] _smallest = [], _largest = [], _tombstonesStart = [], _tombstonesEnd = [];
+    private bool _largestIsExclusive, _headerWritten;
+    private int _lastKeyBytes;
+    private long _offset, _entries, _deletes, _tombstones, _blocks, _keyBytes, _valueBytes;
+    private ulong _lastTrailer, _smallestSequence = ulong.MaxValue, _largestSequence;
+
+    /// <summary>The approximate size of the file if it were finished now.</summary>
+    public long EstimatedBytes => _offset + _buffers.Pending.Count + _buffers.Data.EstimatedBytes + _buffers.Index.EstimatedBytes
+        + (_buffers.Hashes.Count * options.BloomBitsPerKey / 8);
+
+    public bool IsEmpty => _entries == 0 && _tombstones == 0;
+
+    public long Entries => _entries;
+
+    public ReadOnlySpan<byte> LastKey => _lastKey.AsSpan(0, _lastKeyBytes);
+
+    public void Add(ReadOnlySpan<byte> key, ulong trailer, ReadOnlySpan<byte> value)
+    {
+        Invariant.Check(_tombstones == 0);
+        Invariant.Check(_entries == 0 || EntryTrailer.Compare(LastKey, _lastTrailer, key, trailer) < 0);
+        if (!_buffers.Data.IsEmpty && _buffers.Data.EstimatedBytes + key.Length + value.Length > options.BlockBytes)
+            FinishDataBlock(key, trailer);
+        if (_entries == 0)
+            _smallest = key.ToArray();
+
+        if (options.BloomBitsPerKey > 0)
+        {
+            ulong hash = BloomFilter.Hash(key, suffixBytes);
+            if (_buffers.Hashes.Count == 0 || _buffers.Hashes[^1] != hash)
+                _buffers.Hashes.Add(hash);
+        }
+
+        _buffers.Data.Add(key, trailer, value);
+        if (_lastKey.Length < key.Length)
+            _lastKey = new byte[Math.Max(key.Length, 2 * _lastKey.Length)];
+        key.CopyTo(_lastKey);
+        _lastKeyBytes = key.Length;
+        _lastTrailer = trailer;
+        _entries++;
+        _keyBytes += key.Length;
+        _valueBytes += value.Length;
+        if (EntryTrailer.Kind(trailer) == EntryKind.Delete)
+            _deletes++;
+        NoteSequence(EntryTrailer.Sequence(trailer));
+    }
+
+    /// <summary>Adds all of the SSTable's range tombstones. Call it once, after the last entry.</summary>
+    /// <param name="tombstones">The tombstones, by start key and then newest first. They may overlap, because different snapshots see
+    /// different ones.</param>
+    public void AddTombstones(IReadOnlyList<RangeTombstone> tombstones)
+    {
+        Invariant.Check(_tombstones == 0);
+        foreach (RangeTombstone tombstone in tombstones)
+        {
+            _buffers.Meta.Add(tombstone.Start, EntryTrailer.Of(tombstone.Sequence, EntryKind.RangeDelete), tombstone.End);
+            if (_tombstones++ == 0)
+                _tombstonesStart = tombstone.Start;
+            if (tombstone.End.AsSpan().SequenceCompareTo(_tombstonesEnd) > 0)
+                _tombstonesEnd = tombstone.End;
+            NoteSequence(tombstone.Sequence);
+        }
+    }
+
+    /// <summary>Writes the filter, index and footer, and fsyncs the file.</summary>
+    public TableSummary Finish()
+    {
+        Invariant.Check(!IsEmpty);
+        if (!_buffers.Data.IsEmpty)
+            FinishDataBlock(default, 0);
+        if (_entries > 0)
+            _largest = LastKey.ToArray();
+        BlockHandle filter = default, tombstones = default;
+        if (_buffers.Hashes.Count > 0)
+            filter = WriteFilter();
+        if (_tombstones > 0)
+        {
+            IncludeTombstones();
+            tombstones = WriteBlock(_buffers.Meta.Finish(), compress: true);
+            _buffers.Meta.Reset();
+        }
+
+        new TableProperties
+        {
+            Entries = _entries,
+            Deletes = _deletes,
+            RangeDeletes = _tombstones,
+            DataBlocks = _blocks,
+            KeyBytes = _keyBytes,
+            ValueBytes = _valueBytes,
+            VersionSuffixBytes = suffixBytes,
+            SmallestSequence = _smallestSequence,
+            LargestSequence = _largestSequence,
+            Filter = filter,
+            Tombstones = tombstones,
+        }.Write(_buffers.Meta);
+        BlockHandle properties = WriteBlock(_buffers.Meta.Finish(), compress: false);
+        Invariant.Check(_buffers.Index.EntryCount == _blocks);
+        BlockHandle index = WriteBlock(_buffers.Index.Finish(), compress: true);
+        Span<byte> footer = stackalloc byte[TableFormat.FooterBytes];
+        TableFormat.WriteFooter(footer, new(index, properties, number));
+        Append(footer);
+        WritePending();
+        _buffers.Reset();
+        if (buffers is null)
+            _buffers.Dispose();
+        file.Flush();
+        Invariant.Check(index.Offset + index.Bytes + TableFormat.BlockTrailerBytes + TableFormat.FooterBytes == _offset);
+        Invariant.Check(_smallest.AsSpan().SequenceCompareTo(_largest) <= 0);
+        return new TableSummary(
+            _offset, _smallest, _largest, _largestIsExclusive, _smallestSequence, _largestSequence, _entries, _deletes, _tombstones);
+    }
+
+    private void NoteSequence(ulong sequence)
+    {
+        _smallestSequence = Math.Min(_smallestSequence, sequence);
+        _largestSequence = Math.Max(_largestSequence, sequence);
+    }
+
+    private void IncludeTombstones()
+    {
+        if (_entries == 0 || _tombstonesStart.AsSpan().SequenceCompareTo(_smallest) < 0)
+            _smallest = _tombstonesStart;
+        if (_entries > 0 && _tombstonesEnd.AsSpan().SequenceCompareTo(_largest) <= 0)
+            return;
+        _largest = _tombstonesEnd;
+        _largestIsExclusive = true;
+    }
+
+    private void FinishDataBlock(ReadOnlySpan<byte> nextKey, ulong nextTrailer)
+    {
+        ReadOnlySpan<byte> block = _buffers.Data.Finish();
+        BlockHandle handle = WriteBlock(block, compress: _plainBlocks < ProbeBlocks || _plainBlocks % ProbeBlocks == 0);
+        _plainBlocks = handle.Bytes < block.Length ? 0 : _plainBlocks + 1;
+        _buffers.Data.Reset();
+        _blocks++;
+        Span<byte> value = stackalloc byte[BlockHandle.EncodedBytesMax];
+        int valueBytes = handle.Write(value);
+
+        // If one key spans both blocks, only the trailer can separate them. Otherwise use a short separator key.
+        if (nextTrailer != 0 && nextKey.SequenceEqual(LastKey))
+            _buffers.Index.Add(LastKey, _lastTrailer, value[..valueBytes]);
+        else
+            _buffers.Index.Add(nextTrailer == 0 ? LastKey : Separator.Between(LastKey, nextKey), EntryTrailer.Oldest, value[..valueBytes]);
+    }
+
+    private BlockHandle WriteBlock(ReadOnlySpan<byte> block, bool compress)
+    {
+        if (!_headerWritten)
+        {
+            Span<byte> header = stackalloc byte[TableFormat.HeaderBytes];
+            TableFormat.WriteHeader(header);
+            _headerWritten = true;
+            Append(header);
+        }
+
+        int lengthBytesMax = Varint.Bytes32Max;
+        int compressedMax = compress && options.Compression == LsmCompression.Lz4
+            ? LZ4Codec.MaximumOutputSize(block.Length) + lengthBytesMax
+            : 0;
+        Span<byte> target = _buffers.Pending.Reserve(Math.Max(compressedMax, block.Length) + TableFormat.BlockTrailerBytes);
+        int bytes = 0;
+        BlockCompression compression = BlockCompression.None;
+        if (compressedMax > 0)
+        {
+            int lengthBytes = Varint.Write(target, (uint)block.Length);
+            int encoded = Lz4Encoder.Encode(block, target[lengthBytes..compressedMax]);
+
+            // Keep the compressed form only if it saves an eighth; otherwise decompressing costs more than it saves.
+            if (encoded > 0 && lengthBytes + encoded < block.Length - (block.Length / 8))
+            {
+                bytes = lengthBytes + encoded;
+                compression = BlockCompression.Lz4;
+            }
+        }
+
+        if (compression == BlockCompression.None)
+        {
+            block.CopyTo(target);
+            bytes = block.Length;
+        }
+
+        return Seal(target, bytes, compression);
+    }
+
+    /// <summary>Builds the Bloom filter directly in the output buffer.</summary>
+    private BlockHandle WriteFilter()
+    {
+        int bytes = BloomFilter.BytesFor(_buffers.Hashes.Count, options.BloomBitsPerKey);
+        Span<byte> target = _buffers.Pending.Reserve(bytes + TableFormat.BlockTrailerBytes);
+        BloomFilter.Build(_buffers.Hashes.Span, options.BloomBitsPerKey, target[..bytes]);
+        return Seal(target, bytes, BlockCompression.None);
+    }
+
+    /// <summary>Appends the compression type and checksum to a block in the output buffer, and commits the block.</summary>
+    private BlockHandle Seal(Span<byte> target, int bytes, BlockCompression compression)
+    {
+        long offset = _offset + _buffers.Pending.Count;
+        target[bytes] = (byte)compression;
+        uint crc = Crc32C.Append(TableFormat.BlockSeed(number, offset), target[..(bytes + 1)]);
+        System.Buffers.Binary.BinaryPrimitives.WriteUInt32LittleEndian(target[(bytes + 1)..], crc);
+        _buffers.Pending.Advance(bytes + TableFormat.BlockTrailerBytes);
+        if (_buffers.Pending.Count >= WriteBytes)
+            WritePending();
+        return new BlockHandle(offset, bytes);
+    }
+
+    private void Append(ReadOnlySpan<byte> bytes)
+    {
+        bytes.CopyTo(_buffers.Pending.Reserve(bytes.Length));
+        _buffers.Pending.Advance(bytes.Length);
+    }
+
+    private void WritePending()
+    {
+        int bytes = _buffers.Pending.Count;
+        file.Write(_buffers.Pending.Span, _offset);
+        _offset += bytes;
+        written(bytes);
+        _buffers.Pending.Clear(TableBuffers.PendingKeptMax);
+    }
+}
+
+/// <summary>The metadata that the manifest stores for an SSTable.</summary>
+internal sealed record TableSummary(
+    long Bytes, byte[] Smallest, byte[] Largest, bool LargestIsExclusive, ulong SmallestSequence, ulong LargestSequence, long Entries,
+    long Deletes, long Tombstones);

@@ -1,0 +1,159 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Common;
+using ShardForge.Replication.Protocol;
+using ShardForge.Routing;
+
+namespace ShardForge.Transactions.Commits;
+
+/// <summary>Writes any number of keys as single-shard batches (parts). Each part is atomic; the whole is not. Used for one call.</summary>
+/// <remarks>
+/// Memory is bounded by the parts in flight, plus one part per shard that is being filled. If a shard is split meanwhile, its part commits
+/// over both halves like any other batch.
+/// </remarks>
+/// <param name="context">The node's transaction context.</param>
+internal sealed class BulkWrites(TransactionContext context)
+{
+    public const int LargePartKeys = 10_000, LargePartBytes = 1024 * 1024;
+
+    private static readonly TimeSpan s_packedWait = TimeSpan.FromSeconds(2);
+
+    private readonly List<Task> _underWay = [];
+    private readonly Dictionary<ShardId, Part> _filling = [];
+    private long _written;
+
+    /// <summary>The limit on parts in flight. Two large parts keep a shard's log busy, and further ones only queue there.</summary>
+    public int PartsInFlightMax { get; init; } = 4;
+
+    /// <summary>The number of keys at which a part is sent.</summary>
+    public int PartKeysMax { get; init; } = LargePartKeys;
+
+    /// <summary>The size in bytes at which a part is sent. Parts below about 100 KiB cost the garbage collector far less.</summary>
+    public int PartBytesMax { get; init; } = LargePartBytes;
+
+    /// <summary>See <see cref="TransactionOptions.IsPatient"/>.</summary>
+    public bool IsPatient { get; init; }
+
+    /// <summary>The number of keys in the acknowledged parts.</summary>
+    public long Written => Interlocked.Read(ref _written);
+
+    /// <summary>Adds a write, and waits while too many parts are in flight.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public ValueTask AddAsync(in KeyWrite write, CancellationToken cancellationToken)
+    {
+        ShardId shard = context.Router.Maps.Current!.Find(write.Key.Span).Shard;
+        if (!_filling.TryGetValue(shard, out Part? part))
+            _filling.Add(shard, part = new Part());
+        part.Add(write);
+        if (part.Count < PartKeysMax && part.Bytes < PartBytesMax)
+            return default;
+        _filling.Remove(shard);
+        return new ValueTask(StartAsync(part, cancellationToken));
+    }
+
+    /// <summary>Adds a complete part whose keys all belong to the given shard, and waits while too many parts are in flight.</summary>
+    public Task AddAsync(PackedWrites packed, ShardRoute route, CancellationToken cancellationToken) =>
+        StartAsync(packed.Count, packed.Bytes, deadline => SendAsync(packed, route, deadline, cancellationToken), cancellationToken);
+
+    /// <summary>Sends the remaining writes, and waits until all parts are acknowledged.</summary>
+    public async Task FlushAsync(CancellationToken cancellationToken)
+    {
+        Part[] rest = [.. _filling.Values];
+        _filling.Clear();
+        foreach (Part part in rest)
+            await StartAsync(part, cancellationToken).ConfigureAwait(false);
+        await EndAsync().ConfigureAwait(false);
+    }
+
+    /// <summary>Waits for the parts in flight. Call this after an error too, so that only cancelled writes can outlive the call.</summary>
+    public async Task EndAsync()
+    {
+        Task[] underWay = [.. _underWay];
+        _underWay.Clear();
+        await Task.WhenAll(underWay).ConfigureAwait(false);
+    }
+
+    private Task StartAsync(Part part, CancellationToken cancellationToken) =>
+        StartAsync(part.Count, part.Bytes, deadline => SendAsync(part.TakeWrites(), deadline, cancellationToken), cancellationToken);
+
+    private async Task StartAsync(int count, long bytes, Func<Deadline, ValueTask> send, CancellationToken cancellationToken)
+    {
+        while (_underWay.Count >= PartsInFlightMax)
+        {
+            Task ended = await Task.WhenAny(_underWay).ConfigureAwait(false);
+            _underWay.Remove(ended);
+            await ended.ConfigureAwait(false);
+        }
+
+        cancellationToken.ThrowIfCancellationRequested();
+        _underWay.Add(WriteAsync(count, bytes, send, cancellationToken));
+    }
+
+    private async Task WriteAsync(int count, long bytes, Func<Deadline, ValueTask> send, CancellationToken cancellationToken)
+    {
+        using Deadline deadline = context.StartCallOf(IsPatient, TimeSpan.MaxValue, cancellationToken);
+        AdmissionGate calls = context.Gates.Of(bytes);
+        await calls.EnterAsync(bytes, deadline).ConfigureAwait(false);
+        try
+        {
+            await send(deadline).ConfigureAwait(false);
+            Interlocked.Add(ref _written, count);
+        }
+        finally
+        {
+            calls.Leave(bytes);
+        }
+    }
+
+    private ValueTask SendAsync(KeyWrite[] writes, Deadline deadline, CancellationToken cancellationToken) =>
+        BatchCommit.RunAsync(context, writes, deadline.Remaining, IsPatient, cancellationToken);
+
+    // An unacknowledged packed write is repeated as an ordinary batch. That is safe: if the packed write reached the log, it precedes the
+    // batch and has the same values.
+    private async ValueTask SendAsync(PackedWrites packed, ShardRoute route, Deadline deadline, CancellationToken cancellationToken)
+    {
+        if (context.Local?.FindLeader(route.Shard) is { } leader)
+        {
+            WriteRequest request = new()
+            {
+                Id = context.NextId(),
+                KnownTimestamp = context.Timestamps.LastKnown,
+                Writes = [packed.WriteAt(0)],
+                Packed = packed,
+            };
+
+            // Bound the wait, because a leader that is cut off never learns the outcome of its entry.
+            using Deadline attempt = context.StartCall(s_packedWait, deadline.Token);
+            ShardCall call = new(route.Shard, route.Epoch, request);
+            if (await leader.ExecuteAsync(call, attempt.Token).ConfigureAwait(false) is { Status: ShardStatus.Ok })
+                return;
+        }
+
+        await SendAsync(packed.Unpack(), deadline, cancellationToken).ConfigureAwait(false);
+    }
+
+    private sealed class Part
+    {
+        // Sized for a small part, whose array can then be sent without a copy.
+        private KeyWrite[] _writes = new KeyWrite[1_000];
+
+        public int Count { get; private set; }
+
+        public long Bytes { get; private set; }
+
+        [MethodImpl(MethodImplOptions.AggressiveInlining)]
+        public void Add(in KeyWrite write)
+        {
+            if (Count == _writes.Length)
+                Array.Resize(ref _writes, 2 * Count);
+            _writes[Count++] = write;
+            Bytes += write.Key.Length + (write.Value?.Length ?? 0);
+        }
+
+        /// <summary>Returns all writes of the part. No more may be added afterwards.</summary>
+        public KeyWrite[] TakeWrites()
+        {
+            Array.Resize(ref _writes, Count);
+            return _writes;
+        }
+    }
+}

@@ -1,0 +1,96 @@
+using ShardForge.Replication.Protocol;
+using ShardForge.Routing;
+
+namespace ShardForge.Transactions.Commits;
+
+/// <summary>
+/// Groups a commit's writes by shard and chooses the primary key, at which the transaction is decided. The plan is made before the first
+/// request, and only shard splits change it afterwards (<see cref="CommitPart"/>).
+/// </summary>
+internal sealed class CommitPlan
+{
+    private readonly CommitPart[] _parts;
+    private readonly int _writeCount;
+
+    // Only the primary's lock lists the other keys, which may be a hundred thousand.
+    private readonly PrewriteSpec _prewrite, _prewriteOfOthers;
+
+    /// <param name="spec">The commit.</param>
+    /// <param name="map">The current shard map.</param>
+    /// <param name="isLocal">Whether this node leads the shard of a key.</param>
+    public CommitPlan(CommitSpec spec, ShardMap map, Func<ReadOnlyMemory<byte>, bool> isLocal)
+    {
+        _parts = CommitPart.Group(spec.Writes, spec.LockedAt, map);
+        _writeCount = spec.Writes.Length;
+
+        // Prefer a shard that this node leads, which saves a message for the decision. Otherwise the id picks the shard, which spreads the
+        // decisions evenly.
+        int chosen = (int)(spec.Id.Low % (ulong)_parts.Length);
+        for (int i = 0; i < _parts.Length; i++)
+        {
+            int at = (chosen + i) % _parts.Length;
+            if (isLocal(_parts[at].Writes[0].Key))
+            {
+                chosen = at;
+                break;
+            }
+        }
+
+        (_parts[0], _parts[chosen]) = (_parts[chosen], _parts[0]);
+        ReadOnlyMemory<byte> primary = _parts[0].Writes[0].Key;
+        Primary = primary.ToArray();
+        List<byte[]> others = new(_writeCount - 1);
+        foreach (KeyWrite write in spec.Writes)
+        {
+            if (!write.Key.Equals(primary))
+                others.Add(write.KeyArray());
+        }
+
+        _prewrite = new PrewriteSpec { Primary = Primary, SecondaryKeys = others, IsExplicit = spec.HasReads };
+        _prewriteOfOthers = _prewrite with { SecondaryKeys = [] };
+    }
+
+    /// <summary>The key at which the transaction is decided. It is the first key of the first part, also after splits.</summary>
+    public byte[] Primary { get; }
+
+    /// <summary>The parts as first grouped, starting with the primary's.</summary>
+    public IReadOnlyList<CommitPart> Parts => _parts;
+
+    /// <summary>Returns the transaction information to store in a part's locks.</summary>
+    public PrewriteSpec PrewriteOf(CommitPart part) => part.Writes[0].Key.Equals(_parts[0].Writes[0].Key) ? _prewrite : _prewriteOfOthers;
+
+    /// <summary>Returns the current parts, after any splits.</summary>
+    /// <param name="map">Null to reflect only the splits that prewrites have noticed. Otherwise each part lies in one shard of this map;
+    /// pass a map only when no prewrite is in flight.</param>
+    public List<CommitPart> CurrentParts(ShardMap? map = null)
+    {
+        List<CommitPart> parts = new(_parts.Length);
+        foreach (CommitPart part in _parts)
+            part.AddTo(parts, map);
+        return parts;
+    }
+
+    /// <summary>
+    /// Whether every write has exactly one lock, and the primary's lock lists all other keys. Recovery relies on both (R15, R17).
+    /// </summary>
+    public bool IsFullyPrewritten()
+    {
+        int lockedCount = 0;
+        foreach (CommitPart part in CurrentParts())
+            lockedCount += part.PrewrittenCount == 1 ? part.Writes.Count : 0;
+        return lockedCount == _writeCount && _prewrite.SecondaryKeys.Count == lockedCount - 1;
+    }
+
+    /// <summary>Returns the primary and the other keys in its shard, whose locks the decision resolves in the same entry.</summary>
+    public byte[][] KeysAtPrimary()
+    {
+        byte[][] keys = [Primary];
+        foreach (CommitPart part in CurrentParts())
+        {
+            if (part.Writes[0].Key.Span.SequenceEqual(Primary))
+                keys = part.Keys();
+        }
+
+        return keys;
+    }
+}

@@ -1,0 +1,41 @@
+using Microsoft.Extensions.Logging;
+
+namespace ShardForge.Transactions.History;
+
+/// <summary>
+/// Reviews a node's open snapshots every few seconds, and warns about idle scans that keep old versions from being collected.
+/// </summary>
+internal sealed partial class SnapshotWatch(OpenSnapshots snapshots, string nodeId, ILogger logger)
+{
+    private static readonly TimeSpan s_pause = TimeSpan.FromSeconds(5);
+
+    private bool _isTold;
+
+    /// <summary>Reviews the snapshots now.</summary>
+    /// <returns>How long the oldest snapshot has been open, and a description of the idle scans. Each is null if there is none.</returns>
+    public (TimeSpan? OldestAge, string? Problem) Look()
+    {
+        SnapshotReview review = snapshots.Review();
+        return (review.OldestAge, Describe(review));
+    }
+
+    public async Task RunAsync(CancellationToken cancellationToken)
+    {
+        while (!cancellationToken.IsCancellationRequested)
+        {
+            (_, string? problem) = Look();
+            if (problem is not null && !_isTold)
+                LogStandsStill(logger, problem);
+            _isTold = problem is not null;
+            await Task.Delay(s_pause, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private string? Describe(SnapshotReview review) => review.StillCount == 0 ? null
+        : $"Scans on node {nodeId} whose readers stand still: {review.StillCount:N0}, for up to {review.StillLongest:d\\.hh\\:mm\\:ss}. "
+            + $"Every version since {review.StillOldest.Time:O} is kept for them. "
+            + $"Advance their enumerators or dispose of them; after {OpenScan.IdleMax.TotalMinutes:0} minutes they end with an error.";
+
+    [LoggerMessage(EventId = 8010, Level = LogLevel.Warning, Message = "{Problem}")]
+    private static partial void LogStandsStill(ILogger logger, string problem);
+}

@@ -1,0 +1,224 @@
+using ShardForge.Common;
+using ShardForge.Metadata;
+using ShardForge.Replication.RowLocks;
+using ShardForge.Routing;
+
+namespace ShardForge.Transactions.Locks;
+
+/// <summary>Sends the row lock requests of one transaction to the leaders of its shards.</summary>
+/// <remarks>While a node of the cluster is below feature level 4, the pessimistic locks of the key-value store stand in (R20): they have
+/// two modes, are taken one at a time, and stay until the transaction ends. Validation at commit is the same with both.</remarks>
+internal sealed class RowLockCalls(
+    TransactionContext context, ClientTransaction transaction, TransactionRowLocks owner, TransactionLocks pessimistic)
+{
+    private readonly bool _isLegacy = !context.Features.AreKnown(FeatureLevels.Locks);
+    private readonly long _created = context.TimeProvider.GetTimestamp();
+
+    // The slot ranges of the shards that were asked for locks. Releases look them up in the current map, so they follow splits.
+    private volatile SlotRange[] _asked = [];
+    private long _recoveriesAtFirst;
+    private int _number;
+    private bool _mayBeOvertaken, _hasEnded;
+
+    public int LocksSeen { get; private set; }
+
+    public Task Released { get; private set; } = Task.CompletedTask;
+
+    /// <returns>A result for each requested lock. No result is postponed.</returns>
+    public async ValueTask<RowLockResult[]> LockAsync(RowLockRequest request, CancellationToken cancellationToken)
+    {
+        cancellationToken.ThrowIfCancellationRequested();
+        await Released.WaitAsync(cancellationToken).ConfigureAwait(false);
+        if (_isLegacy)
+            return await LockOneByOneAsync(request, cancellationToken).ConfigureAwait(false);
+        using Deadline deadline = transaction.StartDeadline(cancellationToken);
+        if (_asked.Length == 0)
+        {
+            _recoveriesAtFirst = context.RowLocks.Recoveries;
+            context.RowLocks.Add(transaction.Id, owner);
+        }
+
+        RowLockResult[] results = new RowLockResult[request.Wishes.Count];
+        Array.Fill(results, new RowLockResult(RowLockOutcome.Postponed));
+        await SendAllAsync(request with { Number = ++_number }, results, deadline).ConfigureAwait(false);
+        return results;
+    }
+
+    /// <summary>Sends the lock requests whose results are postponed, in parallel by shard, until none is left.</summary>
+    private async ValueTask SendAllAsync(RowLockRequest request, RowLockResult[] results, Deadline deadline)
+    {
+        do
+        {
+            ShardMap map = await context.Router.GetMapAsync(deadline).ConfigureAwait(false);
+            if (results.Length == 1)
+            {
+                await SendAsync(request, map.Find(request.Wishes[0].Key), places: null, results, deadline).ConfigureAwait(false);
+                continue;
+            }
+
+            await Task.WhenAll([.. Enumerable.Range(0, results.Length).Where(i => results[i].Outcome == RowLockOutcome.Postponed)
+                .GroupBy(i => map.IndexOf(request.Wishes[i].Key)).ToArray()
+                .Select(group => SendAsync(request, map.Shards[group.Key], [.. group], results, deadline).AsTask())]).ConfigureAwait(false);
+        }
+        while (Array.Exists(results, static result => result.Outcome == RowLockOutcome.Postponed));
+    }
+
+    private async ValueTask SendAsync(RowLockRequest request, ShardRoute route, int[]? places, RowLockResult[] results, Deadline deadline)
+    {
+        if (request.Step is RowLockStep.Try or RowLockStep.Wait && Array.IndexOf(_asked, route.Slots) < 0)
+            _asked = [.. _asked, route.Slots];
+        RowLockRequest part = places is null || places.Length == results.Length
+            ? request : request with { Wishes = Array.ConvertAll(places, place => request.Wishes[place]) };
+        if (await TrySendAsync(part, route, deadline).ConfigureAwait(false) is not { } answer)
+            return;
+        LocksSeen = answer.LockCount;
+        for (int i = 0; i < part.Wishes.Count; i++)
+            results[places?[i] ?? i] = request.Step == RowLockStep.Lower ? new RowLockResult(RowLockOutcome.Absent) : answer.Results[i];
+    }
+
+    /// <returns>Null if the shard was split, so that the caller has to use the newer map.</returns>
+    private async ValueTask<RowLockAnswer?> TrySendAsync(RowLockRequest request, ShardRoute route, Deadline deadline)
+    {
+        try
+        {
+            context.RowLocks.CountRequest();
+            return RowLockAnswer.Of(
+                await context.Router.ReadAsync(request, (_, map) => map.Find(route.Shard, route.Epoch), deadline).ConfigureAwait(false));
+        }
+        catch (ShardChangedException)
+        {
+            return null;
+        }
+    }
+
+    public async ValueTask<OperationId[]> InspectAsync(byte[] key)
+    {
+        if (_isLegacy)
+            return pessimistic.WaitsFor is { } holder ? [holder] : [];
+        using Deadline deadline = context.StartBackground();
+        RowLockRequest request = new() { Step = RowLockStep.Inspect, Transaction = transaction.Id };
+        RowLockAnswer? answer = null;
+        while (answer is null)
+            answer = await TrySendAsync(request, context.Router.Maps.Current!.Find(key), deadline).ConfigureAwait(false);
+        return answer.Blockers;
+    }
+
+    // ---- releases run in the background, one after the other
+
+    public void Lower(RowLockItem[] wishes, bool mayBeOvertaken)
+    {
+        if (_asked.Length == 0 || _hasEnded)
+            return;
+        _mayBeOvertaken |= mayBeOvertaken;
+        RowLockRequest request = NewRelease(RowLockStep.Lower, mayBeOvertaken) with { Wishes = wishes };
+        RowLockResult[] results = new RowLockResult[wishes.Length];
+        Array.Fill(results, new RowLockResult(RowLockOutcome.Postponed));
+        context.Background.Track(Released = RunQuietlyAsync(Released, deadline => SendAllAsync(request, results, deadline)));
+    }
+
+    public void End(ShardId? committedIn)
+    {
+        if (_hasEnded)
+            return;
+        _hasEnded = true;
+        context.RowLocks.Remove(transaction.Id);
+        if (_asked.Length == 0)
+            return;
+
+        // The commit has released the locks in its own shard. Tell that shard anyway if a leader has rebuilt its lock table meanwhile,
+        // because it may have restored the locks after the commit.
+        ShardId? done = context.RowLocks.Recoveries == _recoveriesAtFirst && !_mayBeOvertaken ? committedIn : null;
+        RowLockRequest request = NewRelease(RowLockStep.End, _mayBeOvertaken);
+        context.Background.Track(Released = RunQuietlyAsync(Released, deadline => TellAllAsync(request, done, deadline)));
+    }
+
+    public void SendHeartbeats(TimeSpan young)
+    {
+        if (transaction.IsOverdue)
+            context.RowLocks.Remove(transaction.Id);
+        else if (context.TimeProvider.GetElapsedTime(_created) >= young)
+            context.Background.Track(RunQuietlyAsync(Task.CompletedTask, SendHeartbeatsAsync));
+    }
+
+    private ValueTask SendHeartbeatsAsync(Deadline deadline) =>
+        TellAllAsync(new RowLockRequest { Step = RowLockStep.Heartbeat, Transaction = transaction.Id }, except: null, deadline);
+
+    private RowLockRequest NewRelease(RowLockStep step, bool mayBeOvertaken) =>
+        new() { Step = step, Transaction = transaction.Id, Number = ++_number, MayBeOvertaken = mayBeOvertaken };
+
+    private async ValueTask TellAllAsync(RowLockRequest request, ShardId? except, Deadline deadline)
+    {
+        List<Task<RowLockAnswer?>> sent = [];
+        do
+        {
+            sent.Clear();
+            ShardMap map = context.Router.Maps.Current!;
+            foreach (SlotRange slots in _asked)
+            {
+                foreach (ShardRoute route in map.FindAll(slots))
+                {
+                    if (route.Shard != except)
+                        sent.Add(TrySendAsync(request, route, deadline).AsTask());
+                }
+            }
+        }
+        while (Array.IndexOf(await Task.WhenAll(sent).ConfigureAwait(false), null) >= 0);
+    }
+
+    private async Task RunQuietlyAsync(Task before, Func<Deadline, ValueTask> send)
+    {
+        await before.ConfigureAwait(false);
+        try
+        {
+            using Deadline deadline = context.StartBackground();
+            await send(deadline).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or ShardForgeException)
+        {
+            // The leader drops the locks of a transaction that it does not hear from.
+        }
+    }
+
+    // ---- a cluster with older nodes
+
+    private async ValueTask<RowLockResult[]> LockOneByOneAsync(RowLockRequest request, CancellationToken cancellationToken)
+    {
+        RowLockResult[] results = new RowLockResult[request.Wishes.Count];
+        for (int i = 0; i < results.Length; i++)
+        {
+            results[i] = request.Step == RowLockStep.Peek ? new RowLockResult(RowLockOutcome.Present)
+                : await LockOneAsync(request, request.Wishes[i], cancellationToken).ConfigureAwait(false);
+        }
+
+        return results;
+    }
+
+    private async ValueTask<RowLockResult> LockOneAsync(RowLockRequest request, RowLockItem wish, CancellationToken cancellationToken)
+    {
+        bool isShared = wish.Level is { Mode: RowLockMode.Share, Writes: false };
+        (byte[]? Value, Timestamp At) read;
+        if (wish.Keep == RowLockKeep.Never || wish.Level.Mode == RowLockMode.KeyShare
+            || pessimistic.Held.Count >= context.Limits.TransactionLocksMax)
+        {
+            read = await context.Reads.AskAsync(wish.Key, readAt: null, cancellationToken).ConfigureAwait(false);
+        }
+        else
+        {
+            using Deadline deadline = transaction.StartDeadline(cancellationToken);
+
+            // A pessimistic lock wait cannot be resumed in a later call, so a short first wait becomes a no-wait attempt.
+            bool waits = request.WaitMilliseconds > 100;
+            if (await pessimistic.TakeAsync(wish.Key, transaction.Start, mayMove: true, waits, isShared, deadline).ConfigureAwait(false)
+                is not { } held)
+            {
+                return new RowLockResult(RowLockOutcome.Blocked, Written: request.Snapshot);
+            }
+
+            // A pessimistic lock returns its own timestamp. REPEATABLE READ needs the version's timestamp, so read the key again.
+            owner.ValidateFrom(wish.Key, held.At, evenUnwritten: true);
+            read = await context.Reads.AskAsync(wish.Key, held.At, cancellationToken).ConfigureAwait(false);
+        }
+
+        return new RowLockResult(read.Value is null ? RowLockOutcome.Absent : RowLockOutcome.Present, read.Value, read.At);
+    }
+}

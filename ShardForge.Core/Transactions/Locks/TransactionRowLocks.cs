@@ -1,0 +1,253 @@
+using System.Runtime.InteropServices;
+using ShardForge.Replication;
+using ShardForge.Replication.RowLocks;
+
+namespace ShardForge.Transactions.Locks;
+
+/// <summary>A transaction's claim on one key: its lock, and the timestamp from which the commit validates the key (R62).</summary>
+/// <remarks>
+/// A key that is written is always validated from <paramref name="Moment"/>. One that is only locked or read is validated if
+/// <paramref name="IsValidatedUnwritten"/> is set.
+/// </remarks>
+[StructLayout(LayoutKind.Auto)]
+internal readonly record struct KeyClaim(RowLockLevel Level, Timestamp Moment, bool IsValidatedUnwritten);
+
+/// <summary>The client-side record of one SQL transaction's row locks, with the timestamps at which their keys were read.</summary>
+/// <remarks>
+/// A new leader rebuilds its lock table from this record (R60), and a rollback to a savepoint undoes changes to it.
+/// <see cref="RowLockCalls"/> sends the requests. Only the transaction's thread changes the record; other threads read it under the gate.
+/// </remarks>
+internal sealed class TransactionRowLocks
+{
+    // The bytes that each lock counts against Limits.TransactionBytesMax, in addition to its key.
+    private const int OverheadBytes = 8;
+
+    private readonly Lock _gate = new();
+    private readonly Dictionary<byte[], KeyClaim> _claims = new(KeyComparer.Instance);
+    private readonly TransactionContext _context;
+    private readonly ClientTransaction _transaction;
+    private readonly RowLockCalls _calls;
+    private List<(byte[] Key, KeyClaim Before)>? _undo;
+    private (RowLockItem Wish, Timestamp Since)? _waiting;
+    private long _lockedBytes;
+
+    public TransactionRowLocks(TransactionContext context, ClientTransaction transaction, TransactionLocks pessimistic)
+    {
+        (_context, _transaction) = (context, transaction);
+        _calls = new RowLockCalls(context, transaction, this, pessimistic);
+    }
+
+    /// <summary>The latest timestamp of any key. Keys derived from a locked row, such as index entries, are validated from it.</summary>
+    public Timestamp Newest { get; private set; }
+
+    /// <summary>The number of locks in the shard that answered last, which tells how many rows SKIP LOCKED may have to pass.</summary>
+    public int LocksSeen => _calls.LocksSeen;
+
+    public bool IsEmpty => _lockedBytes == 0;
+
+    /// <summary>Records that the transaction has read at a timestamp, so that derived keys are not validated from an earlier one.</summary>
+    public void NoteRead(Timestamp moment) => Newest = Timestamp.Later(Newest, moment);
+
+    public KeyClaim Find(byte[] key) => _claims.GetValueOrDefault(key);
+
+    /// <summary>Records the timestamp at which a key was read without a lock. The first timestamp recorded for a key stays.</summary>
+    public void ValidateFrom(byte[] key, Timestamp moment, bool evenUnwritten)
+    {
+        KeyClaim before = Find(key);
+        if (!before.Moment.IsZero && (before.IsValidatedUnwritten || !evenUnwritten))
+            return;
+        lock (_gate)
+            SetLocked(key, before, new KeyClaim(before.Level, before.Moment.IsZero ? moment : before.Moment, evenUnwritten));
+    }
+
+    /// <summary>The keys that the commit validates although it does not write them.</summary>
+    public IEnumerable<(byte[] Key, Timestamp Moment)> Unwritten => _claims
+        .Where(each => each.Value.IsValidatedUnwritten && !_transaction.Writes.Contains(each.Key))
+        .Select(static each => (each.Key, each.Value.Moment));
+
+    // ---- taking locks
+
+    /// <summary>Locks and reads the keys that are free, with one request for each shard. It never waits for another transaction.</summary>
+    /// <param name="wishes">The keys. Their <see cref="RowLockItem.Held"/> is filled in here.</param>
+    /// <param name="snapshot">See <see cref="RowLockRequest.Snapshot"/>.</param>
+    /// <param name="knowsValues">See <see cref="RowLockRequest.KnowsValues"/>.</param>
+    /// <param name="cancellationToken">Ends the call. The locks that it has taken are released then.</param>
+    public ValueTask<RowLockResult[]> TryLockAsync(
+        RowLockItem[] wishes, Timestamp snapshot, bool knowsValues, CancellationToken cancellationToken) =>
+        LockAsync(RowLockStep.Try, wishes, snapshot, knowsValues, TimeSpan.Zero, cancellationToken);
+
+    /// <summary>Tells which keys other transactions have locked, and locks none.</summary>
+    public ValueTask<RowLockResult[]> PeekAsync(RowLockItem[] wishes, CancellationToken cancellationToken) =>
+        LockAsync(RowLockStep.Peek, wishes, Timestamp.Max, knowsValues: true, TimeSpan.Zero, cancellationToken);
+
+    /// <summary>Waits in the queue of a key for at most <paramref name="patience"/>. The position is kept for the next call.</summary>
+    public async ValueTask<RowLockResult> WaitAsync(
+        RowLockItem wish, Timestamp snapshot, bool knowsValue, TimeSpan patience, CancellationToken cancellationToken)
+    {
+        RowLockResult result =
+            (await LockAsync(RowLockStep.Wait, [wish], snapshot, knowsValue, patience, cancellationToken).ConfigureAwait(false))[0];
+        if (result.IsBlocked || _waiting is not null)
+        {
+            lock (_gate)
+                _waiting = result.IsBlocked ? _waiting ?? (wish, _context.Timestamps.LastKnown) : null;
+        }
+
+        return result;
+    }
+
+    /// <summary>The transactions that this one waits for at a key, as the key's leader knows them now.</summary>
+    public ValueTask<OperationId[]> FindBlockersAsync(byte[] key) => _calls.InspectAsync(key);
+
+    private async ValueTask<RowLockResult[]> LockAsync(RowLockStep step, RowLockItem[] wishes, Timestamp snapshot, bool knowsValues,
+        TimeSpan patience, CancellationToken cancellationToken)
+    {
+        _transaction.CheckWritable();
+        long bytes = _lockedBytes;
+        for (int i = 0; i < wishes.Length; i++)
+        {
+            _context.CheckAnyKey(wishes[i].Key);
+            wishes[i] = wishes[i] with { Held = Find(wishes[i].Key).Level };
+            bytes += wishes[i].Held.IsNone ? wishes[i].Key.Length + OverheadBytes : 0;
+        }
+
+        if (bytes > _context.Limits.TransactionBytesMax && step != RowLockStep.Peek)
+            throw new LimitExceededException(nameof(Limits.TransactionBytesMax), _context.Limits.TransactionBytesMax, bytes);
+        RowLockRequest request = new()
+        {
+            Step = step,
+            Transaction = _transaction.Id,
+            Wishes = wishes,
+            Start = _transaction.Start,
+            Snapshot = snapshot,
+            KnowsValues = knowsValues,
+            WaitMilliseconds = (int)patience.TotalMilliseconds,
+        };
+        try
+        {
+            // If a new leader collected this node's locks meanwhile, the report lacked these grants, so request them again (R60).
+            while (true)
+            {
+                long recoveries = _context.RowLocks.Recoveries;
+                RowLockResult[] results = await _calls.LockAsync(request, cancellationToken).ConfigureAwait(false);
+                if (step == RowLockStep.Peek || TryRecord(wishes, results, recoveries))
+                    return results;
+            }
+        }
+        catch
+        {
+            lock (_gate)
+                _waiting = null;
+            _calls.Lower(wishes, mayBeOvertaken: true);
+            throw;
+        }
+    }
+
+    private bool TryRecord(RowLockItem[] wishes, RowLockResult[] results, long recoveries)
+    {
+        lock (_gate)
+        {
+            if (_context.RowLocks.Recoveries != recoveries)
+                return false;
+            for (int i = 0; i < wishes.Length; i++)
+            {
+                (byte[] key, RowLockLevel level, _) = wishes[i];
+                if (results[i].IsBlocked || !wishes[i].IsKeptFor(results[i].IsPresent))
+                    continue;
+
+                // KEY SHARE lets others update the row, so it says nothing about the row's versions.
+                KeyClaim before = Find(key);
+                bool fixesValue = level.Mode > RowLockMode.KeyShare;
+                Timestamp moment = before.Moment.IsZero && (fixesValue || level.Writes)
+                    ? Timestamp.Later(results[i].Written, _transaction.Start) : before.Moment;
+                SetLocked(key, before, new KeyClaim(before.Level.With(level), moment, before.IsValidatedUnwritten || fixesValue));
+            }
+
+            return true;
+        }
+    }
+
+    private void SetLocked(byte[] key, KeyClaim before, KeyClaim claim, bool isUndone = true)
+    {
+        if (isUndone)
+            _undo?.Add((key, before));
+        if (claim == default)
+            _claims.Remove(key);
+        else
+            _claims[key] = claim;
+        Newest = Timestamp.Later(Newest, claim.Moment);
+        if (before.Level.IsNone != claim.Level.IsNone)
+            _lockedBytes += (before.Level.IsNone ? 1 : -1) * (key.Length + OverheadBytes);
+    }
+
+    // ---- releasing locks
+
+    /// <summary>Completes when the leaders have heard of every release so far, or could not be reached.</summary>
+    public Task Released => _calls.Released;
+
+    /// <summary>Resets keys to claims that <see cref="Find"/> returned earlier, or to weaker ones, and downgrades their locks.</summary>
+    public void Restore(IEnumerable<(byte[] Key, KeyClaim Claim)> claims) => Restore(claims, isUndone: true);
+
+    private void Restore(IEnumerable<(byte[] Key, KeyClaim Claim)> claims, bool isUndone)
+    {
+        Dictionary<byte[], RowLockItem>? lowered = null;
+        lock (_gate)
+        {
+            foreach ((byte[] key, KeyClaim claim) in claims)
+            {
+                KeyClaim before = Find(key);
+                SetLocked(key, before, claim, isUndone);
+                if (before.Level != claim.Level)
+                    (lowered ??= new(KeyComparer.Instance))[key] = new RowLockItem(key, default, RowLockKeep.Never) { Held = claim.Level };
+            }
+        }
+
+        if (lowered is not null)
+            _calls.Lower([.. lowered.Values], mayBeOvertaken: false);
+    }
+
+    /// <summary>Leaves the lock queue after a <see cref="WaitAsync"/> call that ended without the lock.</summary>
+    public void StopWaiting()
+    {
+        if (_waiting is not var (wish, _))
+            return;
+        lock (_gate)
+            _waiting = null;
+        _calls.Lower([wish with { Held = Find(wish.Key).Level }], mayBeOvertaken: true);
+    }
+
+    /// <summary>Sets a savepoint, and returns the position to pass to <see cref="RollbackTo"/>.</summary>
+    public int Mark() => (_undo ??= []).Count;
+
+    public void RollbackTo(int mark)
+    {
+        if (_undo is null || _undo.Count <= mark)
+            return;
+        Restore(_undo.Skip(mark).Reverse(), isUndone: false);
+        _undo.RemoveRange(mark, _undo.Count - mark);
+    }
+
+    /// <summary>Releases all locks. <paramref name="committedIn"/> names a shard whose commit has already released them, if any.</summary>
+    public void End(ShardId? committedIn = null) => _calls.End(committedIn);
+
+    // ---- for other threads
+
+    /// <summary>Reports the locks and the wait within some slots, for a leader that is rebuilding its lock table.</summary>
+    public void Report(SlotRange slots, List<ReportedRowLock> target, int heldMax = int.MaxValue)
+    {
+        lock (_gate)
+        {
+            foreach ((byte[] key, KeyClaim claim) in _claims)
+            {
+                if (target.Count >= heldMax)
+                    break;
+                if (!claim.Level.IsNone && slots.Contains(NamespaceKey.SlotOf(key)))
+                    target.Add(new ReportedRowLock(_transaction.Id, key, claim.Level, WaitingSince: default));
+            }
+
+            if (_waiting is var (wish, since) && slots.Contains(NamespaceKey.SlotOf(wish.Key)))
+                target.Add(new ReportedRowLock(_transaction.Id, wish.Key, wish.Level, since));
+        }
+    }
+
+    public void SendHeartbeats(TimeSpan young) => _calls.SendHeartbeats(young);
+}

@@ -1,0 +1,198 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Common;
+using ShardForge.Mvcc;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Reads;
+using ShardForge.Routing;
+using ShardForge.Storage;
+
+namespace ShardForge.Transactions.Reads;
+
+/// <summary>Reads at a timestamp whose snapshot the caller keeps open. These reads are not validated at commit.</summary>
+/// <remarks>Each read is tried on this node first (<see cref="LocalReads"/>). Thread-safe.</remarks>
+internal sealed class SnapshotReads(TransactionContext context)
+{
+    // A reader without a limit may still want only a few entries, so pages start small and grow.
+    private const int FirstPageEntries = 32, PageEntriesMax = 1_024;
+
+    // This gives a few dozen keys per shard.
+    private const int BatchKeysMax = 256;
+
+    // Each buffered write divides a pushdown scan's range, which costs another request to every shard.
+    private const int OwnWritesOfProgramMax = 32;
+
+    private readonly ScanSettings _settings = new(context.StartDeadline, context.Limits.ScanPageBytesMax);
+
+    /// <summary>
+    /// Reads a key locally, and returns false if that needs a request. Pass <see cref="Timestamp.Max"/> for the newest value.
+    /// </summary>
+    public bool TryGet(ReadOnlySpan<byte> key, Timestamp readAt, out byte[]? value)
+    {
+        value = null;
+        return context.Local is { } local && local.TryGet(key, readAt, out value) && !context.Stopping.IsCancellationRequested;
+    }
+
+    /// <summary>
+    /// Reads the keys of a batch that are available locally. Returns false if the node is stopping and the results must be discarded.
+    /// </summary>
+    public bool TryRead(ReadBatch batch, Timestamp readAt)
+    {
+        context.Local?.Read(batch, readAt);
+        return !context.Stopping.IsCancellationRequested;
+    }
+
+    /// <summary>Reads the first page of a range locally. Returns false if that needs a request.</summary>
+    public bool TryScan(PlacedRange range, Timestamp readAt, bool reverse, IScanResult page, out bool hasMore)
+    {
+        hasMore = false;
+        return context.Local?.TryScan(range, readAt, reverse, page, _settings.PageBytesMax, out hasMore) == true;
+    }
+
+    /// <summary>
+    /// Asks the key's leader for a value and the timestamp of its version. A null <paramref name="readAt"/> reads the newest.
+    /// </summary>
+    public async ValueTask<(byte[]? Value, Timestamp Written)> AskAsync(
+        ReadOnlyMemory<byte> key, Timestamp? readAt, CancellationToken cancellationToken)
+    {
+        context.CheckAnyKey(key);
+        using Deadline deadline = context.StartDeadline(cancellationToken);
+        GetRequest request = new() { Key = key, ReadAt = readAt };
+        ShardResponse response = await context.Router.ReadAsync(request, static (request, map) => map.Find(request.Key.Span), deadline)
+            .ConfigureAwait(false);
+        return (response.Value, response.Timestamp);
+    }
+
+    /// <summary>
+    /// Reads the keys at the indexes in <paramref name="places"/> into the same indexes of the values. The index list is modified.
+    /// </summary>
+    public ValueTask<byte[]?[]> FillAsync(
+        IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, CancellationToken cancellationToken)
+    {
+        int openCount = 0;
+        for (int first = 0; first < places.Count; first += BatchKeysMax)
+        {
+            using ReadBatch batch = ReadBatch.Rent();
+            for (int i = first; i < Math.Min(places.Count, first + BatchKeysMax); i++)
+                keys[places[i]].Span.CopyTo(batch.AddBlank(keys[places[i]].Length));
+            bool counts = TryRead(batch, readAt);
+            for (int i = 0; i < batch.Count; i++)
+            {
+                int place = places[first + i];
+                if (counts && batch.IsKnown(i))
+                    values[place] = batch.TryGetValue(i, out ReadOnlySpan<byte> value) ? value.ToArray() : null;
+                else if (!TryGet(batch.KeyAt(i), readAt, out values[place]))      // a batch stops early at large values
+                    places[openCount++] = place;
+            }
+        }
+
+        places.RemoveRange(openCount, places.Count - openCount);
+        return openCount == 0 ? new(values) : AskAsync(keys, places, values, readAt, cancellationToken);
+    }
+
+    private async ValueTask<byte[]?[]> AskAsync(
+        IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, CancellationToken cancellationToken)
+    {
+        if (places is [int only])
+        {
+            values[only] = (await AskAsync(keys[only], readAt, cancellationToken).ConfigureAwait(false)).Value;
+            return values;
+        }
+
+        List<ReadOnlyMemory<byte>> asked = places.ConvertAll(place => keys[place]);
+        asked.ForEach(context.CheckAnyKey);
+        using Deadline deadline = context.StartDeadline(cancellationToken);
+        byte[]?[] read = await MultiGet.RunAsync(context.Router, asked, readAt, _settings.PageBytesMax, fromNearest: false, deadline)
+            .ConfigureAwait(false);
+        for (int i = 0; i < read.Length; i++)
+            values[places[i]] = read[i];
+        return values;
+    }
+
+    /// <summary>Scans a range in key order, merged with a transaction's own writes.</summary>
+    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+        PlacedRange range, Timestamp readAt, SortedMap own, ScanOptions options, CancellationToken cancellationToken) =>
+        own.HasAny(range.Keys)
+            ? OwnWritesMerge.RunAsync(ScanAsync(range, readAt, options.Reverse, limit: null, cancellationToken), own, range, options)
+            : ScanAsync(range, readAt, options.Reverse, options.Limit, cancellationToken);
+
+    /// <summary>Scans a range with pushdown. The results are not in key order.</summary>
+    public IAsyncEnumerable<IScanResult> ComputeAsync(
+        KeyRange range, Timestamp readAt, IScanPushdown program, CancellationToken cancellationToken) =>
+        new PushdownScan(context.Router, _settings, readAt, program).RunAsync(range, cancellationToken);
+
+    /// <summary>
+    /// Scans with pushdown around a transaction's own writes. The shards evaluate the gaps between the written keys, and this node
+    /// evaluates the written values.
+    /// </summary>
+    /// <returns>Null if the range has too many buffered writes.</returns>
+    public IAsyncEnumerable<IScanResult>? TryCompute(
+        KeyRange range, Timestamp readAt, SortedMap own, IScanPushdown program, CancellationToken cancellationToken) =>
+        own.In(range, reverse: false).Take(OwnWritesOfProgramMax + 1).ToArray() is { Length: <= OwnWritesOfProgramMax } writes
+            ? ComputeAroundAsync(range, readAt, writes, program, cancellationToken) : null;
+
+    private async IAsyncEnumerable<IScanResult> ComputeAroundAsync(
+        KeyRange rest, Timestamp readAt, SortedMapEntry[] writes, IScanPushdown program,
+        [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        for (int i = 0; ; i++)
+        {
+            if ((i < writes.Length ? KeyRange.Between(rest.Start, writes[i].Key) : rest) is { IsEmpty: false } stored)
+            {
+                await foreach (IScanResult page in ComputeAsync(stored, readAt, program, cancellationToken).ConfigureAwait(false))
+                    yield return page;
+            }
+
+            if (i == writes.Length)
+                yield break;
+            rest = MergedScan.RangeAfter(rest, writes[i].Key, reverse: false);
+            if (writes[i].Value is not { } value)
+                continue;
+            IScanResult written = program.Begin();
+            written.Add(writes[i].Key, value);
+            written.Complete();
+            yield return written;
+        }
+    }
+
+    private async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+        PlacedRange range, Timestamp readAt, bool reverse, int? limit, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        long left = limit ?? long.MaxValue;
+        for (int wanted = limit ?? FirstPageEntries; ; wanted *= 8)
+        {
+            context.ThrowIfDisposed();
+            cancellationToken.ThrowIfCancellationRequested();
+            if (left == 0 || range.Keys.IsEmpty)
+                yield break;
+            wanted = (int)Math.Min(left, Math.Min(wanted, PageEntriesMax));
+            EntryPage page = new(wanted);
+            if (!TryScan(range, readAt, reverse, page, out bool hasMore))
+                break;
+            foreach (KeyValuePair<byte[], byte[]> entry in page)
+                yield return entry;
+            left -= page.Count;
+            if (!hasMore)
+                yield break;
+            range = range with { Keys = MergedScan.RangeAfter(range.Keys, page[^1].Key, reverse) };
+        }
+
+        await foreach (KeyValuePair<byte[], byte[]> entry in AskAsync(range, readAt, reverse, left, cancellationToken).ConfigureAwait(false))
+        {
+            yield return entry;
+            if (--left == 0)
+                yield break;
+        }
+    }
+
+    private IAsyncEnumerable<KeyValuePair<byte[], byte[]>> AskAsync(
+        PlacedRange range, Timestamp readAt, bool reverse, long wanted, CancellationToken cancellationToken) =>
+        new MergedScan(context.Router, _settings)
+            .RunAsync(range, _ => new(readAt), reverse, (int)Math.Min(wanted, PageEntriesMax), cancellationToken);
+
+    private sealed class EntryPage(int entriesMax) : List<KeyValuePair<byte[], byte[]>>, IScanResult
+    {
+        public bool IsFull => Count >= entriesMax;
+
+        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Add(KeyValuePair.Create(key.ToArray(), value.ToArray()));
+    }
+}
