@@ -22,6 +22,24 @@ public sealed class ClusterLockTests
     [SetUp]
     public void PrintSeed() => TestContext.Out.WriteLine($"seed {_cluster.Seed}");
 
+    [TestCase("row exclusive")]
+    [TestCase("share")]
+    public async Task Lock_nowait_does_not_pass_a_waiter_that_waits_for_the_same_session(string mode)
+    {
+        string table = $"queued_{mode[0]}";
+        await _cluster[0].RunAsync($"create table {table} (id int primary key)");
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync($"begin; lock {table} in exclusive mode; savepoint held");
+        await using ShardForgeConnection waiter = await _cluster[0].OpenAsync("begin");
+        (int waiterId, int holderId) = (await waiter.PidAsync(), await holder.PidAsync());
+        Task waiting = waiter.RunAsync($"lock {table} in exclusive mode");
+        await _cluster[0].UntilBlockedAsync(waiterId, holderId);
+
+        Assert.That(() => holder.RunAsync($"lock {table} in {mode} mode nowait"),
+            Throws.TypeOf<ShardForgeSqlException>().With.Property(nameof(ShardForgeSqlException.SqlState)).EqualTo("55P03"));
+        await holder.RunAsync($"rollback to held; lock {table} in {mode} mode; commit");
+        await waiting;
+    }
+
     [Test]
     public async Task Skip_locked_passes_a_thousand_locked_rows_with_one_request_for_each_shard()
     {

@@ -119,11 +119,11 @@ internal sealed class NodeTableLocks
     }
 
     /// <summary>Queues a request for a weak lock. Unless it is granted, the caller must eventually call <see cref="Leave"/>.</summary>
-    public Request Enqueue(LockingSession session, TableLock wanted)
+    public Request Enqueue(LockingSession session, TableLock wanted, int heldModes)
     {
         lock (_gate)
         {
-            Request request = new(session.Id, session.ProcessId, wanted, session.ModesOn(wanted), ++_clock) { Local = session };
+            Request request = new(session.Id, session.ProcessId, wanted, heldModes, ++_clock) { Local = session };
             _queue.Add(request);
             ExpireLocked();
             TryGrantLocked(request);

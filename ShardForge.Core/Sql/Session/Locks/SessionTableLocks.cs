@@ -86,13 +86,13 @@ internal sealed class SessionTableLocks : IDisposable
     private async ValueTask<bool> TakeWeakAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
     {
         NodeTableLocks node = _cluster.Local;
-        bool holdsOther = Shared.ModesOn(wanted) != 0;
-        NodeTableLocks.Request request = node.Enqueue(Shared, wanted);
+        int heldModes = ModesToPassWaiters(wanted, waits);
+        NodeTableLocks.Request request = node.Enqueue(Shared, wanted, heldModes);
         try
         {
             if (request.IsGranted || !waits)
                 return request.IsGranted;
-            SessionWait wait = new(WaitKind.Table) { Table = wanted, IsUpgrade = holdsOther, Promote = () => Promote(node, request) };
+            SessionWait wait = new(WaitKind.Table) { Table = wanted, IsUpgrade = heldModes != 0, Promote = () => Promote(node, request) };
             await _session.Waits.RunAsync(wait, async cancellation =>
             {
                 while (!await node.WaitAsync(request, cancellation).ConfigureAwait(false))
@@ -115,6 +115,7 @@ internal sealed class SessionTableLocks : IDisposable
     private async ValueTask<bool> TakeStrongAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
     {
         StrongLockWish wish = await WishAsync(wanted, StrongLockStep.Claim, cancellationToken).ConfigureAwait(false);
+        wish = wish with { HeldModes = ModesToPassWaiters(wanted, waits) };
         bool isHeld = false, stepsAside = false;
         try
         {
@@ -163,6 +164,9 @@ internal sealed class SessionTableLocks : IDisposable
     private async ValueTask<StrongLockWish> WishAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken) => new(
         wanted, (await _session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value,
         Shared.ModesOn(wanted), step);
+
+    // A session passes the waiters that wait for a mode which it holds. With NOWAIT it fails behind them, as in PostgreSQL 16.
+    private int ModesToPassWaiters(TableLock wanted, bool waits) => waits ? Shared.ModesOn(wanted) : 0;
 
     private StrongLockMessage NewMessage(StrongLockWish? wish) => new(Shared.Id.High, Shared.Id.Low, Shared.ProcessId, ++_version,
         [.. Shared.Held.Select(static each => each.Lock).Where(static held => !held.Mode.IsWeak())], wish);
