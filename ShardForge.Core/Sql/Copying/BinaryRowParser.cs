@@ -17,7 +17,7 @@ internal sealed class BinaryRowParser(string tableName, Column[] columns) : RowP
     private bool _hasBegun;
     private bool _hasEnded;
 
-    /// <summary>Without flags and extension.</summary>
+    /// <summary>The file header, with no flags set and an empty header extension.</summary>
     public static ReadOnlySpan<byte> Header => [0x50, 0x47, 0x43, 0x4F, 0x50, 0x59, 0x0A, 0xFF, 0x0D, 0x0A, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
     public override bool TryRead(CopyInput input, SqlValue[] row)

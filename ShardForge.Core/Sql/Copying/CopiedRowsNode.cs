@@ -3,10 +3,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Copying;
 
-/// <summary>The source of the insert that COPY FROM runs for each batch. Unlike other plans, this one belongs to a single run.</summary>
+/// <summary>
+/// The row source of the INSERT that COPY FROM runs for each batch. Unlike other plan nodes it has state, so it serves a single run.
+/// </summary>
 internal sealed class CopiedRowsNode : PlanNode
 {
-    /// <summary>The next batch.</summary>
+    /// <summary>The rows of the next batch.</summary>
     public List<SqlValue[]> Rows { get; private set; } = [];
 
     public bool IsFull => Rows.Count >= BatchRowsMax;

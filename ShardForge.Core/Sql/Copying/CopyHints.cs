@@ -6,15 +6,16 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Copying;
 
-/// <summary>Names the likely cause when COPY FROM refuses a file that a spreadsheet or an editor has saved. Hints never change what is
-/// read.</summary>
+/// <summary>
+/// Suggests the likely cause (HINT) when COPY FROM rejects a file from a spreadsheet or editor. Hints never change what is read.
+/// </summary>
 internal static class CopyHints
 {
     public const int LookedAtBytesMax = 64 * 1024;
 
     private static readonly SearchValues<char> s_numberMarks = SearchValues.Create(",'$€£%(\u00A0\u202F");
 
-    /// <summary><paramref name="rowNumber"/>: from 1, the header included.</summary>
+    /// <summary>Returns a hint for a rejected line, or null. <paramref name="rowNumber"/> starts at 1 and counts the header.</summary>
     public static string? ForLine(ReadOnlySpan<byte> line, long rowNumber, Column[] columns, CopyOptions options)
     {
         if (rowNumber == 1 && line is [0xFF, 0xFE, ..] or [0xFE, 0xFF, ..] or [_, 0, _, 0, ..] or [0, _, 0, _, ..])
@@ -28,7 +29,7 @@ internal static class CopyHints
         if (text.Trim(' ', '\t', '\u001A', delimiter).Length == 0)
             return "The line is empty, and COPY reads every line as a row. Remove it.";
         if (text.StartsWith("sep=", StringComparison.OrdinalIgnoreCase) || text.StartsWith('#'))
-            return "COPY knows no comments or directives. Remove the line.";
+            return "COPY does not support comments or directives. Remove the line.";
         string[] fields = text.Split(delimiter);
         foreach (char other in ",;\t|")
         {
@@ -47,7 +48,9 @@ internal static class CopyHints
         return fields.Length > columns.Length && fields[^1].Length == 0 ? "The line ends with a delimiter. Remove the empty column." : null;
     }
 
-    /// <summary>For an error in a later line, where the header names some of the columns and is not their list.</summary>
+    /// <summary>
+    /// Returns a hint for errors in later lines, if the header names some of the copied columns but not all of them in order.
+    /// </summary>
     public static string? ForHeader(string header, Column[] columns, CopyOptions options)
     {
         string[] given = Array.ConvertAll(header.Split((char)options.Delimiter), static name => name.Trim(' ', '"'));

@@ -4,8 +4,8 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Copying;
 
-/// <summary>The bytes of COPY FROM that have arrived and are not parsed yet. Text is in UTF-8 here, whatever the client sent.</summary>
-/// <remarks>The buffer grows with the bytes that arrive, never by a length that the data announces.</remarks>
+/// <summary>Buffers the COPY FROM bytes that have arrived but are not parsed yet. Text is converted to UTF-8 on arrival.</summary>
+/// <remarks>Length fields in the data are not trusted: the buffer grows only as bytes actually arrive.</remarks>
 internal sealed class CopyInput(ICopyChannel channel, CopyOptions options)
 {
     // A value may have 64 MiB, and twice as much as hexadecimal text.
@@ -23,7 +23,7 @@ internal sealed class CopyInput(ICopyChannel channel, CopyOptions options)
 
     public ReadOnlySpan<byte> Bytes => _buffer.AsSpan(_start, _end - _start);
 
-    /// <summary>No more bytes will come.</summary>
+    /// <summary>Whether the end of the input has been reached.</summary>
     public bool IsComplete { get; private set; }
 
     public long ConsumedBytes { get; private set; }
@@ -34,7 +34,7 @@ internal sealed class CopyInput(ICopyChannel channel, CopyOptions options)
         ConsumedBytes += count;
     }
 
-    /// <summary>To be called when <see cref="Bytes"/> holds less than a row.</summary>
+    /// <summary>Receives more bytes. Call it when <see cref="Bytes"/> holds less than a whole row.</summary>
     public async ValueTask FillAsync(CancellationToken cancellationToken)
     {
         if (_end - _start > RowBytesMax)

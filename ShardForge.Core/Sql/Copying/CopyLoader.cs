@@ -9,8 +9,8 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Copying;
 
-/// <summary>COPY FROM: feeds rows, a batch at a time as they arrive, to the plan of an ordinary insert.</summary>
-/// <remarks>A row has the copied values in its first slots, then the number of its line.</remarks>
+/// <summary>Runs COPY FROM by feeding the rows, in batches as they arrive, to the plan of an ordinary INSERT.</summary>
+/// <remarks>Each row has the copied values in its first slots, followed by its line number.</remarks>
 internal sealed class CopyLoader
 {
     private const int BatchBytesMax = 1024 * 1024;
@@ -77,7 +77,7 @@ internal sealed class CopyLoader
 
             await InsertBatchAsync(parser, run).ConfigureAwait(false);
 
-            // Foreign keys are checked early, so that rows are not kept, unless a row may refer to one further down.
+            // Foreign keys are checked after each batch to bound memory, unless a row may reference a later row of the same table.
             if (!hasMore || !_refersToItself)
                 await run.References!.CompleteAsync(run).ConfigureAwait(false);
         }
@@ -85,7 +85,7 @@ internal sealed class CopyLoader
         return _count;
     }
 
-    /// <returns>False: the data has ended.</returns>
+    /// <returns>False at the end of the data.</returns>
     private async ValueTask<bool> ReadBatchAsync(CopyInput input, RowParser parser, StatementRun run)
     {
         run.Cancellation.ThrowIfCancellationRequested();

@@ -22,7 +22,7 @@ internal enum CopyHeader
     Match,
 }
 
-/// <summary>The options of one COPY, checked against each other, with the defaults of its format.</summary>
+/// <summary>The validated options of one COPY statement, with the defaults of its format.</summary>
 internal sealed class CopyOptions
 {
     private readonly Dictionary<string, OptionItem> _given = new(StringComparer.Ordinal);
@@ -46,7 +46,7 @@ internal sealed class CopyOptions
             string other => throw Invalid($"COPY format \"{other}\" not recognized").At(_given["format"].Position),
         };
 
-        // Rows need no freezing here, so FREEZE asks for what holds anyway.
+        // FREEZE is validated and ignored, because rows never need freezing here.
         GetFlag("freeze", "a Boolean value");
         Header = string.Equals(_given.GetValueOrDefault("header")?.Value, "match", StringComparison.OrdinalIgnoreCase) ? CopyHeader.Match
             : GetFlag("header", "a Boolean value or \"match\"") ? CopyHeader.Present : CopyHeader.None;
@@ -79,14 +79,14 @@ internal sealed class CopyOptions
 
     public byte[] Null { get; }
 
-    /// <summary>The text that stands for a column's default; null: there is none.</summary>
+    /// <summary>The marker text that stands for a column's default value, or null if there is none.</summary>
     public byte[]? Default { get; }
 
     public string EncodingName { get; }
 
     public bool IsUtf8 { get; }
 
-    /// <summary>For each copied column, whether an option such as <c>force_quote</c> lists it.</summary>
+    /// <summary>Returns, for each copied column, whether an option such as <c>force_quote</c> lists it.</summary>
     public bool[] GetColumns(string name, IReadOnlyList<string> copied, Action<string> requireExisting)
     {
         if (!_given.TryGetValue(name, out OptionItem? option))

@@ -9,12 +9,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Copying;
 
-/// <summary>Runs COPY in the transaction that is open. Rights are those of the insert or query that it is planned as.</summary>
+/// <summary>Runs COPY in the transaction that is open. It needs the privileges of the INSERT or SELECT that it is planned as.</summary>
 /// <remarks><code>
 /// FROM   ICopyChannel ─► CopyInput ─► TextRowParser (LineSplitter, FieldSplitter) or BinaryRowParser ─► CopyLoader ─► InsertNode
 /// TO     plan of a query ─► RowPrinter ─► ICopyChannel
 /// </code>
-/// Data that has passed the channel cannot be had again, so COPY is never restarted once its transfer has begun.</remarks>
+/// Data on the channel cannot be replayed, so COPY is never restarted once its transfer has begun.
+/// </remarks>
 internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script, TransactionStore store, PlanContext plan)
 {
     private readonly CopyOptions _options = new(copy);
@@ -90,7 +91,7 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
             ResultRows.ReadAsync(query, session.CreateRun(query, script, store, plan.Evaluation, cancellationToken));
         if (query.Writes)
         {
-            // A statement that locks or changes rows may be retried, so it ends before the client gets a row.
+            // A statement that locks or changes rows may be retried, so it runs to completion before the client gets a row.
             session.Transaction.RequireWritable(query.Tag, plan.Catalog, query.Targets);
             batches = (await batches.ToListAsync(cancellationToken).ConfigureAwait(false)).ToAsyncEnumerable();
         }

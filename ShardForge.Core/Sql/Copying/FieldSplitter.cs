@@ -1,14 +1,16 @@
 namespace ShardForge.Sql.Copying;
 
-/// <summary>Cuts a row of the text or CSV format into fields, and undoes their escapes and quotes.</summary>
+/// <summary>Splits a text or CSV row into fields, and removes their escapes and quotes.</summary>
 internal sealed class FieldSplitter(CopyOptions options)
 {
     private const byte Backslash = (byte)'\\';
 
     private byte[] _value = [];
 
-    /// <summary>The field at the start of <paramref name="rest"/>, valid until the next call. <paramref name="length"/>: as it was written,
-    /// up to the delimiter or the end of the row.</summary>
+    /// <summary>
+    /// Returns the decoded field at the start of <paramref name="rest"/>, which is valid until the next call. <paramref name="length"/> is
+    /// its raw length, up to the delimiter or the end of the row.
+    /// </summary>
     public ReadOnlySpan<byte> Read(ReadOnlySpan<byte> rest, out int length)
     {
         length = rest.IndexOfAny(options.Delimiter, options.IsCsv ? options.Quote : Backslash);

@@ -1,16 +1,17 @@
 namespace ShardForge.Sql.Copying;
 
-/// <summary>What <c>STDIN</c> and <c>STDOUT</c> of COPY are for a session: its client's connection, or a stream.</summary>
+/// <summary>The <c>STDIN</c> and <c>STDOUT</c> of COPY: a client's connection, or an application's stream.</summary>
 internal interface ICopyChannel
 {
     ValueTask BeginInputAsync(bool isBinary, int columnCount);
 
-    /// <returns>The next bytes, cut anywhere and valid until the next call. Empty: the data has ended.</returns>
+    /// <returns>The next bytes, which need not end at a row boundary and are valid until the next call. Empty at the end of the
+    /// data.</returns>
     ValueTask<ReadOnlyMemory<byte>> ReadAsync(CancellationToken cancellationToken);
 
     void BeginOutput(bool isBinary, int columnCount);
 
-    /// <summary>Takes exactly one row; waits while the receiver is behind.</summary>
+    /// <summary>Writes exactly one row, and waits if the receiver is slow.</summary>
     ValueTask WriteAsync(ReadOnlySpan<byte> row, CancellationToken cancellationToken);
 
     ValueTask EndOutputAsync(CancellationToken cancellationToken);

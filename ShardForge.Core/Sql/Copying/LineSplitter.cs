@@ -3,8 +3,8 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Copying;
 
-/// <summary>Finds the ends of rows in the text and CSV formats. The first row decides whether they are LF, CR LF or CR.</summary>
-/// <remarks>The search goes on where it stopped, so a long row that arrives in pieces is read once.</remarks>
+/// <summary>Finds the row boundaries in text and CSV data. The first row decides whether lines end with LF, CR LF or CR.</summary>
+/// <remarks>The search resumes where it stopped, so a long row that arrives in pieces is scanned only once.</remarks>
 internal sealed class LineSplitter(CopyOptions options)
 {
     private const byte Return = (byte)'\r', Feed = (byte)'\n';
@@ -16,10 +16,10 @@ internal sealed class LineSplitter(CopyOptions options)
     private int _searched;
     private bool _isQuoted;
 
-    /// <summary>Line breaks within quotes, in all rows so far.</summary>
+    /// <summary>The number of line breaks inside quotes in all rows so far.</summary>
     public long QuotedBreakCount { get; private set; }
 
-    /// <summary>Consumes a row. <paramref name="line"/> is without its end, and valid until the input is filled.</summary>
+    /// <summary>Consumes a row. <paramref name="line"/> excludes the line ending, and is valid until the input is refilled.</summary>
     public bool TryTake(CopyInput input, out ReadOnlySpan<byte> line)
     {
         ReadOnlySpan<byte> bytes = line = input.Bytes;

@@ -5,7 +5,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Copying;
 
-/// <summary>Writes rows in the formats of COPY TO. A result is valid until the next call.</summary>
+/// <summary>Formats rows for COPY TO. The returned bytes are valid until the next call.</summary>
 internal sealed class RowPrinter(CopyOptions options, SqlType[] types, bool[] forcesQuote, EvaluationContext context)
 {
     private readonly ArrayBufferWriter<byte> _row = new();
@@ -36,7 +36,7 @@ internal sealed class RowPrinter(CopyOptions options, SqlType[] types, bool[] fo
             ? _row.WrittenSpan : ServerEncoding.Write(Encoding.UTF8.GetString(_row.WrittenSpan), options.EncodingName, "destination");
     }
 
-    /// <summary>The end of the binary format.</summary>
+    /// <summary>Returns the trailer of the binary format.</summary>
     public ReadOnlySpan<byte> PrintTrailer()
     {
         Begin(fieldCount: -1);
@@ -77,7 +77,7 @@ internal sealed class RowPrinter(CopyOptions options, SqlType[] types, bool[] fo
         types[index].Format.WriteText(value, _value, context);
         ReadOnlySpan<byte> text = _value.WrittenSpan;
 
-        // COPY FROM skips a byte order mark at the start of the data, so a value that begins with one is protected.
+        // COPY FROM skips a byte order mark at the start of the data, so a first value that begins with one is escaped or quoted.
         bool looksLikeMark = _isFirst && index == 0 && text.StartsWith(Encoding.UTF8.Preamble);
         if (!options.IsCsv)
         {

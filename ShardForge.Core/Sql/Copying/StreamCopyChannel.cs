@@ -2,7 +2,7 @@ using System.Buffers;
 
 namespace ShardForge.Sql.Copying;
 
-/// <summary>COPY from or to a stream of the application, which stays open.</summary>
+/// <summary>A COPY channel over an application's stream, which is left open.</summary>
 internal sealed class StreamCopyChannel(Stream stream) : ICopyChannel
 {
     private const int ChunkBytes = 32 * 1024;

@@ -8,7 +8,7 @@ using ShardForge.Sql.Types.Formats;
 namespace ShardForge.Sql.Copying;
 
 /// <summary>Reads the text and CSV formats of COPY.</summary>
-/// <remarks>Unlike PostgreSQL, which makes it a part of the first value, this skips a byte order mark at the start of the data.</remarks>
+/// <remarks>A byte order mark at the start of the data is skipped, whereas PostgreSQL treats it as part of the first value.</remarks>
 internal sealed class TextRowParser(string tableName, Column[] columns, CopyOptions options, EvaluationContext context)
     : RowParser(tableName)
 {
@@ -58,7 +58,7 @@ internal sealed class TextRowParser(string tableName, Column[] columns, CopyOpti
         }
         catch (SqlException error)
         {
-            // Too many fields explain a value that does not fit its column, so they are reported first.
+            // Extra fields are the likely reason for a value that does not fit its column, so they are reported instead.
             SqlException reported = error.Where is not null && _fields.Count(line) > columns.Length ? ExtraData() : error;
             bool isText = reported.SqlState != SqlState.CharacterNotInRepertoire;
             reported.Where ??= isText ? $"{Describe(Line)}: \"{Show(line)}\"" : Describe(Line);

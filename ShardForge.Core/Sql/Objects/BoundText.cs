@@ -9,13 +9,13 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>What an object is about to be called.</summary>
+/// <summary>The new schema and name of an object that is being renamed or moved.</summary>
 internal sealed record NewName(uint Oid, string Schema, string Name)
 {
     public static NewName? Find(IReadOnlyList<NewName> names, uint oid) => names.FirstOrDefault(each => each.Oid == oid);
 }
 
-/// <summary>SQL that a definition keeps, with what its names mean.</summary>
+/// <summary>SQL text that is stored in the catalog, together with the objects and relations that its names resolve to.</summary>
 internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects, IReadOnlyList<UsedRelation> Relations)
 {
     public BoundText(string text, PlanContext plan) : this(text, plan.Objects, plan.Relations) => Names = plan.Names ?? Names;
@@ -26,10 +26,10 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         .Select(static used => CatalogTypes.SourceOf(used.Oid))
         .Concat(Relations.Select(static used => CatalogObjects.OidOf(used.Id)));
 
-    /// <summary>The text with a schema before each name, and its literals fixed, so that it means the same in every session.</summary>
+    /// <summary>Returns the text with schema-qualified names and normalized literals, so that it means the same in every session.</summary>
     public string Qualify() => Rename([]);
 
-    /// <summary>The same, with other names for some objects.</summary>
+    /// <summary>Returns the qualified text, with the new names of the given objects.</summary>
     public string Rename(IReadOnlyList<NewName> moved)
     {
         TokenEdits edits = Edit(Text, (tokens, at) => FixLiteral(tokens, at, moved));
@@ -48,9 +48,13 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         return edits.ToString();
     }
 
-    /// <summary>A relation without an alias keeps its old name as one, since the rest of the text may say <c>users.id</c>.</summary>
-    /// <remarks>An alias has no schema. So where the text says <c>public.users.id</c>, or has another relation of the old or the new
-    /// name, the references are rewritten to a name that the text does not use.</remarks>
+    /// <summary>
+    /// Renames a relation. One without an alias gets its old name as alias, since the text may say <c>users.id</c> elsewhere.
+    /// </summary>
+    /// <remarks>
+    /// An alias has no schema. So if the text says <c>public.users.id</c>, or has another relation with the old or the new name, the column
+    /// references are rewritten to use an alias that does not occur in the text.
+    /// </remarks>
     private void Rename(TokenEdits edits, UsedRelation used, NewName now)
     {
         UsedColumn[] references = [.. Names.Columns.Where(each => used.Source.Alias is null && each.Qualifiers > 0
@@ -73,7 +77,10 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         }
     }
 
-    /// <summary>An alias follows <c>ONLY (t)</c> and <c>t *</c>, and cannot follow <c>TABLE t</c>.</summary>
+    /// <summary>
+    /// Replaces a relation name and adds an alias. The alias goes after <c>ONLY (t)</c> or <c>t *</c>, and <c>TABLE t</c> becomes a SELECT,
+    /// because it allows no alias.
+    /// </summary>
     private static void ReplaceRelation(TokenEdits edits, int first, string name, string? alias)
     {
         List<Token> tokens = edits.Tokens;
@@ -88,7 +95,9 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         edits.Replace(first, last - first + 1, alias is null ? name : $"{name} AS {Identifiers.Quote(alias)}");
     }
 
-    /// <summary>The body of a routine that is renamed: <c>f.n</c> names its parameter <c>n</c>.</summary>
+    /// <summary>
+    /// Returns the body of a renamed routine. The body can contain the routine's name, as <c>f.n</c> does for the parameter <c>n</c>.
+    /// </summary>
     public string WithOwnName(string name)
     {
         TokenEdits edits = new(Text);
@@ -107,11 +116,13 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         }
     }
 
-    /// <summary>The text with dates, times and names in strings spelled so that no time zone, date style, search path or later day
-    /// changes what they mean.</summary>
+    /// <summary>
+    /// Normalizes the date, time and object name literals, so that their meaning no longer depends on the time zone, date style, search
+    /// path or current date.
+    /// </summary>
     public string FixLiterals() => Edit(Text, (tokens, at) => FixLiteral(tokens, at, [])).ToString();
 
-    /// <summary>Whether a text that the catalog keeps may name a relation in a string.</summary>
+    /// <summary>Whether a stored text may refer to a relation in a <c>regclass</c> literal.</summary>
     public static bool MayNameRelation(string? text) =>
         text is not null && text.Contains(SqlTypes.RegClass.Name, StringComparison.OrdinalIgnoreCase);
 
@@ -136,8 +147,9 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
             ? ExpressionText.Write(new StringLiteral(0, change(type, tokens[at].Text)))
             : null);
 
-    /// <summary>Qualifies the types and functions in what <see cref="ExpressionText"/> has written, where their places tell what they
-    /// are.</summary>
+    /// <summary>
+    /// Schema-qualifies the types and functions in a text from <see cref="ExpressionText"/>, where the adjacent tokens identify them.
+    /// </summary>
     public static string Qualify(string expression, PlanContext plan) => Edit(expression, (tokens, at) =>
     {
         if (!TokenReader.IsName(tokens[at]) || tokens[at + 1].Is(".") || (at > 0 && tokens[at - 1].Is(".")))
@@ -152,7 +164,9 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
 
     private static string Join(string schema, string name) => $"{Identifiers.Quote(schema)}.{Identifiers.Quote(name)}";
 
-    /// <summary><paramref name="replacementAt"/> gives what takes the place of a token and the dotted names behind it, or null.</summary>
+    /// <summary>
+    /// Edits a text. <paramref name="replacementAt"/> returns the replacement for a token and the dotted name parts after it, or null.
+    /// </summary>
     private static TokenEdits Edit(string text, Func<List<Token>, int, string?> replacementAt)
     {
         TokenEdits edits = new(text);

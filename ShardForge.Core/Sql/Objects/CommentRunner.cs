@@ -6,7 +6,7 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>COMMENT ON.</summary>
+/// <summary>Runs COMMENT ON.</summary>
 internal sealed class CommentRunner(DefinitionContext context)
 {
     public void Run(Comment comment)

@@ -7,8 +7,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>CREATE TYPE … AS (…), ADD ATTRIBUTE and RENAME ATTRIBUTE. Stored values have their fields by position, so no row is
-/// touched.</summary>
+/// <summary>Runs CREATE TYPE … AS (…), ADD ATTRIBUTE and RENAME ATTRIBUTE. Fields are stored by position, so no row is rewritten.</summary>
 internal sealed class CompositeDefinitions(DefinitionContext context)
 {
     public void Create(UserType type, IReadOnlyList<ColumnDefinition> fields) => context.Change.Put(fields.Aggregate(type, Add));

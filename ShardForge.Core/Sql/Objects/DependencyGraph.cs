@@ -5,12 +5,13 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>An object, or a part of one, that cannot stay without the objects whose oids are in <paramref name="Needs"/>.</summary>
-/// <remarks><paramref name="Removal"/> is the statement that takes a part out of <paramref name="Whole"/>; null: this is the
-/// whole.</remarks>
+/// <summary>An object, or a part of one such as a column, that depends on the objects whose oids are in <paramref name="Needs"/>.</summary>
+/// <remarks>
+/// <paramref name="Removal"/> is the statement that drops the part from <paramref name="Whole"/>, or null for a whole object.
+/// </remarks>
 internal sealed record Dependent(NamedObject Whole, string Description, IEnumerable<uint> Needs, Statement? Removal = null);
 
-/// <summary>What depends on what, over the whole catalog.</summary>
+/// <summary>The dependencies between all objects of the catalog, for DROP … CASCADE and RESTRICT.</summary>
 internal sealed class DependencyGraph(DefinitionContext context)
 {
     private static readonly uint[] s_derivedTypes = [CatalogTypes.RowBit | UserTypes.ArrayBit, CatalogTypes.RowBit, UserTypes.ArrayBit, 0];
@@ -18,8 +19,9 @@ internal sealed class DependencyGraph(DefinitionContext context)
     private readonly CatalogImage _catalog = context.Catalog;
     private readonly StoredTexts _texts = new(context);
 
-    /// <summary>Everything that has to go with the targets, each with what it depends on, in the order in which PostgreSQL lists
-    /// them.</summary>
+    /// <summary>
+    /// Returns everything that must be dropped with the targets, each with the object that it depends on, in PostgreSQL's order.
+    /// </summary>
     public List<(Dependent Item, string Source)> FindDependents(IReadOnlyList<NamedObject> targets)
     {
         ILookup<uint, Dependent> users = NamedObject.AllOf(_catalog).OrderBy(static each => each.Oid).SelectMany(PartsOf)
@@ -42,7 +44,7 @@ internal sealed class DependencyGraph(DefinitionContext context)
         return [.. found.Where(each => each.Item.Removal is null || !gone.Contains(each.Item.Whole.Oid))
             .DistinctBy(static each => each.Item.Description)];
 
-        // What needs the array or the row type of an object comes before what needs the object itself.
+        // The dependents of an object's array type and row type are listed before those of the object itself.
         IEnumerable<(Dependent, string)> UsersOf(NamedObject source) =>
             s_derivedTypes.SelectMany(bits => users[source.Oid | bits], (bits, user) =>
             (user, bits == 0 ? Describe(source) : $"type {_catalog.Types.Get(source.Oid | bits).NameIn(context.Evaluation)}"))
@@ -131,7 +133,7 @@ internal sealed class DependencyGraph(DefinitionContext context)
 
         IEnumerable<uint> Needs(string? text) => text is null ? [] : _texts.Bind(text, table.Columns).Needs;
 
-        // A check or an index goes with any of its columns, without being listed.
+        // A CHECK constraint or index is dropped with any of its columns, and is then not listed separately.
         IEnumerable<uint> NeedsBeyondColumns(string text) => Needs(text).Except(table.Columns
             .Where(column => ExpressionColumns.Mentions(text, column.Name))
                 .Select(static column => CatalogTypes.SourceOf(column.DeclaredType.Oid)));

@@ -9,7 +9,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>CREATE DOMAIN and ALTER DOMAIN.</summary>
+/// <summary>Runs CREATE DOMAIN and ALTER DOMAIN.</summary>
 internal sealed class DomainDefinitions(DefinitionContext context)
 {
     public void Create(UserType domain, ColumnDefinition value)
@@ -99,8 +99,10 @@ internal sealed class DomainDefinitions(DefinitionContext context)
             throw new SqlException(SqlState.DuplicateObject, $"constraint \"{name}\" for domain \"{domain.Name}\" already exists");
     }
 
-    /// <summary>Checks the values in all columns of the domain. The commit fails if a row came meanwhile, and the new epoch of each table
-    /// refuses writers that do not know the condition.</summary>
+    /// <summary>
+    /// Validates all columns of the domain against a condition. The commit fails if a row was written meanwhile, and each table's new epoch
+    /// fails writers that do not know the condition.
+    /// </summary>
     private async ValueTask ValidateAsync(UserType domain, string condition, string state, string fault)
     {
         BoundExpression bound = DomainBinder.BindCondition(context.CreatePlan(), condition, BaseOf(domain));

@@ -7,11 +7,11 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>CREATE TYPE … AS ENUM, ADD VALUE and RENAME VALUE. None of them touches a row.</summary>
+/// <summary>Runs CREATE TYPE … AS ENUM, ADD VALUE and RENAME VALUE. None of them rewrites a row.</summary>
 internal sealed class EnumDefinitions(DefinitionContext context)
 {
-    // Labels at the ends leave a wide gap. One in between takes a small step above its lower neighbour, so that a gap has room for
-    // thousands that come in ascending order ("before 'other'"), and for 28 that come in descending order.
+    // A label added at either end gets a sort key that leaves a wide gap. A label added in between is placed a small step above its lower
+    // neighbour. One gap so has room for thousands of labels added in ascending order ("before 'other'"), or 28 in descending order.
     private const long Gap = 1L << 40;
     private const long StepMax = 1L << 28;
 

@@ -12,8 +12,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>A materialized view is a table that only REFRESH writes, and a view with the same id that says what belongs in it.</summary>
-/// <remarks>REFRESH is one transaction, so readers see the old rows or the new ones and never wait, with CONCURRENTLY or without.</remarks>
+/// <summary>
+/// Creates and refreshes materialized views. Each is a table that only REFRESH writes, plus a view with the same id for its query.
+/// </summary>
+/// <remarks>
+/// REFRESH is one transaction, so readers see either the old rows or the new ones and never wait, even without CONCURRENTLY.
+/// </remarks>
 internal sealed class MaterializedViews(DefinitionContext context)
 {
     public static SqlException NotPopulated(string name) =>
@@ -22,7 +26,7 @@ internal sealed class MaterializedViews(DefinitionContext context)
             Hint = "Use the REFRESH MATERIALIZED VIEW command.",
         };
 
-    /// <returns>The tag for the client.</returns>
+    /// <returns>The command tag for the client.</returns>
     public async ValueTask<string> CreateAsync(CreateTableAs create)
     {
         const string Tag = "CREATE MATERIALIZED VIEW";
@@ -59,7 +63,7 @@ internal sealed class MaterializedViews(DefinitionContext context)
 
     private static ObjectName NameOf(View view) => new(0, view.Schema, view.Name);
 
-    /// <summary>The query runs as the owner, whoever asks for the refresh, and the settings that it changes are restored.</summary>
+    /// <summary>Fills the view. Its query runs as the view's owner, and any settings that it changes are restored afterwards.</summary>
     private async ValueTask<long> FillAsync(View view, bool withData)
     {
         DefinitionContext next = await context.ReloadAsync().ConfigureAwait(false);
@@ -101,7 +105,9 @@ internal sealed class MaterializedViews(DefinitionContext context)
         return count;
     }
 
-    /// <summary>Refuses what only a real table can take, and passes on the rest as statements about the table.</summary>
+    /// <summary>
+    /// Rewrites a statement on a materialized view as one on its table, and rejects the commands that only real tables allow.
+    /// </summary>
     public Statement Translate(Statement statement)
     {
         if (statement is Alter { Kind: ObjectKind.MaterializedView } named)

@@ -4,14 +4,14 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>Anything that has an owner, rights or a comment.</summary>
+/// <summary>A database object that can have an owner, privileges or a comment.</summary>
 internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, string Name)
 {
     public RelationEntry? Relation { get; private init; }
 
     public SchemaObject? Definition { get; private init; }
 
-    /// <summary>The relation of <c>pg_catalog</c> that lists it.</summary>
+    /// <summary>The name of the <c>pg_catalog</c> table that lists objects of this kind.</summary>
     public string Class => Kind switch
     {
         ObjectKind.Schema => "pg_namespace",
@@ -57,7 +57,7 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
         return new NamedObject(kind, defined.Oid, defined.Schema, defined.Name) { Definition = defined };
     }
 
-    /// <summary>Schemas and what users have put into them, without indexes.</summary>
+    /// <summary>Returns all schemas and the user-defined objects in them, except indexes.</summary>
     public static IEnumerable<NamedObject> AllOf(CatalogImage catalog) =>
     [
         .. catalog.Schemas.Select(name => Of(catalog.Objects.FindSchema(name)!)),

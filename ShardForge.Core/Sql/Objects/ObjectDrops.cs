@@ -7,11 +7,15 @@ using ShardForge.Sql.Session.Definitions;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>DROP of objects of any kind with what depends on them. Relations and their parts go by their own statements, one after the
-/// other, so that the catalog is whole after each step.</summary>
+/// <summary>
+/// Drops objects of any kind together with their dependents. Relations and their parts are dropped by separate statements in sequence, so
+/// that the catalog is consistent after each step.
+/// </summary>
 internal sealed class ObjectDrops(DefinitionContext context)
 {
-    /// <summary>Tables and views alone need no graph: <see cref="DropRunner"/> knows what depends on them.</summary>
+    /// <summary>
+    /// Whether a DROP needs the dependency graph. If only tables and views are involved, <see cref="DropRunner"/> is enough.
+    /// </summary>
     public static bool IsNeeded(Drop drop, DefinitionContext context) => !context.Evaluation.ChecksNothing
         && drop.Kind is ObjectKind.Table or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence or ObjectKind.Schema
         && (drop.Kind is ObjectKind.MaterializedView or ObjectKind.Sequence || context.Catalog.Defined.All.Any()

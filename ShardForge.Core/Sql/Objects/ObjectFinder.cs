@@ -8,15 +8,15 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>Finds the object that a statement names by kind and name.</summary>
+/// <summary>Resolves an object kind and name, as written in a statement, to a catalog object.</summary>
 internal sealed class ObjectFinder(PlanContext plan)
 {
-    /// <summary>PostgreSQL's number for the one database.</summary>
+    /// <summary>The oid of the only database, which is that of <c>postgres</c> in PostgreSQL.</summary>
     public const uint DatabaseOid = 5;
 
     public NamedObject Get(ObjectKind kind, ObjectName name) => Find(kind, name) ?? throw Missing(kind, name);
 
-    /// <exception cref="SqlException">42501: the object is somebody else's.</exception>
+    /// <exception cref="SqlException">42501: the user does not own the object.</exception>
     public NamedObject GetOwn(ObjectKind kind, ObjectName name)
     {
         NamedObject found = Get(kind, name);
@@ -24,8 +24,8 @@ internal sealed class ObjectFinder(PlanContext plan)
         return found;
     }
 
-    /// <summary>TABLE finds a relation of any kind.</summary>
-    /// <exception cref="SqlException">42809: the name means an object of another kind.</exception>
+    /// <summary>Finds an object, or returns null. The kind TABLE matches a relation of any kind.</summary>
+    /// <exception cref="SqlException">42809: the name refers to an object of another kind.</exception>
     public NamedObject? Find(ObjectKind kind, ObjectName name)
     {
         NamedObject? found = kind switch

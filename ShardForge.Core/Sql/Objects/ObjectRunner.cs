@@ -7,10 +7,12 @@ using ShardForge.Sql.Session.Definitions;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>Runs the statements about types, routines, extensions and comments, within the transaction of the statement.</summary>
+/// <summary>
+/// Runs the DDL for types, routines, extensions, materialized views, ownership and comments, inside the session's transaction.
+/// </summary>
 /// <remarks><code>
 /// ObjectFinder ─► EnumDefinitions, DomainDefinitions, CompositeDefinitions, RoutineDefinitions, CommentRunner ─► CatalogChange
-///             └─► ObjectDrops, a rename ─► StoredTexts (which definitions name the object)
+///             └─► ObjectDrops, a rename ─► StoredTexts (the stored SQL that names the object)
 /// </code></remarks>
 internal sealed class ObjectRunner(DefinitionContext context)
 {
@@ -25,7 +27,7 @@ internal sealed class ObjectRunner(DefinitionContext context)
         kind is ObjectKind.Type or ObjectKind.Domain or ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine
             or ObjectKind.Extension;
 
-    /// <returns>The tag for the client.</returns>
+    /// <returns>The command tag for the client.</returns>
     public async ValueTask<string> RunAsync(Statement statement)
     {
         string tag = await ApplyAsync(statement).ConfigureAwait(false);

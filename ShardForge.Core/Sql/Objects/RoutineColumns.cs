@@ -7,8 +7,10 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>Keeps SQL-standard routine bodies (<c>BEGIN ATOMIC</c>, <c>RETURN</c>) bound to their columns while a table or view changes.
-/// A body in quotes is read anew at each call, as in PostgreSQL.</summary>
+/// <summary>
+/// Keeps SQL-standard routine bodies (<c>BEGIN ATOMIC</c>, <c>RETURN</c>) bound to their columns while a table or view changes. A body in a
+/// string literal is resolved again at each call, as in PostgreSQL.
+/// </summary>
 internal sealed class RoutineColumns(DefinitionContext context, long relation)
 {
     private readonly uint _oid = CatalogObjects.OidOf(relation);
@@ -27,16 +29,18 @@ internal sealed class RoutineColumns(DefinitionContext context, long relation)
 
     private bool IsOwn(UsedField field) => CatalogTypes.SourceOf(field.Row.Oid) == _oid;
 
-    /// <summary>The routines that read or assign a column.</summary>
+    /// <summary>Returns the routines that read or assign a column.</summary>
     public IEnumerable<Routine> FindUsers(string column) => Users
         .Where(each => each.Body.Names.Fields.Exists(field => IsOwn(field) && field.Name == column)
             || each.Body.Relations.Where(used => used.Id == relation).SelectMany(static used => used.Columns)
                 .Any(used => used.Column.Name == column && (used.Column.IsNeeded || each.Body.Names.Assigned.Contains(used.Column))))
         .Select(static each => each.Routine);
 
-    /// <summary>Follows a rename, or with a null <paramref name="old"/> makes room for new columns.</summary>
-    /// <remarks>A column hides a parameter of its name. So when <c>t</c> gains a column <c>n</c>, <c>select n from t</c> has to become
-    /// <c>select $1 from t</c>.</remarks>
+    /// <summary>Rewrites the bodies for a renamed column, or for new columns if <paramref name="old"/> is null.</summary>
+    /// <remarks>
+    /// A column hides a parameter with the same name. So when <c>t</c> gains a column <c>n</c>, <c>select n from t</c> must become
+    /// <c>select $1 from t</c>.
+    /// </remarks>
     public void Follow(string? old, params string[] names)
     {
         foreach ((Routine routine, BoundText body) in Users)

@@ -12,7 +12,7 @@ using ShardForge.Sql.Types.Functions;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>CREATE and ALTER of functions and procedures, and CREATE EXTENSION, which brings functions.</summary>
+/// <summary>Runs CREATE and ALTER for functions and procedures, and CREATE EXTENSION, which installs functions.</summary>
 internal sealed class RoutineDefinitions(DefinitionContext context)
 {
     private const int ParametersMax = 100;
@@ -47,7 +47,7 @@ internal sealed class RoutineDefinitions(DefinitionContext context)
         context.Change.Put(routine);
         context.Change.Finish();
 
-        // The body may call the routine itself, so it is checked against the catalog that has it.
+        // The body may be recursive, so it is checked against a catalog that already has the routine.
         DefinitionContext after = await context.ReloadAsync().ConfigureAwait(false);
         if (context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is not ("off" or "false"))
             CheckBody(routine, isPolymorphic ? null : inputs, after);
@@ -173,7 +173,7 @@ internal sealed class RoutineDefinitions(DefinitionContext context)
         ? value
         : throw new SqlException(SqlState.InvalidParameterValue, $"{option.Name.ToUpperInvariant()} must be positive");
 
-    /// <summary>Whatever calls the old routine must be able to call the new one.</summary>
+    /// <summary>Checks that CREATE OR REPLACE keeps the routine compatible with its existing callers.</summary>
     private void CheckReplacement(Routine old, Routine routine)
     {
         Authorization.CheckOwner(context.Evaluation, NamedObject.Of(old));

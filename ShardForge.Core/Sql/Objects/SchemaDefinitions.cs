@@ -9,7 +9,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>ALTER SCHEMA … RENAME, and CREATE SCHEMA with what is in it.</summary>
+/// <summary>Runs ALTER SCHEMA … RENAME, and CREATE SCHEMA with embedded statements.</summary>
 internal sealed class SchemaDefinitions(DefinitionContext context)
 {
     public async ValueTask RenameAsync(string old, string name)
@@ -40,7 +40,9 @@ internal sealed class SchemaDefinitions(DefinitionContext context)
         }
     }
 
-    /// <summary>Elements may name those of an earlier kind, wherever these are written.</summary>
+    /// <summary>
+    /// Orders the embedded statements by kind, so that each may refer to objects of an earlier kind regardless of the written order.
+    /// </summary>
     private static int RankOf(Statement element) => element switch
     {
         _ when TemporaryObjects.FindName(element) is not null =>

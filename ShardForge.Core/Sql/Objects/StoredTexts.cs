@@ -12,15 +12,19 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Objects;
 
-/// <summary>All SQL that the catalog keeps: defaults, checks, index expressions, views and bodies. Dependencies are not stored beside it;
-/// binding a text tells them, so they cannot be out of date.</summary>
+/// <summary>
+/// Binds and rewrites the SQL text that the catalog stores: defaults, CHECK constraints, index expressions, views and routine bodies.
+/// Dependencies are found by binding the text instead of being stored, so they cannot be stale.
+/// </summary>
 internal sealed class StoredTexts(DefinitionContext context)
 {
     private readonly CatalogImage _catalog = context.Catalog;
     private readonly EvaluationContext _evaluation = context.Evaluation.As(Role.Administrator) with { ChecksNothing = true };
     private (string Old, string New) _renamed;
 
-    /// <summary><paramref name="type"/> is that of the value, for a default that is a bare string.</summary>
+    /// <summary>
+    /// Binds an expression. <paramref name="type"/> is the target type, which a default that is an untyped literal needs.
+    /// </summary>
     public BoundText Bind(string text, IEnumerable<Column> columns, SqlType? type = null)
     {
         PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
@@ -47,7 +51,7 @@ internal sealed class StoredTexts(DefinitionContext context)
         return Collect(view.Text, plan, () => ViewExpander.Plan(plan, view));
     }
 
-    /// <summary>See <see cref="PlanContext.GroupedByKey"/>.</summary>
+    /// <summary>Returns the tables whose primary key the view's GROUP BY relies on. See <see cref="PlanContext.GroupedByKey"/>.</summary>
     public HashSet<long> FindGroupedByKey(View view)
     {
         PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
@@ -78,10 +82,12 @@ internal sealed class StoredTexts(DefinitionContext context)
         return new BoundText(routine.Body, plan);
     }
 
-    /// <summary>Of texts that could not be bound to their end. One such text must not keep unrelated objects from being dropped.</summary>
+    /// <summary>
+    /// The errors of texts that failed to bind. They are collected, not thrown, so that a broken text cannot block unrelated DDL.
+    /// </summary>
     private List<SqlException> Faults { get; } = [];
 
-    /// <summary>How often the texts call each routine.</summary>
+    /// <summary>The number of calls to each routine in the texts, by oid.</summary>
     private Dictionary<uint, int> Calls { get; } = [];
 
     private BoundText Collect(string text, PlanContext plan, Action bind)
@@ -99,12 +105,14 @@ internal sealed class StoredTexts(DefinitionContext context)
         return new BoundText(text, plan);
     }
 
-    /// <summary>Gives objects their new names in all texts that name them. Their own texts are among those, so the objects themselves are
-    /// changed afterwards, from what the change has by then.</summary>
+    /// <summary>
+    /// Rewrites all texts that refer to renamed objects. An object's own text may be rewritten too, so the caller must then rename the
+    /// object starting from its pending definition.
+    /// </summary>
     public void Follow(params IReadOnlyList<NewName> moved) => Rewrite(
         text => text.Needs.Any(oid => NewName.Find(moved, oid) is not null) ? text.Rename(moved) : text.Text, static (_, value) => value);
 
-    /// <summary>Moves tables, views, types and routines to the new name of their schema, and all texts with them.</summary>
+    /// <summary>Moves tables, views, types and routines to their schema's new name, and rewrites all texts to match.</summary>
     public void RenameSchema(string old, string name)
     {
         _renamed = (old, name);
@@ -117,7 +125,7 @@ internal sealed class StoredTexts(DefinitionContext context)
 
     private string Move(string schema) => schema == _renamed.Old ? _renamed.New : schema;
 
-    /// <summary>Spells the constants of a type, and the names of its attributes, as its new definition does.</summary>
+    /// <summary>Rewrites the literals of a changed type, and the names of its attributes, to match its new definition.</summary>
     public void RewriteValues(UserType changed, RenameColumn? attribute = null)
     {
         UserTypes after = _catalog.Defined.Types.With(changed);
@@ -141,15 +149,17 @@ internal sealed class StoredTexts(DefinitionContext context)
         }
     }
 
-    /// <summary>Ends a change, and refuses it if it leaves a text behind that no longer makes sense.</summary>
+    /// <summary>Finishes a catalog change, and rejects it if a stored text no longer binds correctly.</summary>
     public static async ValueTask FinishAndVerifyAsync(DefinitionContext context)
     {
         context.Change.Finish();
         Verify(context, await context.ReloadAsync().ConfigureAwait(false));
     }
 
-    /// <summary>Texts name functions, not their argument types. Another function of the name must not take their calls, or the entries of
-    /// an index would no longer be those of its rows.</summary>
+    /// <summary>
+    /// Rejects a change that breaks a stored text or makes a call resolve to another overload. Texts name functions without argument types,
+    /// so a new overload could otherwise make an index disagree with its rows.
+    /// </summary>
     public static void Verify(DefinitionContext before, DefinitionContext after)
     {
         (StoredTexts old, StoredTexts now) = (BindAll(before), BindAll(after));
@@ -175,8 +185,10 @@ internal sealed class StoredTexts(DefinitionContext context)
         }
     }
 
-    /// <summary>A function in an index may name anything in its body, and nothing records that. The index must stay computable, or its
-    /// table could not be used any more.</summary>
+    /// <summary>
+    /// Checks that all index expressions still bind, because their tables would otherwise be unusable. This is needed because the
+    /// dependencies of a function's body are not tracked.
+    /// </summary>
     public static void VerifyIndexes(DefinitionContext after)
     {
         foreach (Table table in after.Catalog.Tables)

@@ -17,7 +17,7 @@ internal sealed class TokenEdits
             _indexes[Tokens[i].Position] = i;
     }
 
-    /// <summary>The last one marks the end.</summary>
+    /// <summary>The tokens of the text. The last one is the end marker.</summary>
     public List<Token> Tokens { get; }
 
     /// <summary>The index of the token at a position, or null.</summary>

@@ -5,8 +5,8 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Procedures;
 
-/// <summary>Reads the PL/pgSQL of DO: variables, conditions, loops and handlers around SQL.</summary>
-/// <remarks>SQL is not parsed here. A statement ends at its semicolon, a condition at the THEN that belongs to no CASE in it.</remarks>
+/// <summary>Parses the PL/pgSQL of a DO block: declarations, conditionals, loops and exception handlers.</summary>
+/// <remarks>Embedded SQL is kept as text. A statement ends at its semicolon, and a condition at the first THEN outside a CASE.</remarks>
 internal sealed class BlockParser(string code)
 {
     private const int DepthMax = 100;
@@ -17,7 +17,7 @@ internal sealed class BlockParser(string code)
 
     private TokenReader Tokens => _grammar.Tokens;
 
-    /// <exception cref="SqlException">42601; 0A000 for cursors.</exception>
+    /// <exception cref="SqlException">42601 for a syntax error, or 0A000 for an unsupported feature such as a cursor.</exception>
     public NestedBlock Parse()
     {
         NestedBlock block = ParseBlock(ParseLabel());
@@ -264,7 +264,7 @@ internal sealed class BlockParser(string code)
         return new NestedBlock([], Tokens.List(() => new DiagnosticsStep(ParseAssigned(), Tokens.Label())), []);
     }
 
-    /// <summary>The text up to a semicolon or one of the words, outside of brackets and CASE.</summary>
+    /// <summary>Returns the text up to a semicolon or one of the given words, ignoring those inside brackets or CASE.</summary>
     private string ReadUntil(params ReadOnlySpan<string> ends)
     {
         int start = Tokens.Current.Start;

@@ -9,8 +9,8 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Procedures;
 
-/// <summary>Runs DO: the steps of a block, one after the other, in the transaction of the session.</summary>
-/// <remarks>A step returns the EXIT, CONTINUE or RETURN that it has met and that is meant for something around it.</remarks>
+/// <summary>Interprets the PL/pgSQL of a DO block, inside the session's transaction.</summary>
+/// <remarks>Running a step returns the EXIT, CONTINUE or RETURN that an enclosing block or loop must handle, or null.</remarks>
 internal sealed class BlockRunner(SqlSession session, CancellationToken cancellationToken)
 {
     private const int DepthMax = 16;
@@ -22,10 +22,10 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
     private long _rowCount;
     private long _rounds;
 
-    /// <summary>What a statement gave. <paramref name="Shape"/> is null if it has no columns.</summary>
+    /// <summary>The result of a SQL statement. <paramref name="Shape"/> is its row type, or null if it returns no rows.</summary>
     private sealed record Outcome(SqlType? Shape, List<SqlValue[]> Rows, long Count);
 
-    /// <summary>How many DO statements this one runs in.</summary>
+    /// <summary>The number of enclosing DO statements.</summary>
     private int Depth { get; init; }
 
     public async ValueTask RunAsync(Do block)
@@ -173,7 +173,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
         return jump is { Kind: JumpKind.Exit, Target: null } ? null : jump;
     }
 
-    /// <returns>Sets the variables for a round; false: there is no such round.</returns>
+    /// <returns>A function that sets the loop variable for an iteration, and returns false when the loop is over.</returns>
     private async ValueTask<Func<long, bool>> StartAsync(CountingLoop loop)
     {
         long first = await ComputeBoundAsync(loop.First).ConfigureAwait(false);
@@ -191,7 +191,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
         };
     }
 
-    /// <summary>All rows are read first, so the loop does not see what its body writes.</summary>
+    /// <summary>Starts a FOR loop over a query. All rows are read first, so the loop does not see what its body writes.</summary>
     private async ValueTask<Func<long, bool>> StartAsync(SqlStep query, StatementMemory.Share memory)
     {
         Outcome outcome = await QueryAsync(query, memory).ConfigureAwait(false);
@@ -305,7 +305,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
             outcome.Rows.FirstOrDefault([]));
     }
 
-    /// <summary>Without <paramref name="memory"/> only the first row is kept.</summary>
+    /// <summary>Runs a SQL step. Without <paramref name="memory"/>, only the first result row is kept.</summary>
     private async ValueTask<Outcome> QueryAsync(SqlStep step, StatementMemory.Share? memory)
     {
         StackGuard.Check();

@@ -2,17 +2,19 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Procedures;
 
-/// <summary>One step of a block of PL/pgSQL. Expressions and statements in it are SQL, kept as text.</summary>
+/// <summary>One statement of a PL/pgSQL block. The SQL expressions and statements in it are kept as text.</summary>
 internal abstract record BlockStep
 {
-    /// <summary>Of a block or a loop, for EXIT and CONTINUE.</summary>
+    /// <summary>The label of a block or loop, which EXIT and CONTINUE can name.</summary>
     public string? Label { get; init; }
 }
 
-/// <summary>A statement of SQL. With <paramref name="IsDynamic"/>, the text is an expression whose value is the statement.</summary>
+/// <summary>
+/// An embedded SQL statement. With <paramref name="IsDynamic"/> (EXECUTE), the text is an expression that yields the statement.
+/// </summary>
 internal sealed record SqlStep(string Text, bool IsDynamic = false) : BlockStep
 {
-    /// <summary>Where the first row goes. Each target is a variable, or a part of one.</summary>
+    /// <summary>The INTO targets that receive the first row. Each is a variable, or a field or element of one.</summary>
     public IReadOnlyList<Expression> Into { get; init; } = [];
 
     public bool IsStrict { get; init; }
@@ -24,7 +26,10 @@ internal sealed record SqlStep(string Text, bool IsDynamic = false) : BlockStep
 
 internal sealed record AssignStep(Expression Target, string Value) : BlockStep;
 
-/// <summary>The first branch whose condition holds. <paramref name="Else"/> is null for a CASE without one, which then fails.</summary>
+/// <summary>
+/// IF or CASE, which runs the first branch whose condition is true. <paramref name="Else"/> is null for a CASE without ELSE, which fails if
+/// no branch matches.
+/// </summary>
 internal sealed record IfStep(IReadOnlyList<(string Condition, IReadOnlyList<BlockStep> Steps)> Branches, IReadOnlyList<BlockStep>? Else)
     : BlockStep;
 
@@ -47,20 +52,22 @@ internal enum JumpKind
 
 internal sealed record JumpStep(JumpKind Kind, string? Target) : BlockStep;
 
-/// <summary><paramref name="Arguments"/> has an expression for each <c>%</c> in the message, <paramref name="Options"/> those of
-/// USING.</summary>
+/// <summary>
+/// RAISE. <paramref name="Arguments"/> has an expression for each <c>%</c> in the message, and <paramref name="Options"/> has those of the
+/// USING clause.
+/// </summary>
 internal sealed record RaiseStep(string Level, string? Message, IReadOnlyList<string> Arguments, IReadOnlyDictionary<string,
     string> Options) : BlockStep;
 
 /// <summary>One item of GET DIAGNOSTICS.</summary>
 internal sealed record DiagnosticsStep(Expression Target, string Item) : BlockStep;
 
-/// <summary><paramref name="Type"/> is null for a variable that takes the type of its value.</summary>
+/// <summary>A variable declaration. <paramref name="Type"/> is null for a variable that takes the type of its value.</summary>
 internal sealed record Declaration(string Name, TypeReference? Type, string? Value, bool IsConstant = false, bool IsNotNull = false);
 
-/// <summary>BEGIN … END. With handlers, an error takes back what the steps have written, and the handler for it goes on.</summary>
+/// <summary>BEGIN … END. If it has exception handlers, an error rolls back the block's changes and runs the matching handler.</summary>
 internal sealed record NestedBlock(IReadOnlyList<Declaration> Variables, IReadOnlyList<BlockStep> Steps,
     IReadOnlyList<ErrorHandler> Handlers) : BlockStep;
 
-/// <summary><paramref name="States"/> are SQLSTATEs; empty: any error.</summary>
+/// <summary>An exception handler for the SQLSTATEs in <paramref name="States"/>. An empty list means WHEN OTHERS.</summary>
 internal sealed record ErrorHandler(IReadOnlyList<string> States, IReadOnlyList<BlockStep> Steps);

@@ -12,13 +12,13 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Procedures;
 
-/// <summary>The variables of a running block, and the SQL that sees them. Each statement gets all of them as its parameters.</summary>
+/// <summary>The variables of a running PL/pgSQL block. Every embedded statement receives all of them as parameters.</summary>
 internal sealed class BlockVariables(SqlSession session, CancellationToken cancellationToken)
 {
     private readonly List<(Declaration Declaration, int Modifier)> _declared = [];
     private readonly List<StatementParameter> _values = [];
 
-    // What was bound for the present variables, their types and the catalog. An expression that needs the store is null.
+    // Caches that are valid for the current variables, types and catalog. An expression that needs a full statement is null.
     private readonly Dictionary<string, BoundExpression?> _expressions = [];
     private readonly Dictionary<string, PreparedText> _statements = [];
     private EvaluationContext? _context;
@@ -27,7 +27,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
 
     public StatementParameter[] Values => [.. _values];
 
-    /// <summary>After a statement that may have changed definitions or settings, and after a rollback.</summary>
+    /// <summary>Reloads the catalog and settings. Called after a statement that may have changed them, and after a rollback.</summary>
     public async ValueTask ReloadAsync()
     {
         TransactionStore store = await session.Transaction.GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
@@ -61,7 +61,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
         return (type, reference.IsOfColumn ? plan.Types.GetColumn(reference.Name).Modifier : TypeModifier.Encode(type, reference));
     }
 
-    /// <summary>Ends the variables that were declared since there were so many.</summary>
+    /// <summary>Leaves a scope by removing all variables except the first <paramref name="count"/>.</summary>
     public void Leave(int count)
     {
         if (count < Count)
@@ -90,7 +90,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
         _values[index] = new StatementParameter(type, Convert(value, type, modifier));
     }
 
-    /// <summary>What has no cast for assignments goes by its text.</summary>
+    /// <summary>Converts a value for assignment. Without an assignment cast, it is converted through its text form.</summary>
     public SqlValue Convert(StatementParameter value, SqlType type, int modifier = TypeModifier.None)
     {
         if (value.Type == type && modifier < 0 && !type.IsUserDefined)
@@ -117,13 +117,13 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
             BoundExpression whole = new PartAssignment(plan, scope)
                 .Bind(target, plan.Expressions.Bind(name, scope), new ConstantValue(value.Type, value.Value));
             value = scope.Subqueries.Count == 0 ? new StatementParameter(whole.Type, Evaluate(whole))
-                : throw SqlException.NotSupported("An inner query in the target of an assignment");
+                : throw SqlException.NotSupported("A subquery in the target of an assignment");
         }
 
         Store(index, value);
     }
 
-    /// <summary>A single target that is a row takes all columns; other targets take one each.</summary>
+    /// <summary>Assigns a result row. A single target of a row type takes all columns, and otherwise each target takes one.</summary>
     public void Assign(IReadOnlyList<Expression> targets, SqlType shape, SqlValue[] row)
     {
         if (targets is [ColumnReference only] && IndexOf(only.Name) is var index && _values[index].Type.IsRow)
@@ -140,7 +140,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
         StatementParameter ColumnAt(int i) => i < row.Length ? new(shape.Fields![i].Type, row[i]) : new(SqlTypes.Unknown, SqlValue.Null);
     }
 
-    /// <summary>Computes an expression without a statement; null: it needs one.</summary>
+    /// <summary>Evaluates a simple expression directly, or returns null if it must run as a SELECT.</summary>
     public StatementParameter? TryCompute(string text)
     {
         if (!_expressions.TryGetValue(text, out BoundExpression? bound))
@@ -159,7 +159,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
         }
         catch (SqlException)
         {
-            // It may make sense behind SELECT, as "count(*) from t" does. If not, that statement says why.
+            // The text may be valid after SELECT, as "count(*) from t" is. If not, that statement reports the error.
             return null;
         }
     }

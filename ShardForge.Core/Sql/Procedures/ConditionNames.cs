@@ -3,7 +3,7 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Procedures;
 
-/// <summary>The names that PL/pgSQL has for the SQLSTATEs which can come up here.</summary>
+/// <summary>PL/pgSQL's condition names for the SQLSTATEs that can occur here.</summary>
 internal static class ConditionNames
 {
     private static readonly Dictionary<string, string> s_states = """
@@ -23,7 +23,7 @@ internal static class ConditionNames
         """.Split([' ', '\r', '\n'], StringSplitOptions.RemoveEmptyEntries).Chunk(2)
         .ToDictionary(static pair => pair[1], static pair => pair[0]);
 
-    /// <summary>An SQLSTATE stands for itself.</summary>
+    /// <summary>Returns the SQLSTATE for a condition name. A SQLSTATE is returned unchanged.</summary>
     public static string StateOf(string name) =>
         name.Length == 5 && name.All(static c => char.IsAsciiDigit(c) || char.IsAsciiLetterUpper(c)) ? name
         : s_states.GetValueOrDefault(name)
@@ -31,7 +31,10 @@ internal static class ConditionNames
 
     public static SqlException Error(string name, string message) => new(StateOf(name), message);
 
-    /// <summary>A state that ends in 000 stands for its class. OTHERS stops neither a cancellation nor a failed assertion.</summary>
+    /// <summary>
+    /// Whether a handler matches an error. A code that ends in 000 matches its whole class, and OTHERS matches everything except a
+    /// cancellation and a failed assertion.
+    /// </summary>
     public static bool Catches(this ErrorHandler handler, SqlException error) => handler.States.Count == 0
         ? error.SqlState != RuntimeState.Cancelled && error.SqlState != StateOf("assert_failure")
         : handler.States.Contains(error.SqlState) || handler.States.Contains(error.SqlState[..2] + "000");

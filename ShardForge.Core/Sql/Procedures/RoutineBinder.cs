@@ -14,13 +14,15 @@ namespace ShardForge.Sql.Procedures;
 /// <summary>A bound call. If the routine returns a set, <paramref name="Value"/> is an array of all its rows.</summary>
 internal sealed record BoundRoutine(BoundExpression Value, RoutineInstance? Instance = null);
 
-/// <summary>Binds calls of functions and procedures that users have defined.</summary>
-/// <remarks>A body that is one expression is computed in place, like a built-in function. Any other body may wait for the store, so it runs
-/// as inner queries do: in a step of the plan before the expression that needs its value.</remarks>
+/// <summary>Binds calls of user-defined functions and procedures.</summary>
+/// <remarks>
+/// A body that is a single expression is inlined, and evaluated like a built-in function. Any other body may wait for the store, so it runs
+/// like a subquery: in a plan step before the expression that needs its value.
+/// </remarks>
 internal sealed class RoutineBinder(PlanContext plan)
 {
-    /// <returns>Null: the call is one of a built-in function, and is yet to be bound.</returns>
-    /// <remarks><paramref name="columns"/> is the shape that the call gives to a function which returns <c>record</c>.</remarks>
+    /// <returns>The bound call, or null if it resolves to a built-in function that the caller must bind.</returns>
+    /// <remarks><paramref name="columns"/> is the column definition list for a function that returns <c>record</c>.</remarks>
     public BoundRoutine? TryBind(FunctionCall call, Scope scope, SqlType? columns = null)
     {
         IReadOnlyList<Routine> routines = plan.FindRoutines(call.Name);
@@ -69,7 +71,7 @@ internal sealed class RoutineBinder(PlanContext plan)
             : ExtensionFunctions.All[routine.Extension!].Functions.First(each =>
                 each.Name == routine.Name && each.Arguments.SequenceEqual(instance.Inputs)).Bind(instance.Inputs);
 
-        // VOLATILE is the default, and most such bodies are not.
+        // VOLATILE is only the default, so an inlined body without volatile parts is treated as STABLE.
         bool isStable = routine.Volatility == Volatility.Volatile && value is not null && !VolatilityCheck.IsVolatile(value);
         SqlFunction function = new()
         {
@@ -92,7 +94,7 @@ internal sealed class RoutineBinder(PlanContext plan)
 
     private BoundExpression? GetExpression(RoutineInstance instance)
     {
-        // The entry is null while the body is bound, so a function that calls itself runs as a step.
+        // The entry is null while the body is being bound, so a recursive call is not inlined.
         string key = RoutinePlan.KeyOf(instance, plan.Evaluation);
         if (!plan.FunctionBodies.TryAdd(key, null))
             return plan.FunctionBodies[key];
@@ -116,7 +118,7 @@ internal sealed class RoutineBinder(PlanContext plan)
         }
         catch (SqlException)
         {
-            // The body has an aggregate, for one. If it is wrong, the step says so when it is called.
+            // The body cannot be inlined, for example because it has an aggregate. If it is invalid, the call reports the error.
             return null;
         }
     }

@@ -10,17 +10,19 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Procedures;
 
-/// <summary>What the routines that are running have in common.</summary>
+/// <summary>The state of the routine call stack: its depth, and whether all routines on it are allowed to write.</summary>
 internal sealed record CallFrame(int Depth, bool MayWrite);
 
-/// <summary>One row with the result of a routine, whose statements run in the transaction of the caller.</summary>
-/// <remarks>A stable routine reads the caller's snapshot. Each statement of a volatile one sees all that the transaction has written, and
-/// at READ COMMITTED it takes a new snapshot.</remarks>
+/// <summary>Calls a routine and produces one row with its result. The routine's statements run in the caller's transaction.</summary>
+/// <remarks>
+/// A stable routine reads the caller's snapshot. Each statement of a volatile routine sees all writes of the transaction, and takes a new
+/// snapshot at READ COMMITTED.
+/// </remarks>
 internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<BoundExpression> arguments, int slot) : PlanNode
 {
     private const int DepthMax = 1_000;
 
-    // Every so many levels the calls go on with an empty stack.
+    // After this many nested calls, execution yields and continues on an empty stack.
     private const int LevelsPerStack = 8;
 
     public IReadOnlyList<BoundExpression> Arguments => arguments;
@@ -54,7 +56,7 @@ internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<Bo
         }
         catch (SqlException error)
         {
-            // A new exception: the position is not one of the client's text, and a stack trace would grow with each level.
+            // Throw a new exception, because the position does not refer to the client's text and the stack trace would grow at each level.
             throw error.Within($"SQL function \"{instance.Routine.Name}\"");
         }
     }
@@ -108,7 +110,7 @@ internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<Bo
             }
             catch (StatementOutdatedException)
             {
-                // The lock is held now.
+                // The lock is held now, so retry with the new catalog.
             }
         }
     }

@@ -10,15 +10,17 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Procedures;
 
-/// <summary>The planned body of a routine. <paramref name="Result"/> makes a value of a row of the last statement; null: there is
-/// none.</summary>
+/// <summary>
+/// The planned body of a routine. <paramref name="Result"/> computes the return value from a row of the last statement, and is null for
+/// <c>void</c>.
+/// </summary>
 internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, BoundExpression? Result)
 {
     private const int PlansMax = 1_024;
 
     private static readonly ConditionalWeakTable<CatalogImage, ConcurrentDictionary<string, RoutinePlan>> s_plans = [];
 
-    /// <summary>The user and the search path under which the body is planned and run.</summary>
+    /// <summary>Returns the context for the body, with the routine's SECURITY DEFINER user and search path applied.</summary>
     public static EvaluationContext Enter(Routine routine, EvaluationContext context)
     {
         if (routine.IsSecurityDefiner && context.Server?.Catalog.Security is { } security)
@@ -26,7 +28,7 @@ internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, Boun
         return routine.SearchPath is { } path ? context.WithPath(path) : context;
     }
 
-    /// <summary>Equal for calls that can share a plan.</summary>
+    /// <summary>Returns the cache key, which is equal for calls that can share a plan.</summary>
     public static string KeyOf(RoutineInstance instance, EvaluationContext context) => string.Join('\0',
         [instance.Routine.Id, context.Server?.User.Oid, context.TimeZone.Name, context.DateOrder, context.IntervalStyle,
             context.DisabledFastPaths, context.TemporarySchema, .. instance.Inputs.Append(instance.Result).Select(ShapeOf),
@@ -60,7 +62,7 @@ internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, Boun
         parsed.Statement is Query or Insert or Update or Delete or Merge ? parsed.Statement
         : throw SqlException.NotSupported("A statement that neither reads nor changes rows, in a function or procedure,"))];
 
-    /// <exception cref="SqlException">42P13: the last statement does not give what the routine is declared to return.</exception>
+    /// <exception cref="SqlException">42P13: the last statement's result does not match the declared return type.</exception>
     public static RoutinePlan Create(RoutineInstance instance, CatalogImage catalog, EvaluationContext context)
     {
         StatementPlan[] statements = Array.ConvertAll(Parse(instance.Routine),

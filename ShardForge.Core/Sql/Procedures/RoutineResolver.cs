@@ -8,11 +8,14 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.Procedures;
 
-/// <summary>A routine with the types that one call gives it. <paramref name="Result"/> is the type of one row, if it returns a
-/// set.</summary>
+/// <summary>
+/// A routine with its types resolved for one call. For a set-returning routine, <paramref name="Result"/> is the type of one row.
+/// </summary>
 internal sealed record RoutineInstance(Routine Routine, IReadOnlyList<SqlType> Inputs, SqlType Result)
 {
-    /// <summary><paramref name="actual"/> has the types of the input arguments, which stand in for <c>anyelement</c> and its kin.</summary>
+    /// <summary>
+    /// Resolves polymorphic types such as <c>anyelement</c> from the <paramref name="actual"/> types of the input arguments.
+    /// </summary>
     public static RoutineInstance Create(Routine routine, CatalogImage catalog, IReadOnlyList<SqlType> actual)
     {
         SqlType[] declared = [.. routine.InputTypes.Select(catalog.Types.Get)];
@@ -28,15 +31,16 @@ internal sealed record RoutineInstance(Routine Routine, IReadOnlyList<SqlType> I
     }
 }
 
-/// <summary>Chooses among the routines and built-in functions of one name, and puts a call's arguments into the order of the
-/// parameters.</summary>
+/// <summary>Resolves an overloaded call among routines and built-in functions, and arranges its arguments in parameter order.</summary>
 internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, BoundExpression[] arguments)
 {
-    /// <summary><paramref name="Places"/> has the parameter of each argument. <paramref name="IsSpread"/>: the last ones make up an
-    /// array.</summary>
+    /// <summary>
+    /// A routine that could take the call. <paramref name="Places"/> maps each argument to its parameter, and <paramref name="IsSpread"/>
+    /// is true if the last arguments form a VARIADIC array.
+    /// </summary>
     private sealed record Candidate(Routine Routine, SqlFunction Signature, int[] Places, bool IsSpread);
 
-    /// <returns>Null: the call means <paramref name="resolved"/>, which is built in.</returns>
+    /// <returns>The routine and its inputs, or null if the call resolves to the built-in function <paramref name="resolved"/>.</returns>
     public (RoutineInstance Instance, BoundExpression[] Inputs)? Resolve(IReadOnlyList<Routine> routines, Scope scope,
         out ResolvedFunction resolved)
     {
@@ -46,7 +50,7 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
             : [.. routines.GroupBy(static routine => routine.Schema)
                 .SelectMany(schema => schema.Select(Arrange).OfType<Candidate>().OrderBy(static each => each.IsSpread))];
 
-        // Of equal signatures the first in the search path hides the others.
+        // Among equal signatures, the first on the search path hides the others.
         List<SqlFunction> visible = [.. builtIn];
         foreach (Candidate candidate in candidates)
         {
@@ -67,7 +71,7 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         return (instance, [.. inputs.Select((input, i) => plan.Types.Assign(input, instance.Inputs[i], TypeModifier.None, call.Position))]);
     }
 
-    /// <summary>A call of a procedure has arguments for the output parameters too.</summary>
+    /// <summary>Returns the parameters that a call supplies. For a procedure these include the output parameters.</summary>
     private static RoutineParameter[] GivenBy(Routine routine) =>
         [.. routine.Parameters.Where(each => each.IsInput || routine.IsProcedure)];
 

@@ -6,7 +6,9 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Procedures;
 
-/// <summary>The result of a routine, which an earlier step has put into the row. Its arguments show which columns it depends on.</summary>
+/// <summary>
+/// The result of a routine call, which an earlier plan step has stored in the row. The arguments are kept to show which columns it uses.
+/// </summary>
 internal sealed class RoutineValue(Routine routine, IReadOnlyList<BoundExpression> arguments, SlotValue result)
     : BoundExpression(result.DeclaredType)
 {
@@ -18,7 +20,7 @@ internal sealed class RoutineValue(Routine routine, IReadOnlyList<BoundExpressio
 
     public override SqlValue Evaluate(SqlValue[] row, StatementRun run) => row[result.Slot];
 
-    /// <summary>Equal calls match although each has a place of its own.</summary>
+    /// <summary>Equal calls match, even though each has its own result slot.</summary>
     public override bool Matches(BoundExpression other) =>
         other is RoutineValue call && call.Routine.Id == Routine.Id
             && StackGuard.Descend(Arguments).Zip(call.Arguments).All(static pair => pair.First.Matches(pair.Second));

@@ -4,10 +4,14 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>What one role has given to another. <paramref name="Grantable"/> is what the grantee may pass on.</summary>
+/// <summary>
+/// An ACL entry: the privileges that one role has granted to another. <paramref name="Grantable"/> are those with the grant option.
+/// </summary>
 internal sealed record PrivilegeGrant(uint Grantee, uint Grantor, Privileges Privileges, Privileges Grantable = Privileges.None);
 
-/// <summary>The rights on one object, as a list of grants. An object without a list has that of <see cref="DefaultOf"/>.</summary>
+/// <summary>
+/// Operations on an object's access control list (ACL). An object without a stored list has the one from <see cref="DefaultOf"/>.
+/// </summary>
 internal static class AccessList
 {
     public static Privileges AllOf(ObjectKind kind) => kind switch
@@ -21,7 +25,7 @@ internal static class AccessList
         _ => Privileges.OfTable,
     };
 
-    /// <summary>What everybody may do until it is revoked.</summary>
+    /// <summary>Returns the privileges that PUBLIC has on an object by default.</summary>
     public static Privileges OfPublic(NamedObject item) => item.Kind switch
     {
         ObjectKind.Database => Privileges.Connect | Privileges.Temporary,
@@ -31,7 +35,7 @@ internal static class AccessList
         _ => Privileges.None,
     };
 
-    /// <summary>System relations that show passwords, or values of rows.</summary>
+    /// <summary>Whether a system relation exposes passwords or row values, and so is not readable by PUBLIC.</summary>
     public static bool IsSecret(string relation) => relation is "pg_authid" or "pg_shadow" or "pg_statistic" or "pg_statistic_ext_data";
 
     public static List<PrivilegeGrant> DefaultOf(NamedObject item, uint owner)
@@ -42,14 +46,14 @@ internal static class AccessList
         return grants;
     }
 
-    /// <summary>Leaves one entry for each grantee and grantor, and none that grants nothing.</summary>
+    /// <summary>Merges the entries with the same grantee and grantor, and drops the empty ones.</summary>
     public static List<PrivilegeGrant> Merge(IEnumerable<PrivilegeGrant> grants) => [.. grants
         .GroupBy(static grant => (grant.Grantee, grant.Grantor))
         .Select(static same => same.Aggregate(static (one, other) =>
             one with { Privileges = one.Privileges | other.Privileges, Grantable = one.Grantable | other.Grantable }))
         .Where(static grant => grant.Privileges != Privileges.None)];
 
-    /// <summary>Takes away what was granted by roles whose grant option no longer leads back to the owner.</summary>
+    /// <summary>Removes the privileges granted by roles whose grant option no longer traces back to the owner.</summary>
     public static List<PrivilegeGrant> WithoutAbandoned(IReadOnlyList<PrivilegeGrant> grants, uint owner,
         IReadOnlyList<PrivilegeGrant> ofWhole)
     {
@@ -72,7 +76,7 @@ internal static class AccessList
         }));
     }
 
-    /// <summary>As the catalog shows it: <c>app=rw/shardforge</c>, with no name for everybody.</summary>
+    /// <summary>Formats an ACL as the catalog shows it, for example <c>app=rw/shardforge</c>. PUBLIC has an empty name.</summary>
     public static IReadOnlyList<string>? Write(IReadOnlyList<PrivilegeGrant>? grants, SecurityImage security)
     {
         return grants?.Select(grant =>

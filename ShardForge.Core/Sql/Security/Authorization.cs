@@ -10,25 +10,28 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>Refuses what the user may not do. Plans are kept for each role and catalog apart, so rights are checked once for a
-/// plan.</summary>
-/// <remarks>All methods throw 42501. Statements that change definitions: <see cref="DefinitionRights"/>.</remarks>
+/// <summary>Privilege checks. Plans are cached per role and catalog version, so the checks run once per plan.</summary>
+/// <remarks>A failed check throws 42501. The checks for DDL are in <see cref="DefinitionRights"/>.</remarks>
 internal static class Authorization
 {
     private static readonly Privileges[] s_ofRows = [Privileges.Select, Privileges.Insert, Privileges.Update, Privileges.Delete];
 
-    /// <returns>Null: everything is allowed.</returns>
+    /// <returns>The role to check, or null if no checks apply, as for a superuser.</returns>
     private static Role? UserOf(EvaluationContext evaluation) =>
         evaluation is { ChecksNothing: false, Server.User: { IsSuperuser: false } user } ? user : null;
 
-    /// <summary>What a view reads is checked against its owner, also when a superuser reads the view.</summary>
+    /// <summary>
+    /// Returns the role to check for a relation access, or null. Inside a view that is the view's owner, even if a superuser queries it.
+    /// </summary>
     private static Role? ReaderOf(PlanContext plan) => plan.Evaluation.OnlyDescribes ? null
         : plan.View is not { } view || view.Has("security_invoker") ? UserOf(plan.Evaluation)
         : !plan.Evaluation.ChecksNothing && plan.Catalog.Security.GetOwner(CatalogObjects.OidOf(view.Id)) is { IsSuperuser: false } owner
             ? owner : null;
 
-    /// <summary>Preparing a statement takes only USAGE on its schemas. The other privileges count when it is executed.</summary>
-    /// <remarks>The first attempt checks them all, because its plan is then good for the execution too.</remarks>
+    /// <summary>
+    /// Plans a statement for PREPARE or Describe, which need only USAGE on its schemas. Other privileges are checked at execution.
+    /// </summary>
+    /// <remarks>The first attempt checks all privileges, so that its plan can be reused for the execution.</remarks>
     public static StatementPlan PlanToDescribe(EvaluationContext evaluation, Func<EvaluationContext, StatementPlan> plan)
     {
         try
@@ -41,8 +44,9 @@ internal static class Authorization
         }
     }
 
-    /// <summary>A right on one column is enough to get here. Each column that the statement reads or writes is then checked by
-    /// itself.</summary>
+    /// <summary>
+    /// Checks access to a relation. A privilege on any column passes here, and each column that is used is then checked separately.
+    /// </summary>
     public static void Check(PlanContext plan, UsedRelation used, Privileges wanted)
     {
         CheckNotForeign(plan.Evaluation, used.Schema);
@@ -53,7 +57,7 @@ internal static class Authorization
         NamedObject relation = NamedObject.Of(plan.Catalog.Objects.GetRelation(used.Id));
         SecurityImage security = plan.Catalog.Security;
 
-        // A change needs SELECT only for the columns that it reads.
+        // DML needs SELECT only on the columns that it reads.
         if (wanted != Privileges.Select)
             wanted &= ~Privileges.Select;
         if (s_ofRows.Any(one => wanted.HasFlag(one) && !security.MayAnyColumn(user, relation, one)))
@@ -62,7 +66,7 @@ internal static class Authorization
             column.Denial = security.May(user, relation, Privileges.Select, id) ? null : $"permission denied for {relation}";
     }
 
-    /// <summary>Of a column that a statement gives a value, or that ON CONFLICT compares.</summary>
+    /// <summary>Checks a privilege on a column that a statement assigns, or that ON CONFLICT compares.</summary>
     public static void CheckColumn(PlanContext plan, long relation, int column, Privileges wanted)
     {
         if (ReaderOf(plan) is { } user && NamedObject.Of(plan.Catalog.Objects.GetRelation(relation)) is var item
@@ -70,7 +74,7 @@ internal static class Authorization
             throw Denied(item);
     }
 
-    /// <summary>Of a system relation, and of a table whose rows are locked.</summary>
+    /// <summary>Checks a privilege on a system relation, or on a table whose rows are locked.</summary>
     public static void Check(PlanContext plan, uint oid, Privileges wanted)
     {
         if (ReaderOf(plan) is { } user && plan.Catalog.Objects.TryGetRelation(oid, out RelationEntry? relation)
@@ -78,7 +82,9 @@ internal static class Authorization
             throw Denied(NamedObject.Of(relation));
     }
 
-    /// <summary>A function is checked against the user even in a view. Its schema counts only where the user names it.</summary>
+    /// <summary>
+    /// Checks EXECUTE, against the current user even inside a view. Schema USAGE is checked only if the user's own text names the routine.
+    /// </summary>
     public static void Check(PlanContext plan, Routine routine, bool isStored)
     {
         if (!isStored && plan.View is null)
@@ -86,7 +92,7 @@ internal static class Authorization
         Check(plan.Evaluation, NamedObject.Of(routine), Privileges.Execute);
     }
 
-    /// <summary>Any one of the privileges will do.</summary>
+    /// <summary>Checks that the user has at least one of the privileges.</summary>
     public static void Check(EvaluationContext evaluation, NamedObject item, Privileges anyOf)
     {
         if (!May(evaluation, item, anyOf) && !(evaluation.OnlyDescribes && item.Kind != ObjectKind.Schema))
@@ -96,7 +102,7 @@ internal static class Authorization
     public static bool May(EvaluationContext evaluation, NamedObject item, Privileges anyOf) =>
         UserOf(evaluation) is not { } user || evaluation.Server!.Catalog.Security.May(user, item, anyOf);
 
-    /// <summary>Of a table or sequence by its id.</summary>
+    /// <summary>Checks that the user has at least one of the privileges on the table or sequence with this id.</summary>
     public static void Check(EvaluationContext evaluation, long relation, Privileges anyOf)
     {
         if (UserOf(evaluation) is not null
@@ -122,7 +128,7 @@ internal static class Authorization
             throw new SqlException(SqlState.FeatureNotSupported, "cannot access temporary tables of other sessions");
     }
 
-    /// <summary>The owner of a schema may drop whatever is in it.</summary>
+    /// <summary>Checks that the user owns the object. For a DROP, owning its schema is enough.</summary>
     public static void CheckOwner(EvaluationContext evaluation, NamedObject item, bool isDrop = false)
     {
         CheckSchema(evaluation, item.Schema ?? "", Privileges.Usage);
@@ -137,7 +143,7 @@ internal static class Authorization
             throw SecurityRunner.Denied($"must be owner of {item}");
     }
 
-    /// <summary>Only a role that the user could act as can be given something to own.</summary>
+    /// <summary>Checks that the user can SET ROLE to a role, which is required to make that role an owner.</summary>
     public static void CheckCanSetRole(ServerView server, Role role)
     {
         if (!server.Catalog.Security.CanSetRole(server.User, role))
@@ -150,16 +156,18 @@ internal static class Authorization
             throw SecurityRunner.Denied($"permission denied to {action}", $"This takes the privileges of role \"{role.Name}\".");
     }
 
-    /// <summary>Whoever computes entries of the indexes needs EXECUTE on the functions in their expressions and predicates.</summary>
-    /// <returns>The error, or null if the user may.</returns>
+    /// <summary>
+    /// Checks EXECUTE on the functions in index expressions and predicates, which any role that computes index entries needs.
+    /// </summary>
+    /// <returns>The error, or null if the user has the privileges.</returns>
     public static SqlException? FindIndexDenial(EvaluationContext evaluation, Table table, IEnumerable<TableIndex> indexes) =>
         UserOf(evaluation) is null || evaluation.OnlyDescribes ? null
         : indexes.Select(table.Storage.LayoutOf).SelectMany(static layout => layout.Expressions.Append(layout.Condition))
             .SelectMany(static expression => expression?.Routines ?? []).Select(NamedObject.Of)
             .Where(routine => !May(evaluation, routine, Privileges.Execute)).Select(Denied).FirstOrDefault();
 
-    /// <summary>A foreign key looks for rows as the owner of their table, who must be able to read and lock them.</summary>
-    /// <returns>What the owner lacks a privilege on, or null.</returns>
+    /// <summary>Checks that a table's owner can read and lock its rows, because foreign key checks run as that owner.</summary>
+    /// <returns>The object on which the owner lacks a privilege, or null.</returns>
     public static NamedObject? FindKeyDenial(CatalogImage catalog, Table table, IEnumerable<int> columns)
     {
         SecurityImage security = catalog.Security;
@@ -173,7 +181,7 @@ internal static class Authorization
             && security.MayAnyColumn(owner, relation, Privileges.Update) ? null : relation;
     }
 
-    /// <summary>A stored expression is bound later without a look at its schemas, so they are checked when it is written.</summary>
+    /// <summary>Checks USAGE on the schemas in an expression that is being stored, because later binding does not check them.</summary>
     public static void CheckSchemasIn(EvaluationContext evaluation, string expression)
     {
         List<Token> tokens = UserOf(evaluation) is null ? [] : Lexer.Read(expression, null, out _);
@@ -184,7 +192,7 @@ internal static class Authorization
         }
     }
 
-    /// <summary>The detail of a violated constraint shows values of a row. It is left out unless the user may read those columns.</summary>
+    /// <summary>Removes the DETAIL of a constraint violation, which shows row values, unless the user may read those columns.</summary>
     public static SqlException Redact(SqlException error, EvaluationContext evaluation)
     {
         if (error is not { SqlState: ['2', '3', ..], Detail: not null, SchemaName: { } schema, TableName: { } name }

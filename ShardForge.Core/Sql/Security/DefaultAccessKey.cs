@@ -2,7 +2,9 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>Which new objects an entry of ALTER DEFAULT PRIVILEGES is for. <paramref name="Schema"/> is 0 for all schemas.</summary>
+/// <summary>
+/// Identifies the future objects that an ALTER DEFAULT PRIVILEGES entry applies to. <paramref name="Schema"/> is 0 for all schemas.
+/// </summary>
 internal sealed record DefaultAccessKey(uint Owner, uint Schema, ObjectKind Kind)
 {
     private const string Letters = "rSfTn";

@@ -7,12 +7,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>The rights that a change of relations or schemas needs. The right to create is checked where the schema is chosen.</summary>
+/// <summary>
+/// Checks the privileges and ownership that DDL on relations and schemas needs. CREATE on a schema is checked when it is resolved.
+/// </summary>
 internal sealed class DefinitionRights(DefinitionContext context)
 {
     private readonly EvaluationContext _evaluation = context.Evaluation;
 
-    /// <exception cref="SqlException">42501.</exception>
+    /// <exception cref="SqlException">42501: the user lacks a privilege or is not the owner.</exception>
     public void Check(Statement statement)
     {
         if (_evaluation.ChecksNothing || SecurityRunner.CanRun(statement)
@@ -62,7 +64,7 @@ internal sealed class DefinitionRights(DefinitionContext context)
         }
     }
 
-    /// <summary>What does not exist is reported by the statement itself.</summary>
+    /// <summary>Finds a relation and checks USAGE on its schema. A missing relation is reported later, by the statement itself.</summary>
     private NamedObject? Find(ObjectName name)
     {
         NamedObject? found = context.Finder.Find(ObjectKind.Table, name);
@@ -70,7 +72,9 @@ internal sealed class DefinitionRights(DefinitionContext context)
         return found;
     }
 
-    /// <summary>An object of another kind that comes first in the search path must not answer for the one that is changed.</summary>
+    /// <summary>
+    /// Checks ownership. An object of another kind that is earlier on the search path must not pass the check for the real target.
+    /// </summary>
     private void CheckOwner(ObjectKind kind, ObjectName name, bool isDrop = false)
     {
         if (context.Finder.Find(kind, name) is not { } found)

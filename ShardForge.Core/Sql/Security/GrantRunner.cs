@@ -8,7 +8,7 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>GRANT and REVOKE of privileges, and ALTER DEFAULT PRIVILEGES.</summary>
+/// <summary>Runs GRANT and REVOKE for privileges on objects, and ALTER DEFAULT PRIVILEGES.</summary>
 internal sealed class GrantRunner(DefinitionContext context)
 {
     private readonly SecurityImage _security = context.Catalog.Security;
@@ -30,7 +30,7 @@ internal sealed class GrantRunner(DefinitionContext context)
                 grant.Columns.ToLookup(each => target.Relation!.GetColumn(each.Column).Id, static each => each.Privilege);
             foreach (ColumnEntry column in target.Relation?.Columns ?? [])
             {
-                // What is revoked on a table is revoked on its columns as well.
+                // Revoking a privilege on a table also revokes it on the table's columns.
                 IReadOnlyList<PrivilegeGrant>? old = _security.GrantsOn(target.Oid, column.Id);
                 Privileges wanted = (named.Contains(column.Id) ? Parse([.. named[column.Id]], ObjectKind.Column) : Privileges.None)
                     | (grant.IsRevoke && old is not null ? ofWhole : Privileges.None);
@@ -83,7 +83,9 @@ internal sealed class GrantRunner(DefinitionContext context)
             : throw new SqlException(RuntimeState.StillNeeded, "dependent privileges exist") { Hint = "Use CASCADE to revoke them too." };
     }
 
-    /// <summary>Of the roles whose rights the user has, the one that may pass on most of what is wanted.</summary>
+    /// <summary>
+    /// Chooses the grantor: of the roles whose privileges the user has, the one with the grant option on most of the wanted privileges.
+    /// </summary>
     private (uint Grantor, Privileges Allowed) ChooseGrantor(NamedObject target, Privileges wanted, IReadOnlyList<PrivilegeGrant> grants)
     {
         IReadOnlySet<uint> identities = _security.IdentitiesOf(_server.User);
@@ -122,7 +124,7 @@ internal sealed class GrantRunner(DefinitionContext context)
             Authorization.CheckPrivilegesOf(_server, owner, "change default privileges");
             foreach (uint schema in schemas)
             {
-                // A list for one schema is added to the general one, which replaces the built-in default.
+                // Per-schema defaults are added to the global defaults, which in turn replace the built-in ones.
                 DefaultAccessKey key = new(owner.Oid, schema, kind);
                 List<PrivilegeGrant> initial = schema == 0 ? AccessList.DefaultOf(new NamedObject(kind, 0, null, ""), owner.Oid) : [];
                 List<PrivilegeGrant> changed = [.. Apply(alter.Grant, _security.Defaults.GetValueOrDefault(key)

@@ -2,7 +2,7 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>Finds roles outside of a statement.</summary>
+/// <summary>Reads the current roles outside any statement, for example at login.</summary>
 internal sealed class LoginRoles(SqlEngine engine)
 {
     public async ValueTask<SecurityImage> ReadAsync(CancellationToken cancellationToken) =>

@@ -25,13 +25,15 @@ internal sealed record Membership(uint Role, uint Member, uint Grantor, Membersh
 {
     public bool Has(MembershipOptions options) => (Options & options) == options;
 
-    /// <summary>The stored row for all grants of one role to one member.</summary>
+    /// <summary>Returns the stored row for all grants of one role to one member.</summary>
     public static StoredEntry RowOf(uint role, uint member, IEnumerable<Membership> grants) => SecurityTables.Row(
         SecurityTables.Members, Cell.Number(role), Cell.Number(member),
         Cell.Flag(grants.Any(static grant => grant.Has(MembershipOptions.Admin))),
         StoredLists.Pack(grants, static grant => [Cell.Number(grant.Grantor), Cell.Number((long)grant.Options)]));
 
-    /// <summary>A row without a list was written by a version in which the INHERIT attribute of the member decided.</summary>
+    /// <summary>
+    /// Decodes a stored row. A row without a grant list is from an older version, where the member's INHERIT attribute decided inheritance.
+    /// </summary>
     public static IEnumerable<Membership> FromRow(SqlValue[] row, Func<uint, bool> inherits)
     {
         (uint role, uint member) = ((uint)row[0].Integer, (uint)row[1].Integer);

@@ -8,7 +8,7 @@ using ShardForge.Sql.SystemCatalog;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>OWNER TO, REASSIGN OWNED and DROP OWNED.</summary>
+/// <summary>Runs OWNER TO, REASSIGN OWNED and DROP OWNED.</summary>
 internal sealed class Ownership(DefinitionContext context)
 {
     private readonly SecurityImage _security = context.Catalog.Security;

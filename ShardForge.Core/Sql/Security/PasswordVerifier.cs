@@ -5,9 +5,11 @@ using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>What is kept of a password (RFC 5802, RFC 7677): enough to check it, too little to log in with it.</summary>
-/// <remarks>As text, in the notation of PostgreSQL, so that roles can move between the two with their passwords:
-/// <c>SCRAM-SHA-256$4096:salt$stored key:server key</c>.</remarks>
+/// <summary>A SCRAM verifier (RFC 5802, RFC 7677): the stored form of a password, enough to check it but not to log in with.</summary>
+/// <remarks>
+/// The text format is PostgreSQL's, so that roles can move between the two with their passwords: <c>SCRAM-SHA-256$4096:salt$stored
+/// key:server key</c>.
+/// </remarks>
 internal sealed record PasswordVerifier(int Iterations, byte[] Salt, byte[] StoredKey, byte[] ServerKey)
 {
     private const string Mechanism = "SCRAM-SHA-256";
@@ -16,7 +18,7 @@ internal sealed record PasswordVerifier(int Iterations, byte[] Salt, byte[] Stor
 
     public static PasswordVerifier Create(string password)
     {
-        // Clients normalise what they send (RFC 4013), so that a letter with an accent is the same from every keyboard.
+        // Clients normalize the password with SASLprep (RFC 4013), so the server must do the same.
         byte[] prepared = Encoding.UTF8.GetBytes(SaslPrep.Prepare(password));
         byte[] salt = RandomNumberGenerator.GetBytes(SaltBytes);
         byte[] salted = Rfc2898DeriveBytes.Pbkdf2(prepared, salt, IterationCount, HashAlgorithmName.SHA256, SHA256.HashSizeInBytes);
@@ -24,7 +26,7 @@ internal sealed record PasswordVerifier(int Iterations, byte[] Salt, byte[] Stor
         return new PasswordVerifier(IterationCount, salt, SHA256.HashData(clientKey), HMACSHA256.HashData(salted, "Server Key"u8));
     }
 
-    /// <returns>Null: the text is something else, as a password itself.</returns>
+    /// <returns>The verifier, or null if the text is not one, for example because it is a plain password.</returns>
     public static PasswordVerifier? TryParse(string text)
     {
         string[] parts = text.Split('$', ':');

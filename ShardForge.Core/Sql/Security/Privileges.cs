@@ -3,7 +3,7 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>What one may do with an object. The bits are those of PostgreSQL.</summary>
+/// <summary>The privileges on database objects, with PostgreSQL's bit values.</summary>
 [Flags]
 internal enum Privileges
 {
@@ -30,7 +30,9 @@ internal static class PrivilegeText
 {
     private const string Letters = "arwdDxtXUCTc";
 
-    /// <summary><c>select</c>, in any case. <paramref name="state"/>: of the error if there is none of that name.</summary>
+    /// <summary>
+    /// Parses a privilege name such as <c>select</c>, ignoring case. <paramref name="state"/> is the SQLSTATE for an unknown name.
+    /// </summary>
     public static Privileges Parse(string name, string state) =>
         Enum.TryParse(name.Trim() is var word && word.Equals("temp", StringComparison.OrdinalIgnoreCase) ? "temporary" : word,
             ignoreCase: true,
@@ -39,7 +41,7 @@ internal static class PrivilegeText
             && bits != 0
                 ? privilege : throw new SqlException(state, $"unrecognized privilege type: \"{name}\"");
 
-    /// <summary><c>arw</c>; a star behind a letter says that it may be passed on.</summary>
+    /// <summary>Formats privileges as ACL letters, such as <c>arw</c>. A star after a letter marks the grant option.</summary>
     public static string ToLetters(Privileges privileges, Privileges grantable)
     {
         StringBuilder text = new();

@@ -5,10 +5,10 @@ internal enum RoleAttributes
 {
     None = 0,
 
-    /// <summary>Nothing is checked.</summary>
+    /// <summary>The role bypasses all privilege checks.</summary>
     Superuser = 1 << 0,
 
-    /// <summary>Has the rights of the roles that it is a member of without SET ROLE.</summary>
+    /// <summary>By default, the role inherits the privileges of roles that are granted to it, without SET ROLE.</summary>
     Inherit = 1 << 1,
     CreateRole = 1 << 2,
     CreateDatabase = 1 << 3,
@@ -18,23 +18,24 @@ internal enum RoleAttributes
     All = (1 << 7) - 1,
 }
 
-/// <summary>Somebody who can own things, be given rights and log in. <paramref name="Oid"/>: never used again.</summary>
+/// <summary>A database role, which can own objects, hold privileges and log in. An <paramref name="Oid"/> is never reused.</summary>
 internal sealed record Role(uint Oid, string Name)
 {
-    /// <summary>Owns everything at first, and is whoever uses the database in its own process. Its number is that of the role with which
-    /// a PostgreSQL is set up.</summary>
+    /// <summary>
+    /// The bootstrap superuser, with PostgreSQL's oid for that role. It initially owns everything, and in-process sessions run as it.
+    /// </summary>
     public static readonly Role Administrator = new(10, "shardforge") { Attributes = RoleAttributes.All };
 
-    /// <summary>Everybody, in a grant.</summary>
+    /// <summary>The oid that stands for PUBLIC in a grant.</summary>
     public const uint Public = 0;
 
-    /// <summary>Its only member is the owner of the database.</summary>
+    /// <summary>The role whose only, implicit member is the owner of the database.</summary>
     public static readonly Role DatabaseOwner = new(6_171, "pg_database_owner");
 
     public static readonly Role Reader = new(6_181, "pg_read_all_data");
     public static readonly Role Writer = new(6_182, "pg_write_all_data");
 
-    /// <summary>Those that every database has.</summary>
+    /// <summary>The predefined roles that every database has.</summary>
     public static IReadOnlyList<Role> BuiltIn { get; } =
     [
         Administrator, DatabaseOwner, Reader, Writer, new(3_373, "pg_monitor"), new(3_374, "pg_read_all_settings"),
@@ -45,13 +46,13 @@ internal sealed record Role(uint Oid, string Name)
 
     public RoleAttributes Attributes { get; init; } = RoleAttributes.Inherit;
 
-    /// <summary>-1: none.</summary>
+    /// <summary>The maximum number of concurrent connections, or -1 for no limit.</summary>
     public int ConnectionLimit { get; init; } = -1;
 
-    /// <summary>See <see cref="PasswordVerifier"/>; null: nobody gets in by a password.</summary>
+    /// <summary>The password as a <see cref="PasswordVerifier"/> text, or null if the role has no password.</summary>
     public string? Password { get; init; }
 
-    /// <summary>Of the password, in microseconds since 2000-01-01 UTC; null: for ever.</summary>
+    /// <summary>When the password expires, in microseconds since 2000-01-01 UTC, or null for never.</summary>
     public long? ValidUntil { get; init; }
 
     public bool Has(RoleAttributes attribute) => (Attributes & attribute) != RoleAttributes.None;

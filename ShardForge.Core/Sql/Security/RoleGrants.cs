@@ -6,9 +6,11 @@ using ShardForge.Sql.Session.Definitions;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>Changes who is a member of which role, by the rules of PostgreSQL 16. Nothing is written before <see cref="Save"/>.</summary>
-/// <remarks>Every grant names its grantor, whose admin option on the role leads back to a superuser. If ann has <c>staff</c> with the admin
-/// option and grants it to bob, <c>revoke staff from ann</c> fails unless it says CASCADE, and then bob loses it too.</remarks>
+/// <summary>Grants and revokes role memberships, by the rules of PostgreSQL 16. Nothing is written before <see cref="Save"/>.</summary>
+/// <remarks>
+/// Every grant names its grantor, whose admin option on the role leads back to a superuser. If ann has <c>staff</c> with the admin option
+/// and grants it to bob, <c>revoke staff from ann</c> fails unless it says CASCADE, and then bob loses it too.
+/// </remarks>
 internal sealed class RoleGrants(DefinitionContext context)
 {
     private readonly Role _user = context.Evaluation.Server!.User;
@@ -55,7 +57,7 @@ internal sealed class RoleGrants(DefinitionContext context)
         return (named, wanted);
     }
 
-    /// <summary>Checks that the user may grant or revoke the role, and finds in whose name that is done.</summary>
+    /// <summary>Checks that the user may grant or revoke the role, and returns the role to record as the grantor.</summary>
     public Role ChooseGrantor(Role group, Role? named, string verb)
     {
         if (verb == "grant" && group.Oid == Role.DatabaseOwner.Oid)
@@ -78,7 +80,9 @@ internal sealed class RoleGrants(DefinitionContext context)
             : throw SecurityRunner.Denied($"permission denied to {verb} privileges as role \"{named.Name}\"");
     }
 
-    /// <summary>Options that are not <paramref name="named"/> stay as they are, or have their defaults in a new grant.</summary>
+    /// <summary>
+    /// Grants a membership. Options that are not <paramref name="named"/> keep their values, or get their defaults in a new grant.
+    /// </summary>
     public void Add(Role group, Role member, Role grantor, MembershipOptions named = default, MembershipOptions wanted = default)
     {
         if (member.Oid == Role.DatabaseOwner.Oid)
@@ -101,7 +105,7 @@ internal sealed class RoleGrants(DefinitionContext context)
         || !WithoutAbandoned(_security.Members.Where(each => each.Role == group.Oid && each.Member != member.Oid))
             .Exists(each => each.Member == grantor.Oid && each.Has(MembershipOptions.Admin));
 
-    /// <summary>Takes away an option, or the whole grant if none is named.</summary>
+    /// <summary>Revokes an option, or the whole membership if no option is named.</summary>
     private void Revoke(Role group, Role member, Role grantor, MembershipOptions option, bool isCascade)
     {
         if (Find(group, member, grantor) is not { } old)
@@ -145,7 +149,7 @@ internal sealed class RoleGrants(DefinitionContext context)
     private static string Describe(Role group, Role grantor) => $"in role \"{group.Name}\" by role \"{grantor.Name}\"";
 
     /// <summary>Writes the rows that have changed.</summary>
-    /// <param name="altered">A role whose INHERIT attribute changes. Its rows are written too, since those of older versions would
+    /// <param name="altered">A role whose INHERIT attribute changes. Its rows are written too, because rows from older versions would
     /// otherwise follow the attribute.</param>
     public void Save(Role? altered = null)
     {

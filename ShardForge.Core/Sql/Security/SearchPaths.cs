@@ -3,7 +3,7 @@ using ShardForge.Sql.Objects;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>Which schemas a value of <c>search_path</c> means. That depends on the role.</summary>
+/// <summary>Resolves <c>search_path</c> to a list of schemas for a given role.</summary>
 internal static class SearchPaths
 {
     /// <summary>A schema that does not exist, or that the user may not use, is left out.</summary>

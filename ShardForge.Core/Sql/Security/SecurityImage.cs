@@ -9,7 +9,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>Roles and rights as of one version of the catalog, and what follows from them. Immutable.</summary>
+/// <summary>An immutable snapshot of the roles, owners and privileges in one catalog version, with the queries on them.</summary>
 internal sealed class SecurityImage
 {
     private readonly Dictionary<string, Role> _roles;
@@ -28,10 +28,10 @@ internal sealed class SecurityImage
         _owners = owners;
     }
 
-    /// <summary>The administrator alone.</summary>
+    /// <summary>The image of a new database, which has only the predefined roles.</summary>
     public static SecurityImage Empty { get; } = new([], [], []);
 
-    /// <summary>Column 0 is the whole object.</summary>
+    /// <summary>The ACL of each object and column. Column 0 stands for the whole object.</summary>
     public Dictionary<(uint Oid, int Column), IReadOnlyList<PrivilegeGrant>> Grants { get; private init; } = [];
 
     public Dictionary<DefaultAccessKey, IReadOnlyList<PrivilegeGrant>> Defaults { get; private init; } = [];
@@ -47,10 +47,10 @@ internal sealed class SecurityImage
     /// <exception cref="SqlException">42704: the role was dropped.</exception>
     public Role Get(uint oid) => Find(oid) ?? throw new SqlException(SqlState.UndefinedObject, $"invalid role OID: {oid}");
 
-    /// <summary>What has become of a role. One that was dropped has no name, and only the privileges of PUBLIC.</summary>
+    /// <summary>Returns a role's current definition. A dropped role has no name, and only the privileges of PUBLIC.</summary>
     public Role Current(Role role) => Find(role.Oid) ?? new Role(role.Oid, "") { Attributes = RoleAttributes.None };
 
-    /// <summary>The same, with the owners and privileges that some objects have in another image.</summary>
+    /// <summary>Returns a copy that also has the owners and privileges of the given objects from another image.</summary>
     public SecurityImage WithObjectsOf(SecurityImage other, HashSet<uint> objects) => objects.Count == 0 ? this
         : new(Roles, Members, _owners.Concat(other._owners.Where(each => objects.Contains(each.Key))).DistinctBy(static each => each.Key)
             .ToDictionary())
@@ -60,10 +60,10 @@ internal sealed class SecurityImage
             Defaults = Defaults,
         };
 
-    /// <returns>Null: nothing was granted or revoked.</returns>
+    /// <returns>The stored ACL, or null if the default applies because nothing was granted or revoked.</returns>
     public IReadOnlyList<PrivilegeGrant>? GrantsOn(uint oid, int column = 0) => Grants.GetValueOrDefault((oid, column));
 
-    /// <summary>The role owns something, or has given or got a right.</summary>
+    /// <summary>Whether the role owns an object or is the grantor or grantee of a privilege, so that it cannot be dropped.</summary>
     public bool IsNeeded(uint role) => _owners.ContainsValue(role) || Defaults.Keys.Any(key => key.Owner == role)
         || Grants.Values.Concat(Defaults.Values).Any(grants => grants.Any(grant => grant.Grantee == role || grant.Grantor == role));
 
@@ -121,7 +121,7 @@ internal sealed class SecurityImage
         ValidUntil = row[5].IsNull ? null : row[5].Integer,
     };
 
-    // ---- what follows from them
+    // ---- membership and privilege queries
 
     /// <summary>Whether any chain of grants leads from the role to the group, whatever their options.</summary>
     public bool IsMember(Role role, Role group) => role.IsSuperuser || GroupsOf(role.Oid, MembershipOptions.None).Contains(group.Oid);
@@ -130,15 +130,17 @@ internal sealed class SecurityImage
 
     public bool HasPrivilegesOf(Role role, uint group) => role.IsSuperuser || IdentitiesOf(role).Contains(group);
 
-    /// <summary>No role has the admin option on itself.</summary>
+    /// <summary>Whether the role has the admin option on the group. No role has it on itself.</summary>
     public bool IsAdminOf(Role role, Role group) =>
         role.IsSuperuser || (role.Oid != group.Oid && FindAdmin(role, group, MembershipOptions.None) is not null);
 
-    /// <summary>The nearest role with the admin option on the group, among the role and those that it reaches by such grants.</summary>
+    /// <summary>
+    /// Returns the nearest role with the admin option on the group, among the role itself and its groups through the given options.
+    /// </summary>
     public uint? FindAdmin(Role role, Role group, MembershipOptions through) => GroupsOf(role.Oid, through).Cast<uint?>().FirstOrDefault(
         oid => Members.Any(each => each.Role == group.Oid && each.Member == oid && each.Has(MembershipOptions.Admin)));
 
-    /// <summary>A superuser owns everything.</summary>
+    /// <summary>Whether the role has the privileges of the object's owner, as a superuser always does.</summary>
     public bool Owns(Role role, uint oid) => HasPrivilegesOf(role, OwnerOf(oid));
 
     /// <summary>Whether the role has any of the privileges on the whole object, or on the column with the id.</summary>
@@ -167,7 +169,9 @@ internal sealed class SecurityImage
         return (held, grantable);
     }
 
-    /// <summary>Whose rights a role has without SET ROLE: its own, those of everybody, and those that it inherits.</summary>
+    /// <summary>
+    /// Returns the roles whose privileges a role has without SET ROLE: itself, PUBLIC, and the roles that it inherits from.
+    /// </summary>
     public IReadOnlySet<uint> IdentitiesOf(Role role)
     {
         if (_identities.TryGetValue(role.Oid, out HashSet<uint>? known))
@@ -176,7 +180,7 @@ internal sealed class SecurityImage
         return Find(role.Oid) is null ? found : _identities[role.Oid] = found;
     }
 
-    /// <summary>The role and those that it reaches by grants that all have the options, nearest first.</summary>
+    /// <summary>Returns the role and the groups that it reaches through grants with the given options, nearest first.</summary>
     public List<uint> GroupsOf(uint role, MembershipOptions through)
     {
         List<uint> found = [role];
@@ -193,7 +197,7 @@ internal sealed class SecurityImage
         return found;
     }
 
-    /// <summary>The same with other grants of roles, for a statement that makes several.</summary>
+    /// <summary>Returns a copy with other memberships, for a statement that makes several grants.</summary>
     public SecurityImage WithMembers(IEnumerable<Membership> members) =>
         new(Roles, members, _owners) { Grants = Grants, Defaults = Defaults };
 }

@@ -10,9 +10,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>Runs CREATE, ALTER and DROP ROLE, GRANT and REVOKE, within the transaction of the statement.</summary>
-/// <remarks>CREATEROLE is that of PostgreSQL 16: it reaches only roles on which the user has the admin option, which it gets on each role
-/// that it creates, and it passes on no attribute that the user lacks.</remarks>
+/// <summary>Runs CREATE, ALTER and DROP ROLE, GRANT and REVOKE, inside the session's transaction.</summary>
+/// <remarks>
+/// CREATEROLE works as in PostgreSQL 16. It applies only to roles on which the user has the admin option, which the user gets on each role
+/// that it creates. The user cannot give a role an attribute that it lacks itself.
+/// </remarks>
 internal sealed class SecurityRunner(DefinitionContext context)
 {
     private const RoleAttributes OnlyFromHolders =
@@ -28,10 +30,10 @@ internal sealed class SecurityRunner(DefinitionContext context)
 
     public static bool CanRun(Statement statement) => statement is DefineRole or Grant or Drop { Kind: ObjectKind.Role };
 
-    /// <returns>The tag for the client.</returns>
+    /// <returns>The command tag for the client.</returns>
     public async ValueTask<string> RunAsync(Statement statement)
     {
-        // A node of an older version would take such a grant for a full membership.
+        // A node of an older version would treat such a grant as a full membership.
         if (statement is Grant { Kind: null } limited && limited.RoleOptions.Any(static option => option.Name is "inherit" or "set"))
         {
             await _server.Session.Engine.Client.Context.Features
@@ -84,7 +86,9 @@ internal sealed class SecurityRunner(DefinitionContext context)
             .SelectMany(static option => option.Values).Select(name => name == role.Name ? role : _server.GetRole(name));
     }
 
-    /// <summary>The creator administers the role, but has its privileges only if <c>createrole_self_grant</c> says so.</summary>
+    /// <summary>
+    /// Gives the creator the admin option on the new role, and its privileges only if <c>createrole_self_grant</c> says so.
+    /// </summary>
     private void GrantToCreator(Role role)
     {
         const MembershipOptions All = MembershipOptions.Admin | MembershipOptions.Inherit | MembershipOptions.Set;
@@ -184,7 +188,7 @@ internal sealed class SecurityRunner(DefinitionContext context)
         if (string.IsNullOrEmpty(password))
             return null;
 
-        // PostgreSQL takes this form for a hash. As a password it would lock its user out, and let in whoever has seen the hash.
+        // PostgreSQL treats this form as an MD5 hash. Using it as a password would lock the user out and admit anyone who saw the hash.
         if (password is ['m', 'd', '5', .. { Length: 32 } hash] && hash.All(char.IsAsciiHexDigitLower))
         {
             throw new SqlException(SqlState.FeatureNotSupported, "MD5-encrypted passwords are not supported")

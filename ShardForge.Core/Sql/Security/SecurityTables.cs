@@ -4,16 +4,18 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>The tables in which roles and rights are kept, as <see cref="SystemTables"/> keep definitions: every change of them makes
-/// another version of the catalog.</summary>
+/// <summary>
+/// The system tables that store roles and privileges. As with <see cref="SystemTables"/>, every change creates a new catalog version.
+/// </summary>
 /// <remarks><code>
-/// 30 roles      (name)               oid, attributes, connection limit, password, end of the password
+/// 30 roles      (name)               oid, attributes, connection limit, password, password expiry
 /// 31 members    (role, member)       has the admin option; list of grantor, options (null in rows of older versions)
-/// 32 grants     (object, column)     list of grantee, grantor, privileges, those that may be passed on; none: the default
-/// 33 owners     (object)             role; none: the administrator
-/// 34 defaults   (role, schema, kind) the same list, for objects to come
+/// 32 grants     (object, column)     list of grantee, grantor, privileges, grant options; without a row, the default applies
+/// 33 owners     (object)             role; without a row, the administrator is the owner
+/// 34 defaults   (role, schema, kind) the same list as in grants, for future objects
 /// </code>
-/// Objects and roles are named by their oids, as clients see them.</remarks>
+/// Objects and roles are identified by the oids that clients see.
+/// </remarks>
 internal static class SecurityTables
 {
     private const int FirstId = 30;
@@ -55,7 +57,7 @@ internal static class SecurityTables
 
     public static PlacedRange Everything { get; } = SystemTables.RangeOf(FirstId, LastId);
 
-    /// <summary>What a row takes in the store. Columns behind the key may be left out to delete it.</summary>
+    /// <summary>Encodes a row as a key and value. For a delete, the columns after the key may be left out.</summary>
     public static StoredEntry Row(Table table, params SqlValue[] values) =>
         new(table.Storage.KeyOf(values), table.Storage.ValueOf(values, transaction: 0));
 }

@@ -3,7 +3,7 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql.Security;
 
-/// <summary>SET ROLE and SET SESSION AUTHORIZATION: a session acts as somebody else.</summary>
+/// <summary>Runs SET ROLE and SET SESSION AUTHORIZATION, which change the role that a session acts as.</summary>
 internal static class SessionRole
 {
     public static bool IsMeant(string setting) => setting is "role" or "session_authorization";

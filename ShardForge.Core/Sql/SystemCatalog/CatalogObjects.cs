@@ -12,73 +12,81 @@ namespace ShardForge.Sql.SystemCatalog;
 
 internal sealed record SchemaEntry(uint Oid, string Name)
 {
-    /// <summary>Of the role that owns it.</summary>
+    /// <summary>The oid of the schema's owner.</summary>
     public uint Role { get; init; } = Security.Role.Administrator.Oid;
 
-    /// <summary>See <see cref="Security.AccessList"/>.</summary>
+    /// <summary>The ACL as text (see <see cref="Security.AccessList"/>), or null for the default.</summary>
     public IReadOnlyList<string>? Access { get; init; }
 }
 
-/// <summary>Whatever is in <c>pg_class</c>. <paramref name="Kind"/>: the letter of <c>relkind</c>.</summary>
+/// <summary>A row of <c>pg_class</c>. <paramref name="Kind"/> is the <c>relkind</c> letter.</summary>
 internal sealed record RelationEntry(uint Oid, string Name, SchemaEntry Schema, char Kind)
 {
-    /// <summary>Of a table, and that of an index.</summary>
+    /// <summary>The table's definition. For an index, it is the indexed table.</summary>
     public Table? Table { get; init; }
 
     public TableIndex? Index { get; init; }
 
-    /// <summary>The table of an index.</summary>
+    /// <summary>The entry of an index's table.</summary>
     public RelationEntry? Owner { get; init; }
 
     public Sequence? Sequence { get; init; }
 
     public View? View { get; init; }
 
-    /// <summary>Of the role that owns it.</summary>
+    /// <summary>The oid of the relation's owner.</summary>
     public uint Role { get; init; } = Security.Role.Administrator.Oid;
 
-    /// <summary>See <see cref="Security.AccessList"/>.</summary>
+    /// <summary>The ACL as text (see <see cref="Security.AccessList"/>), or null for the default.</summary>
     public IReadOnlyList<string>? Access { get; init; }
 
-    /// <summary>A table that has foreign keys, or that some lead to.</summary>
+    /// <summary>Whether the table has foreign keys or is referenced by any.</summary>
     public bool HasReferences { get; set; }
 
-    /// <summary>A sequence that is a part of an identity column.</summary>
+    /// <summary>Whether the sequence belongs to an identity column.</summary>
     public bool IsIdentity { get; set; }
 
-    /// <summary>Without those that no name means.</summary>
+    /// <summary>The columns, without hidden ones.</summary>
     public IReadOnlyList<ColumnEntry> Columns { get; set; } = [];
 
     public ColumnEntry GetColumn(string name) => Columns.FirstOrDefault(column => column.Name == name)
         ?? throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" of relation \"{Name}\" does not exist");
 
-    /// <returns>Null: the column has no name.</returns>
+    /// <returns>The column with that id, or null if it is hidden or was dropped.</returns>
     public ColumnEntry? FindColumn(int id) => Columns.FirstOrDefault(column => column.Column!.Id == id);
 }
 
-/// <summary><paramref name="Number"/>: from 1. <paramref name="Column"/>: null: of no table of a user.</summary>
+/// <summary>
+/// A row of <c>pg_attribute</c>. <paramref name="Number"/> starts at 1, and <paramref name="Column"/> is null unless the relation is a user
+/// table.
+/// </summary>
 internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Name, SqlType Type, int Modifier, bool IsNotNull,
     Column? Column = null) : IOfRelation
 {
-    /// <summary>By which rights, comments and views refer to it. It stays when other columns go.</summary>
+    /// <summary>
+    /// The id by which privileges, comments and views refer to the column. It does not change when other columns are dropped.
+    /// </summary>
     public int Id => Column?.Id ?? Number;
 
-    /// <summary>A column of a domain has none of its own.</summary>
+    /// <summary>The type modifier. A column of a domain type has none of its own.</summary>
     public int Modifier { get; } = Type.Parent is null ? Modifier : TypeModifier.None;
 
-    /// <summary>An expression; null: NULL. The next number of a sequence is <c>nextval(</c>oid<c>)</c>.</summary>
+    /// <summary>The default expression, or null if there is none. A sequence default is written as <c>nextval(</c>oid<c>)</c>.</summary>
     public string? Default { get; init; }
 
-    /// <summary>What <c>pg_attrdef</c> holds: the default, or the expression of a generated column.</summary>
+    /// <summary>The expression in <c>pg_attrdef</c>: the default, or the expression of a generated column.</summary>
     public string? Expression => Column?.Generated ?? Default;
 
     public uint ExpressionOid => (Relation.Oid * 2_048) + (uint)Number;
 
-    /// <summary>Of an identity or serial column.</summary>
+    /// <summary>The sequence of an identity or serial column.</summary>
     public RelationEntry? Sequence { get; init; }
 }
 
-/// <summary><paramref name="Kind"/>: the letter of <c>contype</c>. <paramref name="Numbers"/>: of its columns, from 1.</summary>
+/// <summary>
+/// A row of <c>pg_constraint</c>. <paramref name="Kind"/> is the <c>contype</c> letter, and <paramref name="Numbers"/> are the 1-based
+/// numbers of its columns.
+/// </summary>
 internal sealed record ConstraintEntry(uint Oid, string Name, RelationEntry Relation, char Kind, Lazy<IReadOnlyList<int>> Numbers)
     : IOfRelation
 {
@@ -92,14 +100,16 @@ internal sealed record ConstraintEntry(uint Oid, string Name, RelationEntry Rela
 
     public ConstraintTiming Timing => ForeignKey?.Timing ?? Index?.Index!.Timing ?? ConstraintTiming.Immediate;
 
-    /// <summary>What a foreign key leads to: a table, and numbers of its columns. <see cref="Index"/> is of that table then.</summary>
+    /// <summary>The table that a foreign key references. <see cref="Index"/> is then an index of that table.</summary>
     public RelationEntry? Referenced { get; init; }
 
     public IReadOnlyList<int> ReferencedColumns { get; init; } = [];
 }
 
-/// <summary>Everything of one version of the catalog that has an oid. Made when somebody first asks; immutable to its readers.</summary>
-/// <remarks>Oids below 16,384 are PostgreSQL's own; those of users' objects are their numbers in the catalog, moved above.</remarks>
+/// <summary>All objects with an oid in one catalog version. It is built on first use, and is immutable to its readers.</summary>
+/// <remarks>
+/// Oids below 16,384 are PostgreSQL's built-in ones. The oid of a user object is its catalog id, shifted above that range.
+/// </remarks>
 internal sealed class CatalogObjects
 {
     public const uint FirstUserOid = 16_384;
@@ -148,13 +158,13 @@ internal sealed class CatalogObjects
 
     public IReadOnlyCollection<RelationEntry> Sequences => _sequences.Values;
 
-    /// <summary>Columns of users' tables.</summary>
+    /// <summary>The columns of all user tables.</summary>
     public IEnumerable<ColumnEntry> UserColumns =>
         Relations.Where(static relation => relation is { Table: not null, Index: null }).SelectMany(static relation => relation.Columns);
 
     public IReadOnlyList<ConstraintEntry> Constraints => _constraints;
 
-    /// <summary>There is a schema or a relation with the oid.</summary>
+    /// <summary>Whether a schema or relation has the oid.</summary>
     public bool Exists(uint oid) => _relationsByOid.ContainsKey(oid) || _schemas.Values.Any(schema => schema.Oid == oid);
 
     public static uint OidOf(long number) => (uint)(FirstUserOid + number - SystemTables.FirstUserId);
@@ -175,7 +185,7 @@ internal sealed class CatalogObjects
 
     public SchemaEntry? FindSchema(string name) => _schemas.GetValueOrDefault(name);
 
-    /// <summary>Rows that follow from the definitions are kept with them.</summary>
+    /// <summary>Returns the rows of a system relation. Rows that depend only on the catalog are cached with it.</summary>
     public SystemTable GetTable(SystemRelation relation, ServerView server) => relation.Rows.IsKept
         ? _tables.GetOrAdd(relation, static (relation, server) => new SystemTable(relation, server), server)
         : new SystemTable(relation, server);
@@ -194,7 +204,7 @@ internal sealed class CatalogObjects
         return schema with { Role = owner, Access = AccessList.Write(_image.Security.GrantsOn(schema.Oid) ?? initial, _image.Security) };
     }
 
-    /// <summary>What a new entry says of who may do what.</summary>
+    /// <summary>Adds the owner and the ACL to a new entry.</summary>
     private RelationEntry WithRights(RelationEntry entry) => entry with
     {
         Role = _image.Security.OwnerOf((entry.Owner ?? entry).Oid),
@@ -205,7 +215,10 @@ internal sealed class CatalogObjects
         AddWithColumns(new RelationEntry(OidOf(view.Id), view.Name, _schemas[view.Schema], 'v') { View = view },
         view.Columns.Select(static column => new TypePart(column.Name, column.TypeOid, column.Modifier)));
 
-    /// <summary>Row types are made of these entries, so a column of a view that has one is listed as a record.</summary>
+    /// <summary>
+    /// Adds a view or composite type. A column of a table's row type is listed as <c>record</c>, because row types are built from these
+    /// entries.
+    /// </summary>
     private void AddWithColumns(RelationEntry relation, IEnumerable<TypePart> columns)
     {
         RelationEntry entry = WithRights(relation);

@@ -7,12 +7,16 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog;
 
-/// <summary>What <c>DbConnection.GetSchema</c> gives: collections with the names and columns that Npgsql's have, so that tools written
-/// for it find what they look for.</summary>
+/// <summary>
+/// Implements <c>DbConnection.GetSchema</c>. The collections have the same names and columns as Npgsql's, so that tools written for Npgsql
+/// work.
+/// </summary>
 internal static class SchemaCollections
 {
-    /// <summary>A collection that a query fills. <paramref name="Restrictions"/>: the columns by which it can be narrowed, in the order in
-    /// which callers give them.</summary>
+    /// <summary>
+    /// A collection that is filled by a query. <paramref name="Restrictions"/> are the columns that can be filtered, in the order in which
+    /// callers pass their values.
+    /// </summary>
     private sealed record Collection(string Name, string Query, params IReadOnlyList<string> Restrictions);
 
     private const string OfUsers = "not in ('pg_catalog', 'information_schema')";
@@ -88,7 +92,7 @@ internal static class SchemaCollections
         DbMetaDataCollectionNames.DataTypes,
     ];
 
-    /// <exception cref="ArgumentException">There is no such collection, or it cannot be narrowed by so much.</exception>
+    /// <exception cref="ArgumentException">The collection does not exist, or too many restrictions were given.</exception>
     public static async Task<DataTable> GetAsync(
         ShardForgeConnection connection, string name, IReadOnlyList<string?> restrictions, CancellationToken cancellationToken)
     {
@@ -148,7 +152,7 @@ internal static class SchemaCollections
 
     private static DataTable Create(string name) => new(name) { Locale = CultureInfo.InvariantCulture };
 
-    // ---- collections about the collections, and what no query knows
+    // ---- metadata collections, and others that need no query
 
     private static DataTable ListCollections()
     {

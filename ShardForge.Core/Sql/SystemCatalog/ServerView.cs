@@ -6,9 +6,9 @@ using ShardForge.Sql.Statistics;
 
 namespace ShardForge.Sql.SystemCatalog;
 
-/// <summary>What a statement is told when it asks the server about itself: the definitions as of its snapshot, and its session.</summary>
+/// <summary>A statement's view of the server, for system relations and functions: its catalog version and its session.</summary>
 /// <remarks><code>
-/// CatalogImage ─► CatalogObjects (what has an oid) ─► SystemRows (cells of pg_class and its kin) ─► SystemScanNode
+/// CatalogImage ─► CatalogObjects (objects by oid) ─► SystemRows (cells of pg_class and others) ─► SystemScanNode
 ///                               └─► ObjectNames ('users'::regclass)   └─► Functions (format_type, pg_get_indexdef)
 /// </code></remarks>
 internal sealed class ServerView(CatalogImage catalog, SqlSession session)
@@ -17,7 +17,7 @@ internal sealed class ServerView(CatalogImage catalog, SqlSession session)
 
     public SqlSession Session { get; } = session;
 
-    /// <summary>As whom the statement runs.</summary>
+    /// <summary>The role that the statement runs as.</summary>
     public Role User
     {
         get => field ?? Catalog.Security.Current(Session.Settings.Identity.CurrentUser);
@@ -29,7 +29,7 @@ internal sealed class ServerView(CatalogImage catalog, SqlSession session)
     /// <exception cref="Language.SqlException">42704: the role was dropped.</exception>
     public string NameOf(Role role) => Catalog.Security.Get(role.Oid).Name;
 
-    /// <summary>A role that a statement names, also by <c>current_user</c> and its kin.</summary>
+    /// <summary>Resolves a role name, including <c>current_user</c>, <c>current_role</c> and <c>session_user</c>.</summary>
     public Role GetRole(string name) => name switch
     {
         "current_user" or "current_role" => Catalog.Security.Get(User.Oid),
@@ -37,20 +37,21 @@ internal sealed class ServerView(CatalogImage catalog, SqlSession session)
         _ => Catalog.Security.Find(name) ?? throw SecurityRunner.MissingRole(name),
     };
 
-    /// <summary>Of all nodes; null until the statement reads <c>pg_stat_activity</c>.</summary>
+    /// <summary>The clients of all nodes, or null until the statement reads <c>pg_stat_activity</c>.</summary>
     public List<Session.Clients.ClientReport>? Clients { get; set; }
 
-    /// <summary>Null until the statement reads <c>pg_locks</c> or <c>pg_stat_activity</c>.</summary>
+    /// <summary>The cluster's wait-for graph, or null until the statement reads <c>pg_locks</c> or <c>pg_stat_activity</c>.</summary>
     public Session.Locks.WaitForGraph? Waits { get; set; }
 
-    /// <summary>Null until the statement reads <c>pg_database</c>.</summary>
+    /// <summary>Whether the database was dropped, or null until the statement reads <c>pg_database</c>.</summary>
     public bool? IsDatabaseDropped { get; set; }
 
-    /// <summary>By table id; null: no statement has asked yet.</summary>
+    /// <summary>The statistics by table id, or null until the statement needs them.</summary>
     public Dictionary<long, TableStatistics?>? Statistics { get; set; }
 
-    /// <summary>By sequence id, of those that were used and that the user may read; null until the statement reads
-    /// <c>pg_sequences</c>.</summary>
+    /// <summary>
+    /// The last value of each used sequence that the user may read, by id, or null until the statement reads <c>pg_sequences</c>.
+    /// </summary>
     public Dictionary<long, long>? LastValues { get; set; }
 
     public CatalogObjects Objects => Catalog.Objects;

@@ -6,7 +6,7 @@ namespace ShardForge.Sql.SystemCatalog;
 
 internal sealed record SystemColumn(string Name, SqlType Type, int Modifier, bool IsNotNull);
 
-/// <summary>A relation that every database has: its shape, which <c>Relations.txt</c> tells, and where its rows come from.</summary>
+/// <summary>A system table or view: its columns, which are declared in <c>Relations.txt</c>, and the source of its rows.</summary>
 internal sealed class SystemRelation
 {
     public const string PgCatalog = "pg_catalog";
@@ -49,7 +49,7 @@ internal sealed class SystemRelation
         throw new ArgumentException($"{Schema}.{Name} has no column {column}.", nameof(column));
     }
 
-    /// <remarks>A line that begins with blanks belongs to the one before it.</remarks>
+    /// <remarks>An indented line continues the previous one.</remarks>
     private static IEnumerable<SystemRelation> ReadAll()
     {
         string[]? head = null;
@@ -73,7 +73,7 @@ internal sealed class SystemRelation
         }
     }
 
-    /// <summary><c>name varchar(3)!</c>.</summary>
+    /// <summary>Parses a column such as <c>name varchar(3)!</c>, where the exclamation mark means NOT NULL.</summary>
     private static SystemColumn ToColumn(string text)
     {
         string[] words = text.Split(' ');

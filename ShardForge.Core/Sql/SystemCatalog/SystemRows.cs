@@ -5,8 +5,8 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.SystemCatalog;
 
-/// <summary>The rows of a system relation, as objects of which each column is a cell.</summary>
-/// <remarks>Cells are read one by one, so a query pays for the columns that it uses.</remarks>
+/// <summary>The row source of a system relation: a list of objects, and a function for each column that computes its cell.</summary>
+/// <remarks>Cells are computed individually, so a query pays only for the columns that it uses.</remarks>
 internal abstract class SystemRows
 {
     private static readonly ILookup<string, SystemRows> s_byRelation = Collect(
@@ -19,10 +19,12 @@ internal abstract class SystemRows
 
     private Func<object, EvaluationContext, SqlValue>[] _cells = [];
 
-    /// <summary>The rows follow from the definitions alone, so they are made once for each version of the catalog.</summary>
+    /// <summary>Whether the rows depend only on the catalog, and so are cached for each catalog version.</summary>
     public bool IsKept { get; init; }
 
-    /// <summary>Fetches into the <see cref="ServerView"/> what <see cref="Read"/> needs beyond the definitions; null: nothing.</summary>
+    /// <summary>
+    /// An optional step that loads into the <see cref="ServerView"/> the data that <see cref="Read"/> needs besides the catalog.
+    /// </summary>
     public Func<ServerView, Execution.StatementRun, ValueTask>? Load { get; init; }
 
     public abstract IEnumerable<object> Read(ServerView server);
@@ -31,7 +33,7 @@ internal abstract class SystemRows
 
     protected abstract IReadOnlyDictionary<string, Func<object, EvaluationContext, SqlValue>> Cells { get; }
 
-    /// <summary>Relations that nobody fills are empty.</summary>
+    /// <summary>Returns a relation's row source. A relation without a registered source is empty.</summary>
     public static SystemRows For(SystemRelation relation)
     {
         SystemRows[] parts =
@@ -51,14 +53,14 @@ internal abstract class SystemRows
             };
     }
 
-    /// <summary>A row of a relation that several groups fill, as built-in and user-defined functions fill <c>pg_proc</c>.</summary>
+    /// <summary>A row of a relation with several sources, such as <c>pg_proc</c> with built-in and user-defined functions.</summary>
     internal sealed record PartRow(SystemRows Part, object Row)
     {
         public static Func<object, EvaluationContext, SqlValue> CellAt(int column) => (row, context) =>
             ((PartRow)row).Part.Get(((PartRow)row).Row, column, context);
     }
 
-    /// <summary>Of a column that says nothing here: NULL, or what stands for nothing where NULL may not be.</summary>
+    /// <summary>Creates the cell of a column that has no meaning here: NULL, or a zero or empty value if the column is NOT NULL.</summary>
     private static Func<object, EvaluationContext, SqlValue> CreateConstant(SystemColumn column)
     {
         SqlValue value = !column.IsNotNull ? SqlValue.Null
@@ -73,7 +75,9 @@ internal abstract class SystemRows
         groups.SelectMany(static group => group).ToLookup(static each => each.Key, static each => each.Value);
 }
 
-/// <summary><paramref name="read"/>: gives the objects; an entry for each column that is more than a constant follows in braces.</summary>
+/// <summary>
+/// A row source over the objects that <paramref name="read"/> returns. An object initializer defines each column that is not constant.
+/// </summary>
 internal sealed class SystemRows<T>(Func<ServerView, IEnumerable<T>> read) : SystemRows, IEnumerable where T : class
 {
     private readonly Dictionary<string, Func<object, EvaluationContext, SqlValue>> _columns = new(StringComparer.Ordinal);
@@ -85,14 +89,14 @@ internal sealed class SystemRows<T>(Func<ServerView, IEnumerable<T>> read) : Sys
         set => _columns.Add(column, (row, _) => value((T)row));
     }
 
-    /// <summary>For a cell that depends on who asks, as a name that is written with its schema or without.</summary>
+    /// <summary>Defines a column whose value depends on the session, such as a name that may need its schema.</summary>
     public SystemRows<T> With(string column, Func<T, EvaluationContext, SqlValue> cell)
     {
         _columns.Add(column, (row, context) => cell((T)row, context));
         return this;
     }
 
-    /// <summary>These columns hold the name of the database.</summary>
+    /// <summary>Defines columns that hold the name of the database.</summary>
     public SystemRows<T> InDatabase(params IReadOnlyList<string> columns)
     {
         foreach (string column in columns)

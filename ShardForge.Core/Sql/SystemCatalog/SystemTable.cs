@@ -3,14 +3,16 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog;
 
-/// <summary>The rows of a system relation, to be read from the first to the last or found by the value of a column.</summary>
+/// <summary>The materialized rows of a system relation, which can be scanned or looked up by the value of a column.</summary>
 internal sealed class SystemTable(SystemRelation relation, ServerView server)
 {
     private readonly ConcurrentDictionary<int, ILookup<SqlValue, object>> _lookups = new();
 
     public IReadOnlyList<object> Rows { get; } = [.. relation.Rows.Read(server)];
 
-    /// <summary>The first question about a column sorts all rows by it; clients ask the same ones again and again.</summary>
+    /// <summary>
+    /// Finds the rows with a value. The first lookup on a column builds a hash index, because clients repeat the same lookups.
+    /// </summary>
     public IEnumerable<object> Find(int column, SqlValue value, EvaluationContext context) => value.IsNull ? [] : _lookups.GetOrAdd(
         column, static (column, asked) => asked.Table.Rows.ToLookup(
             row => asked.Table.Get(row, column, asked.Context), new ValueComparer(asked.Table.TypeOf(column))),

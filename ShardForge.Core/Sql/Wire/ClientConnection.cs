@@ -11,11 +11,11 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire;
 
-/// <summary>One client from its socket to its end: encryption, login, session.</summary>
+/// <summary>The lifetime of one wire-protocol connection: TLS negotiation, authentication, and then the session.</summary>
 [SuppressMessage("Design", "CA1001", Justification = "The sources have no timers; a signal may arrive after the connection has ended.")]
 internal sealed class ClientConnection(ListenerContext context, Socket socket)
 {
-    // For the last words to a client that may not listen.
+    // The time limit for sending a final error to a client that may not be reading.
     private static readonly TimeSpan s_farewellLimit = TimeSpan.FromSeconds(2);
 
     private readonly CancellationTokenSource _closing = new();
@@ -25,16 +25,16 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
 
     public RunningStatement Running { get; } = new(context.TimeProvider);
 
-    /// <summary>Ends the wait for the client's next request.</summary>
+    /// <summary>A token that cancels the wait for the client's next request.</summary>
     public CancellationToken Closing => _closing.Token;
 
-    /// <summary>Ends every wait.</summary>
+    /// <summary>A token that cancels every wait of the connection.</summary>
     public CancellationToken Aborted => _aborted.Token;
 
-    /// <summary>Ends the connection with 57P01 once the request that it works on is answered.</summary>
+    /// <summary>Closes the connection with 57P01 after the current request has been answered.</summary>
     public void Close() => _ = _closing.CancelAsync();
 
-    /// <summary>Ends the connection with 57P01 now.</summary>
+    /// <summary>Cancels the running statement and closes the connection with 57P01.</summary>
     public void Abort()
     {
         Close();
@@ -42,17 +42,17 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         Running.Abort();
     }
 
-    /// <summary>Ends the connection without a word.</summary>
+    /// <summary>Closes the socket without sending an error.</summary>
     public void Drop()
     {
         socket.Dispose();
         Abort();
     }
 
-    /// <summary>Ends without an exception, whatever the client does.</summary>
+    /// <summary>Serves the connection until it ends. Never throws, whatever the client does.</summary>
     public async Task RunAsync(Action loggedIn)
     {
-        // Leaves the thread that accepts connections.
+        // Yield, so that the accept loop can continue.
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         try
         {
@@ -77,7 +77,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         catch (Exception error) when (error is IOException or SocketException or ObjectDisposedException or AuthenticationException
             or OperationCanceledException)
         {
-            // The client has gone, has no right to TLS, or was too slow to log in.
+            // The client disconnected, failed the TLS handshake, or did not log in within the time limit.
         }
         catch (Exception error)
         {
@@ -89,7 +89,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         }
     }
 
-    /// <returns>Null: the client has left, or came only to cancel a statement.</returns>
+    /// <returns>The startup message and the authenticated role, or null if the client disconnected or only sent a CancelRequest.</returns>
     private async Task<(StartupRequest, Role)?> LogInAsync(ClientChannel channel)
     {
         using CancellationTokenSource clock = new(context.Options.LoginTimeout, context.TimeProvider);
@@ -124,7 +124,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         clients.Add(session.Client);
         try
         {
-            // A client is listed before it counts, so of two that come together for the last place at most one gets in.
+            // A client registers before it counts the others, so two concurrent logins cannot both take the role's last connection.
             if (role is { IsSuperuser: false, ConnectionLimit: >= 0 }
                 && (await clients.RunAsync(new ClientRequest(User: role.Name, UserOid: role.Oid), Closing).ConfigureAwait(false)).Count
                     > role.ConnectionLimit)

@@ -3,10 +3,14 @@ using System.Net.Sockets;
 
 namespace ShardForge.Sql.Wire;
 
-/// <summary>Looks for a quick client's next request for a moment before its connection goes to sleep.</summary>
-/// <remarks>Waking a sleeping connection takes two thread switches, which cost more than a query by key, and a thread of the pool that
-/// has no work spins for as long anyway. Polling ends as soon as other work waits. After each miss twice as many turns are skipped, so a
-/// client that is far away, or thinks between requests, causes next to none.</remarks>
+/// <summary>
+/// Busy-polls the socket briefly for a fast client's next request, before the connection falls back to an asynchronous wait.
+/// </summary>
+/// <remarks>
+/// Waking a waiting connection takes two thread switches, which cost more than a primary-key lookup, and an idle pool thread would spin as
+/// long anyway. Polling stops as soon as other work is queued. Each miss doubles the number of requests for which polling is skipped, so a
+/// distant or slow client causes almost none.
+/// </remarks>
 internal sealed class ClientPoll(Socket socket)
 {
     private const int SkipsMax = 256;
@@ -24,7 +28,7 @@ internal sealed class ClientPoll(Socket socket)
             return;
         }
 
-        // Real time: this bounds the use of a processor, and has no effect on any result.
+        // This uses the real clock, because it only bounds CPU use and affects no result.
         long begun = Stopwatch.GetTimestamp();
         while (ThreadPool.PendingWorkItemCount == 0)
         {

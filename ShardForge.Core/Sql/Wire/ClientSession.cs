@@ -6,13 +6,15 @@ using ShardForge.Sql.Wire.Queries;
 
 namespace ShardForge.Sql.Wire;
 
-/// <summary>A client that is logged in: reads its messages, has them done one after the other, and answers.</summary>
-/// <remarks>Answers are sent at the end of a batch, and when there is nothing more to read: so those to the messages of a batch go
-/// together. The end of a batch never waits for the next one, which may run for long: a client cancels that only when it knows that the
-/// one before is done.</remarks>
+/// <summary>The message loop of an authenticated client: reads its messages, handles them in order, and writes the responses.</summary>
+/// <remarks>
+/// Responses are flushed at the end of a batch (Sync or Query) and when no further message has arrived, so that a batch's responses travel
+/// together. The flush never waits for the next batch, which may run long, because a client cancels that batch only once it knows that the
+/// previous one has finished.
+/// </remarks>
 internal sealed class ClientSession(ClientConnection connection, ClientChannel channel, SqlSession session, ListenerContext context)
 {
-    // A statement cannot wait for the client in the middle of raising a notice.
+    // Notices beyond this size are dropped, because a statement cannot wait for the client while it raises one.
     private const int UnsentNoticeBytesMax = 16 * 1024 * 1024;
 
     private const string MessageTypes = "QPBDECHSdcfF";
@@ -31,11 +33,13 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
 
     private TimeSpan IdleLimit => IsInTransaction ? session.Settings.View.IdleInTransactionTimeout : session.Settings.View.IdleTimeout;
 
-    /// <summary>A batch that has begun may be sent to its end while the node stops.</summary>
+    /// <summary>
+    /// The token for waiting on the client. During a graceful stop, the client may still finish a batch that it has begun.
+    /// </summary>
     private CancellationToken EndOfWaiting => _hasEndedBatch ? connection.Closing : connection.Aborted;
 
-    /// <summary>Until the client leaves.</summary>
-    /// <exception cref="SqlException">The connection cannot go on, and the client is still to be told.</exception>
+    /// <summary>Handles messages until the client disconnects.</summary>
+    /// <exception cref="SqlException">A fatal error, which the caller must still send to the client.</exception>
     public async Task RunAsync()
     {
         Greet();
@@ -60,7 +64,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 if (!MessageTypes.Contains(type, StringComparison.Ordinal))
                     throw new SqlException(WireState.ProtocolViolation, $"invalid frontend message type {_reader.Type}");
 
-                // The first three are what is left of a COPY that has failed.
+                // CopyData, CopyDone and CopyFail are leftovers of a failed COPY. After an error, all messages up to Sync are skipped.
                 if (type is 'd' or 'c' or 'f' || (_skipsToSync && type != 'S'))
                     continue;
                 _hasEndedBatch = _skipsToSync = false;
@@ -110,7 +114,9 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         _ => throw SqlException.NotSupported("The function call protocol"),
     };
 
-    /// <summary>Parse, Bind and Describe may parse and plan, so a cancel request and <c>statement_timeout</c> end them too.</summary>
+    /// <summary>
+    /// Handles Parse, Bind and Describe. They may parse and plan, so a cancel request and <c>statement_timeout</c> apply to them too.
+    /// </summary>
     private async ValueTask PrepareAsync(char type, ReadOnlyMemory<byte> body)
     {
         CancellationToken cancellationToken = connection.Running.Begin(session.Settings.View.StatementTimeout);
@@ -129,7 +135,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         }
     }
 
-    /// <summary>The client is told, and what it has sent on the belief that all goes well is not done.</summary>
+    /// <summary>Sends an ErrorResponse, and skips the client's pipelined messages up to the next Sync.</summary>
     private void Fail(Exception error)
     {
         SqlException? translated = ErrorTranslation.Translate(error);
@@ -139,7 +145,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
             translated = new SqlException(Execution.RuntimeState.InternalError, $"{error.GetType().Name}: {error.Message}");
         }
 
-        // Drivers repeat the work after 57P01, so it must not hide that a commit may have happened.
+        // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
         if (connection.Aborted.IsCancellationRequested && translated.SqlState == Execution.RuntimeState.OutcomeUnknown)
             throw translated;
         if (session.Lease.IsTerminated && translated.SqlState == WireState.Stopping)
@@ -192,7 +198,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     private ValueTask<int> ReceiveAsync() =>
         IdleLimit == TimeSpan.Zero && !TakesNotifications ? _reader.ReceiveAsync(EndOfWaiting) : WatchAndReceiveAsync();
 
-    /// <summary>Waits for the client, the idle limit and notifications at once.</summary>
+    /// <summary>Waits for the client's next bytes, while enforcing the idle timeout and sending notifications.</summary>
     private async ValueTask<int> WatchAndReceiveAsync()
     {
         using CancellationTokenSource clock = new(IdleLimit == TimeSpan.Zero ? Timeout.InfiniteTimeSpan : IdleLimit, context.TimeProvider);

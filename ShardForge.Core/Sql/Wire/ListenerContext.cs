@@ -4,11 +4,11 @@ using ShardForge.Sql.Wire.Login;
 
 namespace ShardForge.Sql.Wire;
 
-/// <summary>What the connections of a listener share.</summary>
+/// <summary>The options and state that all connections of a listener share.</summary>
 internal sealed partial class ListenerContext(
     PostgresListenerOptions options, SqlEngine engine, Func<CancellationToken, Task> waitUntilReady, ILogger logger)
 {
-    // A node that is alone is ready in less.
+    // How long a login waits for the cluster to become ready. A single node is ready sooner than this.
     private static readonly TimeSpan s_readyLimit = TimeSpan.FromSeconds(1);
 
     private readonly Lock _gate = new();
@@ -27,7 +27,7 @@ internal sealed partial class ListenerContext(
 
     public ClientLogin Login { get; } = new(options, engine);
 
-    /// <summary>Every shard has had a leader since the node was opened.</summary>
+    /// <summary>Whether every shard has had a leader since the node was opened. Waits briefly if not.</summary>
     public async ValueTask<bool> IsReadyAsync(CancellationToken cancellationToken)
     {
         if (_isReady)
@@ -47,7 +47,7 @@ internal sealed partial class ListenerContext(
         return _isReady;
     }
 
-    /// <returns>False: there are too many clients.</returns>
+    /// <returns>False if the connection limit has been reached.</returns>
     public bool TryEnter(bool isSuperuser)
     {
         lock (_gate)
@@ -69,6 +69,6 @@ internal sealed partial class ListenerContext(
     public void ReportFault(Exception error) => LogFault(logger, error);
 
     [LoggerMessage(EventId = 10001, Level = LogLevel.Error,
-        Message = "A client of the PostgreSQL listener met an error that no statement has")]
+        Message = "An unexpected error occurred while serving a PostgreSQL client")]
     private static partial void LogFault(ILogger logger, Exception error);
 }

@@ -4,16 +4,17 @@ using System.Net.Sockets;
 
 namespace ShardForge.Sql.Wire;
 
-/// <summary>Lets PostgreSQL's clients in, by TCP and by a Unix socket.</summary>
+/// <summary>Accepts PostgreSQL wire-protocol connections over TCP and a Unix socket.</summary>
 /// <remarks><code>
 /// PostgresListener ─► ClientConnection ─► ClientHandshake ─► ClientLogin ─► ClientSession ─► SimpleQuery, ExtendedQuery ─► SqlSession
 /// </code>
-/// The sockets are bound at once; clients that come before the cluster is ready are told so (57P03).</remarks>
+/// The sockets are bound immediately. Clients that connect before the cluster is ready get 57P03.
+/// </remarks>
 internal sealed class PostgresListener : IAsyncDisposable
 {
     private const int Backlog = 4_096;
 
-    // Connections that have not logged in yet must not keep out those that will: above this number the oldest is closed.
+    // The limit on unauthenticated connections. Above it the oldest is closed, so that they cannot lock out other clients.
     private const int WaitingMax = 1_000;
 
     private static readonly TimeSpan s_acceptRetry = TimeSpan.FromMilliseconds(100);
@@ -30,7 +31,7 @@ internal sealed class PostgresListener : IAsyncDisposable
 
     private PostgresListener(ListenerContext context) => _context = context;
 
-    /// <summary>With the real port.</summary>
+    /// <summary>The bound address, with the actual port if port 0 was configured.</summary>
     public EndPoint EndPoint { get; private set; } = null!;
 
     /// <exception cref="ConfigurationException">An address cannot be bound.</exception>
@@ -66,7 +67,7 @@ internal sealed class PostgresListener : IAsyncDisposable
         if (path is null)
             return;
 
-        // The port is ours, so a file of that name was left by a node that was killed.
+        // We own the TCP port, so an existing socket file was left by a node that was killed.
         File.Delete(path);
         Socket local = new(AddressFamily.Unix, SocketType.Stream, ProtocolType.Unspecified);
         _sockets.Add(local);
@@ -101,7 +102,7 @@ internal sealed class PostgresListener : IAsyncDisposable
             }
             catch (SocketException)
             {
-                // A client that left at once, or no descriptors for a while.
+                // The client disconnected immediately, or the process is temporarily out of file descriptors.
                 await Task.Delay(s_acceptRetry, _context.TimeProvider, _stopping.Token)
                     .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
@@ -157,7 +158,9 @@ internal sealed class PostgresListener : IAsyncDisposable
             File.Delete(_unixPath);
     }
 
-    /// <summary>Running statements get time to end; then clients are told (57P01), and open transactions are rolled back.</summary>
+    /// <summary>
+    /// Stops the listener. Running statements get a grace period, and then clients get 57P01 and open transactions are rolled back.
+    /// </summary>
     public ValueTask DisposeAsync()
     {
         lock (_gate)
@@ -173,7 +176,7 @@ internal sealed class PostgresListener : IAsyncDisposable
         foreach (ClientConnection client in _clients.Keys)
             client.Close();
 
-        // Real time: a stop must end even if the clock of a test stands still.
+        // This uses the real clock, so that the stop ends even if a test's clock is frozen.
         await ended.WaitAsync(_context.Options.StopTimeout, TimeProvider.System, CancellationToken.None)
             .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         foreach (ClientConnection client in _clients.Keys)

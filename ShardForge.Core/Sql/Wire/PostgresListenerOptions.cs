@@ -5,81 +5,114 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace ShardForge.Sql;
 
-/// <summary>Where and to whom a node speaks PostgreSQL's protocol, so that psql, Npgsql and their kin can use it.</summary>
+/// <summary>
+/// Configures the listener for PostgreSQL's wire protocol, through which psql, Npgsql and other PostgreSQL clients connect to a node.
+/// </summary>
+/// <example><code>
+/// PostgresListenerOptions options = new() { EndPoint = IPEndPoint.Parse("127.0.0.1:5432"), AdministratorPassword = password };
+/// </code></example>
 public sealed record PostgresListenerOptions
 {
-    /// <summary>Its name in <see cref="T:ShardForge.ShardForgeConfig"/>.</summary>
+    /// <summary>The name of these options in <see cref="T:ShardForge.ShardForgeConfig"/>.</summary>
     internal const string Section = "Postgres";
 
     private const int UnixPathBytesMax = 107;
 
-    /// <summary>The address at which clients connect; port 0: any that is free, see <see cref="P:ShardForge.ShardForgeCluster.PostgresEndPoint"/>.
-    /// Default 127.0.0.1:5432.</summary>
+    /// <summary>
+    /// The address to listen on. The default is 127.0.0.1:5432, and any address other than loopback requires a TLS certificate. Port 0
+    /// picks a free port, which <see cref="P:ShardForge.ShardForgeCluster.PostgresEndPoint"/> reports.
+    /// </summary>
     public IPEndPoint EndPoint { get; init; } = new(IPAddress.Loopback, 5432);
 
-    /// <summary>A directory that gets a socket <c>.s.PGSQL.PORT</c> as well, for clients on this machine. It must exist. Null:
-    /// none.</summary>
+    /// <summary>
+    /// An existing directory in which the node also listens on the Unix socket <c>.s.PGSQL.PORT</c>. The default, null, means no Unix
+    /// socket.
+    /// </summary>
     public string? UnixSocketDirectory { get; init; }
 
-    /// <summary>The password of the role <c>shardforge</c>, which owns everything at first. It counts in place of one that <c>ALTER ROLE</c>
-    /// gives it. Null: nobody gets in by a password until a role has one.</summary>
+    /// <summary>
+    /// The password of the initial superuser role, <c>shardforge</c>. It overrides a password set with <c>ALTER ROLE</c>. With the default,
+    /// null, password authentication works only for roles that have been given a password in SQL.
+    /// </summary>
     public string? AdministratorPassword { get; init; }
 
-    /// <summary>Clients on this machine (loopback and the Unix socket) need no password. For development and tests. Default
-    /// false.</summary>
+    /// <summary>
+    /// Whether clients on this machine (loopback and the Unix socket) connect without a password, like PostgreSQL's <c>trust</c>
+    /// authentication. This is meant for development and tests. The default is false.
+    /// </summary>
     public bool TrustLocal { get; init; }
 
-    /// <summary>The certificate for TLS, with its private key. Asked for at each connection, so it can be renewed while the node runs. With
-    /// neither this nor <see cref="CertificateFile"/>, connections are not encrypted and the listener must stay on this machine.</summary>
+    /// <summary>
+    /// A callback that returns the TLS certificate with its private key. It is called for each connection, so the certificate can be
+    /// renewed while the node runs. Without this or <see cref="CertificateFile"/>, connections are not encrypted and the listener must use
+    /// a loopback address.
+    /// </summary>
     public Func<X509Certificate2>? ServerCertificate { get; init; }
 
-    /// <summary>The intermediate certificates that are sent with <see cref="ServerCertificate"/>, so that clients need to know only the
-    /// root. Asked for at each connection. Null: those that the machine knows.</summary>
+    /// <summary>
+    /// A callback that returns the intermediate certificates to send with <see cref="ServerCertificate"/>, so that clients need to trust
+    /// only the root. It is called for each connection. The default, null, uses the machine's certificate store.
+    /// </summary>
     public Func<X509Certificate2Collection>? ServerCertificateChain { get; init; }
 
-    /// <summary>Instead of <see cref="ServerCertificate"/>: a PEM file with the certificate, followed by the intermediate certificates. It
-    /// is read again when it has changed, so a renewal needs no restart.</summary>
+    /// <summary>
+    /// The path of a PEM file with the TLS certificate followed by its intermediate certificates, as an alternative to
+    /// <see cref="ServerCertificate"/>. The file is reloaded when it changes, so a renewal needs no restart.
+    /// </summary>
     public string? CertificateFile { get; init; }
 
-    /// <summary>The PEM file with the private key of <see cref="CertificateFile"/>. Null: the key is in that file.</summary>
+    /// <summary>
+    /// The path of the PEM file with the private key for <see cref="CertificateFile"/>. The default, null, reads the key from that file.
+    /// </summary>
     public string? KeyFile { get; init; }
 
-    /// <summary>Whether a TCP client without TLS is refused with 28000, before it is asked for a password. That includes clients on this
-    /// machine, except those on the Unix socket. Default false.</summary>
+    /// <summary>
+    /// Whether TCP clients without TLS are rejected with SQLSTATE 28000, before they are asked for a password. This includes loopback
+    /// clients, but not those on the Unix socket. The default is false.
+    /// </summary>
     public bool RequireTls { get; init; }
 
-    /// <summary>Clients that are connected at the same time; one more is refused with 53300. Default 1,000.</summary>
+    /// <summary>
+    /// The maximum number of concurrent clients (<c>max_connections</c>), from 1 to 100,000. Further clients are rejected with SQLSTATE
+    /// 53300. The default is 1,000.
+    /// </summary>
     public int ConnectionsMax { get; init; } = 1_000;
 
-    /// <summary>How many superusers can be connected although other roles have used up <see cref="ConnectionsMax"/>, so that an
-    /// administrator can still get in. 0 to 1,000, and never more than <see cref="ConnectionsMax"/> in effect. Default 3.</summary>
+    /// <summary>
+    /// The number of superusers that can still connect when other roles have used up <see cref="ConnectionsMax"/>. The range is 0 to 1,000,
+    /// and the effective value is at most <see cref="ConnectionsMax"/>. The default is 3.
+    /// </summary>
     public int SuperuserReservedConnections { get; init; } = 3;
 
-    /// <summary>How long a client may take from the connection to the end of its login. Default 1 minute.</summary>
+    /// <summary>
+    /// How long a client may take from connecting to completing authentication: above zero and at most 1 hour. The default is 1 minute.
+    /// </summary>
     public TimeSpan LoginTimeout { get; init; } = TimeSpan.FromMinutes(1);
 
-    /// <summary>How long statements that are running may go on when the node stops; then they are cancelled. Default 5 seconds.</summary>
+    /// <summary>
+    /// How long running statements may continue when the node stops, before they are cancelled: zero to 1 hour. The default is 5 seconds.
+    /// </summary>
     public TimeSpan StopTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>The file of the Unix socket; null: there is none.</summary>
+    /// <summary>Returns the path of the Unix socket, or null if there is none.</summary>
     internal string? FindUnixPath(int port) =>
         UnixSocketDirectory is null ? null : Path.Combine(UnixSocketDirectory, FormattableString.Invariant($".s.PGSQL.{port}"));
 
-    /// <exception cref="ConfigurationException">A value cannot be used, or a password would travel without encryption.</exception>
+    /// <exception cref="ConfigurationException">A value is invalid, or remote clients would connect without encryption.</exception>
     internal void Validate()
     {
         Require(EndPoint is not null, nameof(EndPoint), "is null");
-        Require(ConnectionsMax is >= 1 and <= 100_000, nameof(ConnectionsMax), $"is {ConnectionsMax}; allowed are 1 to 100,000");
+        Require(ConnectionsMax is >= 1 and <= 100_000, nameof(ConnectionsMax), $"is {ConnectionsMax}; it must be from 1 to 100,000");
         Require(LoginTimeout > TimeSpan.Zero && LoginTimeout <= TimeSpan.FromHours(1), nameof(LoginTimeout),
             $"is {LoginTimeout}; it has to be above zero and at most an hour");
         Require(StopTimeout >= TimeSpan.Zero && StopTimeout <= TimeSpan.FromHours(1), nameof(StopTimeout),
             $"is {StopTimeout}; it has to be between zero and an hour");
         Require(AdministratorPassword is null or { Length: > 0 }, nameof(AdministratorPassword), "is empty; leave it null for none");
         Require(SuperuserReservedConnections is >= 0 and <= 1_000, nameof(SuperuserReservedConnections),
-            $"is {SuperuserReservedConnections}; allowed are 0 to 1,000");
+            $"is {SuperuserReservedConnections}; it must be from 0 to 1,000");
         ValidateCertificate();
         Require(HasCertificate || IPAddress.IsLoopback(EndPoint!.Address), nameof(ServerCertificate),
-            $"is null, and clients of other machines could connect to {EndPoint}: their passwords and data would travel openly. Give a "
+            $"is null, and clients of other machines could connect to {EndPoint} without encryption. Set a "
                 + $"certificate (in a settings file: {nameof(CertificateFile)}), or a loopback address");
         if (UnixSocketDirectory is null)
             return;
@@ -93,7 +126,7 @@ public sealed record PostgresListenerOptions
 
     private void ValidateCertificate()
     {
-        Require(ServerCertificate is null || CertificateFile is null, nameof(CertificateFile), "is set beside ServerCertificate; set one");
+        Require(ServerCertificate is null || CertificateFile is null, nameof(CertificateFile), "is set together with ServerCertificate; set only one");
         Require(KeyFile is null || CertificateFile is not null, nameof(KeyFile), "is set without a CertificateFile");
         Require(ServerCertificateChain is null || ServerCertificate is not null, nameof(ServerCertificateChain),
             "is set without a ServerCertificate");
@@ -105,7 +138,7 @@ public sealed record PostgresListenerOptions
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException or ArgumentException or CryptographicException)
         {
-            Require(false, nameof(CertificateFile), $"{CertificateFile} gives no certificate with its key: {error.Message.TrimEnd('.')}");
+            Require(false, nameof(CertificateFile), $"{CertificateFile} gives no certificate with a private key: {error.Message.TrimEnd('.')}");
         }
     }
 
@@ -116,6 +149,6 @@ public sealed record PostgresListenerOptions
             throw new ConfigurationException(name, $"{name} {what}. Nothing was opened or changed.");
     }
 
-    /// <summary>Without the password.</summary>
+    /// <summary>Returns a description that leaves out the password.</summary>
     public override string ToString() => $"{nameof(PostgresListenerOptions)} {{ {nameof(EndPoint)} = {EndPoint} }}";
 }

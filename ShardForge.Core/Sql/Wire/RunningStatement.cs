@@ -4,8 +4,10 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Wire;
 
-/// <summary>What ends the statement that a connection runs: a request to cancel, the clock, or the end of the connection.</summary>
-/// <remarks>A portal that was left half-way goes on with the same token: so there is a new one only when the old one was used.</remarks>
+/// <summary>
+/// Cancels a connection's running statement on a cancel request, on <c>statement_timeout</c>, or when the connection ends.
+/// </summary>
+/// <remarks>A suspended portal resumes with the same token, so the token is replaced only after it has been cancelled.</remarks>
 [SuppressMessage("Design", "CA1001", Justification = "End stops the timer; a signal may still arrive after the connection has ended.")]
 internal sealed class RunningStatement(TimeProvider timeProvider)
 {
@@ -22,7 +24,7 @@ internal sealed class RunningStatement(TimeProvider timeProvider)
         Abort,
     }
 
-    /// <summary><paramref name="timeout"/>: zero: none.</summary>
+    /// <summary>Starts a statement and returns its cancellation token. A <paramref name="timeout"/> of zero means no limit.</summary>
     public CancellationToken Begin(TimeSpan timeout)
     {
         lock (_gate)
@@ -53,7 +55,7 @@ internal sealed class RunningStatement(TimeProvider timeProvider)
         _hasClock = timeout > TimeSpan.Zero;
     }
 
-    /// <summary>A request that comes too late cancels nothing.</summary>
+    /// <summary>Cancels the running statement. A request that arrives between statements is ignored.</summary>
     public void Cancel() => Cancel(Cause.Request);
 
     /// <summary>Cancels this statement and every later one.</summary>
@@ -72,7 +74,7 @@ internal sealed class RunningStatement(TimeProvider timeProvider)
         }
     }
 
-    /// <summary>The error of a cancelled statement, with what has cancelled it.</summary>
+    /// <summary>Replaces a cancellation error with the statement timeout error, if the timeout caused it.</summary>
     public SqlException Explain(SqlException error)
     {
         lock (_gate)

@@ -4,7 +4,7 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire;
 
-/// <summary>Tells a client the settings on which its driver depends: at the login, and whenever one has changed.</summary>
+/// <summary>Sends ParameterStatus messages for the settings that drivers depend on, at login and whenever one changes.</summary>
 internal sealed class SettingReports(SessionSettings settings)
 {
     private static readonly string[] s_reported =

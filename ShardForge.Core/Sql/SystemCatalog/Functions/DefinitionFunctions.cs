@@ -11,7 +11,7 @@ using static ShardForge.Sql.SystemCatalog.Functions.ServerFunctions;
 
 namespace ShardForge.Sql.SystemCatalog.Functions;
 
-/// <summary>Definitions as text.</summary>
+/// <summary>The functions that reconstruct definitions as SQL text, such as <c>pg_get_expr</c> and <c>pg_get_indexdef</c>.</summary>
 internal static class DefinitionFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -42,7 +42,7 @@ internal static class DefinitionFunctions
         RoutineText.AddTo(catalog);
         Add(catalog, "acldefault(char, oid) aclitem[]", static (arguments, server, _) =>
         {
-            // Kinds of objects that cannot be created here have no rights.
+            // Object kinds that cannot be created here have an empty ACL.
             ObjectKind? kind = arguments[0].Text switch
             {
                 "r" => ObjectKind.Table,
@@ -63,7 +63,7 @@ internal static class DefinitionFunctions
     private static string? TextOf(RelationEntry relation, EvaluationContext context) =>
         relation.View is { } view ? ViewText.Of(view, context) : null;
 
-    /// <summary>With the number of a column, its name alone.</summary>
+    /// <summary>Implements <c>pg_get_indexdef</c>. With a column number, it returns only that column.</summary>
     private static SqlValue GetIndex(SqlValue[] arguments, ServerView server, EvaluationContext context)
     {
         if (!server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? index) || index.Index is null)
@@ -124,7 +124,7 @@ internal static class DefinitionFunctions
         Add(catalog, "pg_relation_is_publishable(regclass) bool", static (arguments, server, _) => Flag(IsOfUser(arguments[0], server)));
     }
 
-    /// <summary>Bits for INSERT, UPDATE and DELETE.</summary>
+    /// <summary>The bit mask for INSERT, UPDATE and DELETE.</summary>
     private const int AllChanges = (1 << 3) | (1 << 2) | (1 << 4);
 
     private static bool IsOfUser(SqlValue oid, ServerView server) =>

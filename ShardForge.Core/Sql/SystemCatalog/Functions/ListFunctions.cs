@@ -5,7 +5,7 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Functions;
 
-/// <summary>Functions about the server that give rows.</summary>
+/// <summary>The set-returning system information functions, such as <c>pg_get_keywords</c>.</summary>
 internal static class ListFunctions
 {
     public static void AddTo(FunctionCatalog catalog)

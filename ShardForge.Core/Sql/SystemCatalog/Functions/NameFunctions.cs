@@ -10,7 +10,9 @@ using static ShardForge.Sql.SystemCatalog.Functions.ServerFunctions;
 
 namespace ShardForge.Sql.SystemCatalog.Functions;
 
-/// <summary>From oids to names, and whether a name alone is enough.</summary>
+/// <summary>
+/// The functions that map between oids and names, such as <c>format_type</c>, and that test visibility on the search path.
+/// </summary>
 internal static class NameFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -60,7 +62,9 @@ internal static class NameFunctions
             AddConstant(catalog, $"pg_{kind}_is_visible(oid) bool", Flag(true));
     }
 
-    /// <summary>Casts like <c>'users'::regclass</c>, with NULL for what does not exist.</summary>
+    /// <summary>
+    /// Adds <c>to_regclass</c> and its relatives, which work like <c>'users'::regclass</c> but return NULL for a missing object.
+    /// </summary>
     private static void AddSearch(FunctionCatalog catalog)
     {
         (string Type, NamedKind Kind)[] kinds =
@@ -75,8 +79,8 @@ internal static class NameFunctions
         }
     }
 
-    /// <summary>A relation that a function is given by name.</summary>
-    /// <exception cref="SqlException">42P01: there is none.</exception>
+    /// <summary>Resolves a relation name that was passed to a function.</summary>
+    /// <exception cref="SqlException">42P01: the relation does not exist.</exception>
     public static RelationEntry GetRelation(string name, ServerView server, EvaluationContext context) =>
         server.Objects.TryGetRelation(server.Names.Get(NamedKind.Relation, name, context), out RelationEntry? relation)
             ? relation : throw new SqlException(SqlState.UndefinedTable, $"relation \"{name}\" does not exist");

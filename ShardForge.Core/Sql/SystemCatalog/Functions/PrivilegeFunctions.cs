@@ -11,7 +11,7 @@ using static ShardForge.Sql.SystemCatalog.Functions.ServerFunctions;
 
 namespace ShardForge.Sql.SystemCatalog.Functions;
 
-/// <summary><c>has_table_privilege</c> and its kin, each for a role by name, by oid, or the one that asks.</summary>
+/// <summary><c>has_table_privilege</c> and the related functions, each for a role name, a role oid, or the current user.</summary>
 internal static class PrivilegeFunctions
 {
     private const string GrantOption = " with grant option";
@@ -85,7 +85,7 @@ internal static class PrivilegeFunctions
         isOid ? server.Catalog.Security.Find(OidOf(value)) ?? new Role(OidOf(value), "")
         : value.Text == "public" ? new Role(Role.Public, "") : server.GetRole(value.Text);
 
-    /// <returns>Null: an oid that means nothing.</returns>
+    /// <returns>The object, or null for an unknown oid.</returns>
     private static NamedObject? Find(string kind, SqlValue value, bool isOid, ServerView server, EvaluationContext context)
     {
         return kind switch

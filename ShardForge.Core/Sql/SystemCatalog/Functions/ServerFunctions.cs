@@ -6,9 +6,11 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Functions;
 
-/// <summary>What a statement can ask the server about itself: chapter 9.26 of PostgreSQL's manual.</summary>
-/// <remarks>A tool breaks at a function that is missing, and not at one that has nothing to say. So all that tools call are here, and
-/// <see cref="SilentFunctions"/> has those that always give NULL.</remarks>
+/// <summary>Registers the system information functions (chapter 9.26 of PostgreSQL's manual).</summary>
+/// <remarks>
+/// Tools fail on a missing function, but not on one that returns NULL. So every function that tools call exists, and those that always
+/// return NULL are in <see cref="SilentFunctions"/>.
+/// </remarks>
 internal static class ServerFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
@@ -24,7 +26,9 @@ internal static class ServerFunctions
         SilentFunctions.AddTo(catalog);
     }
 
-    /// <summary>Answers depend on the definitions, so they hold for one statement.</summary>
+    /// <summary>
+    /// Adds a function that reads the catalog or session. It is STABLE by default, because its result holds for one statement.
+    /// </summary>
     public static void Add(FunctionCatalog catalog, string signature, Func<SqlValue[], ServerView, EvaluationContext, SqlValue> answer,
         Volatility volatility = Volatility.Stable) =>
         catalog.Add(signature, (arguments, context) => answer([.. arguments], ServerOf(context), context), volatility);
@@ -36,7 +40,7 @@ internal static class ServerFunctions
 
     public static uint OidOf(SqlValue value) => (uint)value.Integer;
 
-    /// <summary>Constants, for questions that have one answer here.</summary>
+    /// <summary>Adds a function that always returns the same value here.</summary>
     public static void AddConstant(FunctionCatalog catalog, string signature, SqlValue answer) =>
         catalog.Add(signature, (_, _) => answer, Volatility.Stable);
 

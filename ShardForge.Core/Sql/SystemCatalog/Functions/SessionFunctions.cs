@@ -9,7 +9,7 @@ using static ShardForge.Sql.SystemCatalog.Functions.ServerFunctions;
 
 namespace ShardForge.Sql.SystemCatalog.Functions;
 
-/// <summary>Who asks, in which database, with which settings.</summary>
+/// <summary>The session information functions, such as <c>current_user</c>, <c>current_database</c> and <c>current_setting</c>.</summary>
 internal static class SessionFunctions
 {
     private static readonly string s_version = typeof(SessionFunctions).Assembly.GetName().Version?.ToString(3) ?? "";
@@ -30,7 +30,7 @@ internal static class SessionFunctions
         AddConnection(catalog);
     }
 
-    /// <summary>Those of the search path that exist.</summary>
+    /// <summary>Returns the schemas of the search path that exist, without the temporary schema.</summary>
     public static IEnumerable<string> SchemasOf(EvaluationContext context) =>
         context.SearchPath.Where(name => name != context.TemporarySchema && context.Server?.Objects.FindSchema(name) is not null);
 
@@ -78,7 +78,7 @@ internal static class SessionFunctions
         Add(catalog, "pg_postmaster_start_time() timestamptz", static (_, server, _) => Number(server.Session.Engine.StartedAt));
         Add(catalog, "pg_conf_load_time() timestamptz", static (_, server, _) => Number(server.Session.Engine.StartedAt));
 
-        // A transaction has one begin, and two that begin in one session have different ones.
+        // The id is derived from the start time, which is constant within a transaction and differs between a session's transactions.
         Add(catalog, "txid_current() int8", static (_, server, context) =>
             Number((context.TransactionStart << 8) | (uint)(server.Session.ProcessId & 0xFF)));
         AddConstant(catalog, "pg_is_in_recovery() bool", Flag(false));

@@ -7,7 +7,7 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Functions;
 
-/// <summary>Numbers of bytes for people to read.</summary>
+/// <summary><c>pg_size_pretty</c> and <c>pg_size_bytes</c>, which convert between byte counts and readable sizes.</summary>
 internal static class SizeFunctions
 {
     private static readonly string[] s_units = ["bytes", "kB", "MB", "GB", "TB", "PB"];
@@ -20,14 +20,14 @@ internal static class SizeFunctions
         catalog.Add("pg_size_bytes(text) int8", static (arguments, _) => Number(Parse(arguments[0].Text)));
     }
 
-    /// <summary>A unit is used up to 10,240 of the one below it, so two digits are always left.</summary>
+    /// <summary>Formats a size. The next larger unit is used from 10,240 on, so that at least two digits remain.</summary>
     private static string Format(BigInteger bytes)
     {
         const int Largest = 10 * 1024;
         if (BigInteger.Abs(bytes) < Largest)
             return string.Create(CultureInfo.InvariantCulture, $"{bytes} bytes");
 
-        // Twice the number of the unit, so that the half can be rounded away from zero.
+        // The value is kept doubled, so that a half can be rounded away from zero.
         BigInteger doubled = bytes / 512;
         int unit = 1;
         for (; unit < s_units.Length - 1 && BigInteger.Abs(doubled) >= (2 * Largest) - 1; unit++)

@@ -4,7 +4,9 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.SystemCatalog.Functions;
 
-/// <summary>The signatures of functions that wait. Their work is done by a step of the plan: see <see cref="Plan.SessionCall"/>.</summary>
+/// <summary>
+/// The signatures of functions that may wait, such as <c>pg_advisory_lock</c>. A plan step runs them: see <see cref="Plan.SessionCall"/>.
+/// </summary>
 internal static class WaitingFunctions
 {
     public static void AddTo(FunctionCatalog catalog)

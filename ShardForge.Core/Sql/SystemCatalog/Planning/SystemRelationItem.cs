@@ -8,15 +8,19 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog.Planning;
 
-/// <summary>A relation of <c>pg_catalog</c> or <c>information_schema</c> behind FROM. Any of its columns may serve as a key.</summary>
+/// <summary>
+/// A <c>pg_catalog</c> or <c>information_schema</c> relation in a FROM clause. Any of its columns can be used for a lookup.
+/// </summary>
 internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable names) : JoinItem
 {
     private const double RowsAssumed = 1_000;
 
     public override IReadOnlyList<ScopeTable> Tables { get; } = [names];
 
-    /// <summary>Names without a schema are looked for in <c>pg_catalog</c> first, whatever the search path says.</summary>
-    /// <returns>Null: the name means none of these relations.</returns>
+    /// <summary>
+    /// Binds a name to a system relation. Unqualified names are looked up in <c>pg_catalog</c> first, regardless of the search path.
+    /// </summary>
+    /// <returns>Null if the name is not that of a system relation.</returns>
     public static SystemRelationItem? TryBind(PlanContext plan, NamedTable source)
     {
         string name = source.Name.Name;
@@ -43,7 +47,9 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
     public override ColumnEstimate? Describe(PlanContext plan, int slot) =>
         new(RowsAssumed / RowsPerValue(names.FindSlot(slot)), RowsAssumed);
 
-    /// <summary>Judged by the column's name, since the rows are made only when a statement reads them.</summary>
+    /// <summary>
+    /// Estimates the rows per distinct value from the column's name, because the rows are only built when a statement reads them.
+    /// </summary>
     private double RowsPerValue(int column) => relation.Columns.ElementAtOrDefault(column)?.Name switch
     {
         "oid" or "indexrelid" => 1,
@@ -67,7 +73,7 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
             if (column < 0)
                 continue;
             BoundExpression[] others = [.. conditions.Where(other => other != condition)];
-            // Rows that are not kept are made anew for each look-up.
+            // Rows that are not cached are rebuilt for each lookup.
             double cost = relation.Rows.IsKept ? RowsPerValue(column) : RowsAssumed - (1 / RowsPerValue(column));
             if (cost < best.Cost)
                 best = new Access(new SystemScanNode(relation, names, column, value, others), rows, cost);
@@ -76,7 +82,8 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
         return best;
     }
 
-    /// <returns>-1: the expression is no column, or the value is not known before the rows are.</returns>
+    /// <returns>The index of the lookup column, or -1 if the expression is not a column or the value is not known before the
+    /// scan.</returns>
     private int FindKey(BoundExpression expression, BoundExpression value)
     {
         while (expression is CastValue { IsRelabelling: true } cast)

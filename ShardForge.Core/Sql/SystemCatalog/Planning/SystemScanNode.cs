@@ -6,8 +6,8 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog.Planning;
 
-/// <summary>Rows of a system relation, made of the definitions in memory: no shard is asked.</summary>
-/// <remarks><paramref name="keyColumn"/>: its value is <paramref name="key"/>; -1: any row will do.</remarks>
+/// <summary>Scans a system relation, whose rows are normally built from the in-memory catalog without reading a shard.</summary>
+/// <remarks>Only rows whose <paramref name="keyColumn"/> equals <paramref name="key"/> are returned, or all rows if it is -1.</remarks>
 internal sealed class SystemScanNode(
     SystemRelation relation, ScopeTable names, int keyColumn, BoundExpression? key, IReadOnlyList<BoundExpression> filter) : PlanNode
 {
@@ -47,7 +47,9 @@ internal sealed class SystemScanNode(
             yield return rows;
     }
 
-    /// <summary>Privileges are checked as of now, but <c>pg_roles</c> and its kin are read at the snapshot, like any table.</summary>
+    /// <summary>
+    /// Privileges are checked against the current catalog, but relations such as <c>pg_roles</c> are read at the snapshot, like any table.
+    /// </summary>
     private StatementRun AtSnapshot(StatementRun run) =>
         run.Context.Server is { } server && relation.Rows.IsKept
         && (server.Catalog.Snapshot ?? (run.Store as Session.StoreView)?.Owner.SnapshotCatalog.Outdated) is { } snapshot

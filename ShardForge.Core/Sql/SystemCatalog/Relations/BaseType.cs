@@ -3,8 +3,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>What <c>pg_type</c> says of a type beyond its name: facts of PostgreSQL's storage, which clients read and hardly use.</summary>
-/// <remarks><paramref name="Functions"/>: input, output, receive, send, typmod in and out, analyze, subscript; "-": none.</remarks>
+/// <summary>
+/// The <c>pg_type</c> columns that describe how PostgreSQL stores a built-in type. Clients read them, but rarely depend on them.
+/// </summary>
+/// <remarks>
+/// <paramref name="Functions"/> lists input, output, receive, send, typmod in, typmod out, analyze and subscript, with "-" for none.
+/// </remarks>
 internal sealed record BaseType(
     uint Oid, short Length, bool IsByValue, char Alignment, char Storage, IReadOnlyList<string> Functions, uint Collation,
     uint OperatorClass, string OperatorClassName)
@@ -14,7 +18,7 @@ internal sealed record BaseType(
 
     public static IReadOnlyCollection<BaseType> All => s_byOid.Values;
 
-    /// <summary>Of pseudo types, which no column has.</summary>
+    /// <summary>The entry for pseudo-types, which no column can have.</summary>
     private static readonly BaseType s_none = new(0, 4, IsByValue: true, 'i', 'p', ["-", "-", "-", "-", "-", "-", "-", "-"], 0, 0, "-");
 
     private static readonly string[] s_arrayFunctions =

@@ -3,7 +3,7 @@ using ShardForge.Sql.Types.Catalog;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>A function of <c>pg_proc</c>: one that a statement may call, or one that a type has for its values.</summary>
+/// <summary>A built-in row of <c>pg_proc</c>: a callable function, or a type's I/O function.</summary>
 internal sealed record BuiltInFunction(
     uint Oid, string Name, IReadOnlyList<string> Arguments, string Result, char Kind, char Volatility, bool IsStrict, bool GivesRows)
 {
@@ -16,7 +16,7 @@ internal sealed record BuiltInFunction(
 
     public static BuiltInFunction? Find(uint oid) => s_byOid.GetValueOrDefault(oid);
 
-    /// <summary><paramref name="text"/>: a name, or one with the types of its arguments in brackets.</summary>
+    /// <summary>Finds a function by name, optionally with argument types, as in <c>lower(text)</c>.</summary>
     public static BuiltInFunction? Find(string text)
     {
         string[] parts = text.Split('(', ')');
@@ -26,7 +26,7 @@ internal sealed record BuiltInFunction(
             : s_byName[name].FirstOrDefault(function => function.Describe() == text.Replace(" ", "", StringComparison.Ordinal));
     }
 
-    /// <summary><c>lower(text)</c>.</summary>
+    /// <summary>Returns the signature, such as <c>lower(text)</c>.</summary>
     public string Describe() => $"{Name}({string.Join(',', Arguments.Select(TypeNameOf))})";
 
     public static string TypeNameOf(string name) => SqlTypes.TryGet(name, out SqlType? type) ? type.DisplayName : name;

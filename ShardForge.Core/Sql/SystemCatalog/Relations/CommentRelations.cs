@@ -6,12 +6,12 @@ using static ShardForge.Sql.SystemCatalog.Functions.ServerFunctions;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>Comments as clients read them: <c>pg_description</c>, <c>obj_description</c> and their kin.</summary>
+/// <summary>The relations and functions that expose comments, such as <c>pg_description</c> and <c>obj_description</c>.</summary>
 internal static class CommentRelations
 {
     private sealed record Entry(CommentKey Key, int? Column, string Comment);
 
-    // pg_dump takes the lack of this comment for a change that it has to write down.
+    // Without this default comment, pg_dump would assume that it was removed and dump that change.
     private static readonly KeyValuePair<CommentKey, string> s_public = new(new("pg_namespace", 2_200), "standard public schema");
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
@@ -33,7 +33,7 @@ internal static class CommentRelations
         ["description"] = static entry => Text(entry.Comment),
     };
 
-    /// <returns>The number of the column, or 0 for a whole object; null: the index, column or constraint was dropped.</returns>
+    /// <returns>The column number, 0 for a whole object, or null if the index, column or constraint was dropped.</returns>
     public static int? NumberOf(CommentKey key, CatalogImage catalog) => key.Class switch
     {
         "pg_class" => !catalog.Objects.TryGetRelation(key.Oid, out RelationEntry? relation) ? null

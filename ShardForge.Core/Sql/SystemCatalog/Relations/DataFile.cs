@@ -2,10 +2,10 @@ using System.Globalization;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>Reads the tables of facts beside this file, which are part of the assembly.</summary>
+/// <summary>Reads the data files next to this source file, which are embedded in the assembly as resources.</summary>
 internal static class DataFile
 {
-    /// <summary>Without comments.</summary>
+    /// <summary>Returns a file's lines, without empty lines and comments.</summary>
     public static IEnumerable<string> ReadLines(string name)
     {
         using Stream stream = typeof(DataFile).Assembly.GetManifestResourceStream(name)

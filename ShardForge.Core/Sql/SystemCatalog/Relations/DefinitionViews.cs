@@ -8,7 +8,7 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>The views of <c>pg_catalog</c> that show definitions by names instead of oids.</summary>
+/// <summary>The <c>pg_catalog</c> views that list objects by name instead of oid, such as <c>pg_tables</c>.</summary>
 internal static class DefinitionViews
 {
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
@@ -74,7 +74,7 @@ internal static class DefinitionViews
     private static SqlValue OwnerOf(RelationEntry relation, EvaluationContext context) =>
         Text(context.Server!.Catalog.Security.Find(relation.Role)?.Name);
 
-    /// <summary>Tables are there, and nobody counts what is done with them.</summary>
+    /// <summary>Returns the rows of a table statistics view. Every table is listed, but no activity is counted.</summary>
     private static SystemRows<RelationEntry> Statistics(Func<RelationEntry, bool> isWanted) =>
         new(server => server.Objects.Relations.Where(relation => relation.Kind == 'r' && isWanted(relation)))
         {

@@ -6,9 +6,13 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>The rows of <c>pg_depend</c> by which pg_dump orders definitions: what an object needs in order to be created.</summary>
-/// <remarks>The needs of defaults, checks and the query of a view are shown as those of the whole object. Foreign keys and indexes are
-/// left out; they are created after all tables.</remarks>
+/// <summary>
+/// The <c>pg_depend</c> rows from which pg_dump orders its output: the objects that must exist before an object is created.
+/// </summary>
+/// <remarks>
+/// Dependencies of defaults, CHECK constraints and view queries are attributed to the whole object. Foreign keys and indexes are left out,
+/// because they are created after all tables.
+/// </remarks>
 internal static class DependencyRelations
 {
     private const uint TypeClass = 1_247, ProcClass = 1_255, DefaultClass = 2_604, SchemaClass = 2_615, ExtensionClass = 3_079;
@@ -30,7 +34,9 @@ internal static class DependencyRelations
         },
     };
 
-    /// <summary>A default needs its sequence. Where the sequence in turn belongs to the table, pg_dump sets the default last.</summary>
+    /// <summary>
+    /// The dependencies of defaults on sequences. If the sequence is owned by the same table, pg_dump sets the default last.
+    /// </summary>
     public static IReadOnlyDictionary<string, SystemRows> OfDefaults { get; } = new Dictionary<string, SystemRows>
     {
         ["pg_depend"] = new SystemRows<DefaultEdge>(ReadDefaults)
@@ -72,7 +78,7 @@ internal static class DependencyRelations
             IEnumerable<uint> needs = graph.PartsOf(item).Where(static part => !IsCreatedLater(part)).SelectMany(static part => part.Needs);
             foreach (NamedObject needed in needs.Select(CatalogTypes.SourceOf).Except([item.Oid]).SelectMany(oid => objects[oid]))
             {
-                // A table comes before its own sequences.
+                // A table is created before the sequences that it owns, so that dependency is left out.
                 if (needed.Relation?.Sequence is not { } sequence || CatalogObjects.OidOf(sequence.OwnerTable) != item.Oid)
                     yield return new Edge(item, needed);
             }

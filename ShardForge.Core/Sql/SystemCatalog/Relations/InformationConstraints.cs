@@ -6,11 +6,13 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>The views of <c>information_schema</c> about constraints. NOT NULL is one there, and has a name.</summary>
+/// <summary>The <c>information_schema</c> views about constraints. There, NOT NULL counts as a named constraint.</summary>
 internal static class InformationConstraints
 {
-    /// <summary><paramref name="Rule"/>: null: <paramref name="Column"/> is NOT NULL. Of a list of columns,
-    /// <paramref name="Position"/> is the place, from 1.</summary>
+    /// <summary>
+    /// A constraint, or one of its columns at the 1-based <paramref name="Position"/>. If <paramref name="Rule"/> is null, it is the NOT
+    /// NULL constraint of <paramref name="Column"/>.
+    /// </summary>
     private sealed record Part(RelationEntry Table, ConstraintEntry? Rule, ColumnEntry? Column, int Position = 0) : IOfRelation
     {
         public RelationEntry Relation => Table;
@@ -94,7 +96,7 @@ internal static class InformationConstraints
         }.InDatabase("table_catalog", "constraint_catalog"),
     };
 
-    /// <summary>A foreign key uses the columns that it leads to.</summary>
+    /// <summary>Returns the columns that each constraint uses. For a foreign key, these are the referenced columns.</summary>
     private static IEnumerable<Part> UsedColumns(ServerView server) => server.Objects.Constraints.SelectMany(static rule =>
         (rule.Referenced is null ? rule.Columns : rule.ReferencedColumns).Select(number =>
             new Part(rule.Referenced ?? rule.Relation, rule, (rule.Referenced ?? rule.Relation).Columns[number - 1])));

@@ -104,7 +104,7 @@ internal static class InformationOthers
         ["with_hierarchy"] = static right => Word(right.Privilege == Privileges.Select),
     }.InDatabase("table_catalog");
 
-    /// <summary>An owner has every right without a grant.</summary>
+    /// <summary>Lists the table privileges, including those that an owner has by default.</summary>
     private static IEnumerable<TableRight> ListRights(ServerView server)
     {
         SecurityImage security = server.Catalog.Security;

@@ -74,7 +74,7 @@ internal static class InformationTables
 
     public static bool HasRows(RelationEntry relation) => relation.Kind is 'r' or 'v';
 
-    /// <summary>The sequence of an identity column is a part of that column, and no object of its own here.</summary>
+    /// <summary>Whether a sequence is listed. That of an identity column is not, because it counts as part of the column.</summary>
     private static bool IsOfNobody(RelationEntry sequence) => !sequence.IsIdentity;
 
     private static SystemRows<ColumnEntry> Columns() =>

@@ -7,8 +7,10 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary><c>pg_locks</c> and the wait events of <c>pg_stat_activity</c>, made of the wait-for graph of the whole cluster.</summary>
-/// <remarks>As in PostgreSQL, row locks have no rows of their own: who waits for a row waits for the transaction that holds it.</remarks>
+/// <summary><c>pg_locks</c> and the wait events of <c>pg_stat_activity</c>, built from the whole cluster's wait-for graph.</summary>
+/// <remarks>
+/// As in PostgreSQL, row locks are not listed. A session that waits for a row is shown as waiting for the holder's transaction.
+/// </remarks>
 internal static class LockRelations
 {
     internal sealed record LockRow(string Type, int ProcessId, string Mode, bool IsGranted)
@@ -24,7 +26,7 @@ internal static class LockRelations
         public long? WaitingSince { get; init; }
     }
 
-    // The oid of pg_class, of which the locks on names and definitions are shown as objects.
+    // The oid of pg_class, which is reported as the class of the locks on names and definitions.
     private const uint ClassOid = 1259;
 
     public static SystemRows Locks { get; } = new SystemRows<LockRow>(static server => RowsOf(server.Waits!))

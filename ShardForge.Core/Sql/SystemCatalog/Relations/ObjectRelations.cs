@@ -8,7 +8,7 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>The relations of <c>pg_catalog</c> that describe what users have defined.</summary>
+/// <summary>The <c>pg_catalog</c> relations that describe schemas, tables, columns, indexes and constraints.</summary>
 internal static class ObjectRelations
 {
     private const int HeapMethod = 2;
@@ -156,7 +156,7 @@ internal static class ObjectRelations
         ["pg_depend"] = new SystemRows<ColumnEntry>(
             static server => server.Objects.UserColumns.Where(static column => column.Sequence is not null))
         {
-            // What tools look for here is the sequence of a column.
+            // Tools read these rows to find a column's sequence.
             IsKept = true,
             ["classid"] = static _ => Number(ClassOid),
             ["objid"] = static column => Number(column.Sequence!.Oid),
@@ -180,6 +180,6 @@ internal static class ObjectRelations
     private static SqlValue Access(IReadOnlyList<string>? items) =>
         items is null ? SqlValue.Null : Cell.Array(SqlTypes.AclItem, items.Select(Text));
 
-    /// <summary>Of <c>pg_class</c> itself.</summary>
+    /// <summary>The oid of <c>pg_class</c> itself.</summary>
     public const uint ClassOid = 1_259;
 }

@@ -7,7 +7,9 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>Rights on columns and routines, default privileges, and which rows of <c>information_schema</c> a user is shown.</summary>
+/// <summary>
+/// The relations for column, routine and default privileges, and the filter on the <c>information_schema</c> rows that a user sees.
+/// </summary>
 internal static class RightsRelations
 {
     private sealed record Right(NamedObject Item, string? Column, string Grantor, string Grantee, Privileges Privilege, bool IsGrantable);
@@ -63,8 +65,9 @@ internal static class RightsRelations
         string NameOf(uint role) => security.Find(role)?.Name ?? "PUBLIC";
     }
 
-    /// <summary><c>information_schema</c> tells only of what the user owns or has some right on. <c>pg_catalog</c> names
-    /// everything.</summary>
+    /// <summary>
+    /// Whether the user may see an <c>information_schema</c> row, which requires ownership or some privilege. <c>pg_catalog</c> shows all.
+    /// </summary>
     public static bool IsShown(object row, EvaluationContext context)
     {
         SecurityImage security = context.Server!.Catalog.Security;
@@ -81,7 +84,7 @@ internal static class RightsRelations
     }
 }
 
-/// <summary>A row of a system relation that tells of a part of a table or view.</summary>
+/// <summary>A row of a system relation that describes a part of a table or view.</summary>
 internal interface IOfRelation
 {
     RelationEntry Relation { get; }

@@ -11,7 +11,7 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>Functions, procedures and extensions of users in <c>pg_catalog</c> and <c>information_schema</c>.</summary>
+/// <summary>The rows for user-defined functions, procedures and extensions in <c>pg_catalog</c> and <c>information_schema</c>.</summary>
 internal static class RoutineRelations
 {
     private const uint LanguageC = 13;
@@ -19,14 +19,16 @@ internal static class RoutineRelations
     private const uint ProcClass = 1_255;
     private const uint ExtensionClass = 3_079;
 
-    /// <summary><paramref name="Index"/> is that of a parameter, in relations that list parameters.</summary>
+    /// <summary>A routine's row. In relations that list parameters, <paramref name="Index"/> selects the parameter.</summary>
     private sealed record Entry(Routine Routine, CatalogImage Catalog, int Index = 0)
     {
         public RoutineParameter Parameter => Routine.Parameters[Index];
 
         public SqlType? Result => Routine.IsProcedure ? null : Catalog.Types.Get(Routine.Result);
 
-        /// <summary>A value for each parameter, or NULL if none of them is worth telling.</summary>
+        /// <summary>
+        /// Returns an array with a value for each parameter, or NULL if no parameter satisfies <paramref name="isTold"/>.
+        /// </summary>
         public SqlValue List(SqlType type, Func<RoutineParameter, bool> isTold, Func<RoutineParameter, SqlValue> valueOf) =>
             Routine.Parameters.Any(isTold) ? Cell.Array(type, Routine.Parameters.Select(valueOf)) : SqlValue.Null;
     }

@@ -2,9 +2,11 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>The query of each view as a rule, and what that reads: so tools find the views over a table, and pg_dump the order in which
-/// materialized views are filled.</summary>
-/// <remarks>A rule has the oid of its view, and depends on whole relations.</remarks>
+/// <summary>
+/// Shows each view's query as a rule in <c>pg_rewrite</c>, with its dependencies. Tools use this to find the views on a table, and pg_dump
+/// to order the refreshes of materialized views.
+/// </summary>
+/// <remarks>A rule has the oid of its view, and depends on whole relations, not on columns.</remarks>
 internal static class RuleRelations
 {
     private const uint RuleClass = 2_618;

@@ -10,10 +10,10 @@ namespace ShardForge.Sql.SystemCatalog.Relations;
 /// <summary>The relations of <c>pg_catalog</c> that describe the server: databases, roles, settings.</summary>
 internal static class ServerRelations
 {
-    /// <summary>PostgreSQL's number for UTF-8.</summary>
+    /// <summary>PostgreSQL's encoding number for UTF-8.</summary>
     public const int Utf8 = 6;
 
-    // Of the database under the name that the session has not used.
+    // The database has two names. This is the oid of the entry for the name that the session did not connect with.
     private const uint OtherNameOid = 4;
 
     private const uint DefaultTablespace = 1_663;

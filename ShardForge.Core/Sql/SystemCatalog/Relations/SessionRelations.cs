@@ -69,7 +69,7 @@ internal static class SessionRelations
         },
     };
 
-    // A client whose state is hidden from the user has none.
+    // A client whose state is hidden from the user shows no wait event.
     private static (string? Type, string? Event) WaitOf(ClientReport client, ServerView server) => client.State switch
     {
         null => default,

@@ -7,7 +7,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>What ANALYZE has stored, as <c>pg_stats</c> and <c>pg_class</c> show it.</summary>
+/// <summary>Exposes the statistics that ANALYZE has stored, in <c>pg_stats</c> and <c>pg_class</c>.</summary>
 internal static class StatisticsRelations
 {
     private const int PageBytes = 8_192;
@@ -52,7 +52,7 @@ internal static class StatisticsRelations
     private static TableStatistics? Find(RelationEntry relation, ServerView server) =>
         relation.Table is { } table ? server.Statistics?.GetValueOrDefault(table.Id) : null;
 
-    /// <summary>Statistics contain values, so they are shown only to those who may read the column.</summary>
+    /// <summary>Statistics contain column values, so they are shown only to roles that may read the column.</summary>
     private static IEnumerable<Entry> Read(ServerView server) =>
         from relation in server.Objects.Relations
         where relation is { Kind: 'r' or 'm', Table: not null }

@@ -3,7 +3,7 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>A type with its length or precision, in the words of the SQL standard, which <c>information_schema</c> uses.</summary>
+/// <summary>Describes a type's name, length and precision in the SQL standard's terms, for <c>information_schema</c>.</summary>
 internal static class TypeFacts
 {
     private const int ModifierHeader = 4;
@@ -44,7 +44,7 @@ internal static class TypeFacts
         return type == SqlTypes.Numeric && modifier >= 0 ? Number((modifier - ModifierHeader) & 0xFFFF) : SqlValue.Null;
     }
 
-    /// <summary>Digits behind the point of a second.</summary>
+    /// <summary>Returns the number of fractional digits of the seconds.</summary>
     public static SqlValue TimePrecisionOf(SqlType type, int modifier)
     {
         if (type == SqlTypes.Date)

@@ -4,7 +4,7 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Relations;
 
-/// <summary>The relations of <c>pg_catalog</c> that describe types, functions and what indexes are made of.</summary>
+/// <summary>The <c>pg_catalog</c> relations that describe built-in types, functions, access methods and operator classes.</summary>
 internal static class TypeRelations
 {
     private const uint PgCatalogOid = 11;
@@ -121,11 +121,15 @@ internal static class TypeRelations
         },
     };
 
-    /// <summary><paramref name="place"/>: see <see cref="BaseType.Functions"/>.</summary>
+    /// <summary>
+    /// Returns the oid of a type's support function. <paramref name="place"/> is an index into <see cref="BaseType.Functions"/>.
+    /// </summary>
     private static SqlValue FunctionOf(SqlType type, int place) =>
         Number(BuiltInFunction.Find(BaseType.Of(type).Functions[place])?.Oid ?? 0);
 
-    /// <summary>Types of signatures that no value has here are known by their numbers.</summary>
+    /// <summary>
+    /// Returns a type's oid. Pseudo-types that occur only in signatures are not implemented, so their oids are listed here.
+    /// </summary>
     private static uint OidOf(string type) => type switch
     {
         "cstring" => 2_275,
@@ -135,7 +139,7 @@ internal static class TypeRelations
     };
 }
 
-/// <summary><paramref name="Locale"/>: null: that of the database.</summary>
+/// <summary>A row of <c>pg_collation</c>. A null <paramref name="Locale"/> means the database's default.</summary>
 internal sealed record Collation(uint Oid, string Name, string? Locale)
 {
     public static IReadOnlyList<Collation> All { get; } =

@@ -16,7 +16,7 @@ internal static class UserTypeRelations
     {
         public uint SchemaOid => Catalog.Objects.FindSchema(Type.Schema)!.Oid;
 
-        /// <summary>Of a domain.</summary>
+        /// <summary>The base type of a domain, or null for other types.</summary>
         public TypePart? Parent => Type.Definition is { Kind: UserTypeKind.Domain } domain ? domain.Parts[0] : null;
 
         public SqlValue FunctionAt(int place) => Number(BuiltInFunction.Find(BaseType.Of(Type).Functions[place])?.Oid ?? 0);
@@ -135,7 +135,7 @@ internal static class UserTypeRelations
             }.InDatabase("udt_catalog", "attribute_udt_catalog"), static column => column.Type, static column => column.Modifier),
     };
 
-    /// <summary>The columns by which the standard describes a type.</summary>
+    /// <summary>Adds the columns with which the SQL standard describes a type.</summary>
     public static SystemRows<T> WithTypeFacts<T>(SystemRows<T> rows, Func<T, SqlType> typeOf, Func<T, int> modifierOf)
         where T : class => rows
         .With("data_type", (row, _) => TypeFacts.NameOf(typeOf(row)))
@@ -166,7 +166,7 @@ internal static class UserTypeRelations
             .Print(value.Type == SqlTypes.Unknown ? plan.Types.CastImplicitly(value, type.Base) : value, text);
     }
 
-    /// <returns>Null: no domain has a check with that oid.</returns>
+    /// <returns>The definition of a domain's CHECK constraint, or null if none has that oid.</returns>
     public static string? DescribeCheck(uint oid, bool isPretty, EvaluationContext context) => ChecksOf(context.Server!)
         .Where(check => CatalogObjects.OidOf(check.Rule.Id) == oid).Select(check => $"CHECK {Describe(check, isPretty, context)}")
             .FirstOrDefault();

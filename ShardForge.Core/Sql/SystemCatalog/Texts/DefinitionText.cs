@@ -5,13 +5,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog.Texts;
 
-/// <summary>Definitions as the statements that would make them: <c>pg_get_indexdef</c> and its kin.</summary>
+/// <summary>Formats constraints and expressions as SQL, for <c>pg_get_constraintdef</c> and <c>pg_get_expr</c>.</summary>
 internal static class DefinitionText
 {
-    /// <summary>The expressions of an index are shown as the arguments of a call with this name.</summary>
+    /// <summary>The name of the pseudo-function whose arguments hold the list of an index's expressions.</summary>
     public const string List = "expressions";
 
-    /// <summary>With its schema.</summary>
+    /// <summary>Returns a relation's quoted, schema-qualified name.</summary>
     public static string NameOf(RelationEntry relation) => $"{Identifiers.Quote(relation.Schema.Name)}.{Identifiers.Quote(relation.Name)}";
 
     public static string OfConstraint(ConstraintEntry constraint, bool isPretty, EvaluationContext context)
@@ -50,7 +50,9 @@ internal static class DefinitionText
         _ => action.ToString().ToUpperInvariant(),
     };
 
-    /// <summary><paramref name="text"/>: a condition, or a default as <see cref="ColumnEntry.Default"/> has it.</summary>
+    /// <summary>
+    /// Formats an expression. <paramref name="text"/> is a condition, or a default in the form of <see cref="ColumnEntry.Default"/>.
+    /// </summary>
     public static string OfExpression(string text, RelationEntry relation, bool isPretty, EvaluationContext context)
     {
         StackGuard.Check();

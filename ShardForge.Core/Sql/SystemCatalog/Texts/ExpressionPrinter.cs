@@ -8,8 +8,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog.Texts;
 
-/// <summary>Writes an expression as <c>pg_get_expr</c> does, which tools compare and show: with the type of each literal, and with
-/// brackets around everything or, if pretty, only where they are needed.</summary>
+/// <summary>
+/// Deparses an expression as <c>pg_get_expr</c> does, because tools compare that text. Literals get their types. Every operation gets
+/// parentheses, or in pretty mode only those that need them.
+/// </summary>
 /// <remarks><code>
 /// balance &gt;= 0        (balance &gt;= (0)::numeric)        pretty: balance &gt;= 0::numeric
 /// </code></remarks>
@@ -18,7 +20,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     /// <summary>The calls that were bound as steps before the expression.</summary>
     public IReadOnlyList<Subquery> Steps { get; init; } = [];
 
-    /// <summary>An expression with a part that the printer does not know is given as it is stored, which means the same.</summary>
+    /// <summary>Prints an expression. If it has an unsupported part, the equivalent stored text is returned instead.</summary>
     public string Print(BoundExpression expression, string stored)
     {
         try
@@ -78,7 +80,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     private static string? SymbolOf(BoundExpression expression) =>
         expression is FunctionValue { Function.Name: var name } && !char.IsLetter(name[0]) && name[0] != '_' ? name : null;
 
-    /// <summary>Nothing that stands beside it can take a part of it away.</summary>
+    /// <summary>Whether an expression needs no parentheses next to any operator.</summary>
     private static bool IsClosed(BoundExpression expression) => StackGuard.Descend(expression) switch
     {
         DomainValue { DeclaredType.Parent: null } => IsClosed(expression.Operands[0]),
@@ -86,7 +88,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         _ => SymbolOf(expression) is null,
     };
 
-    /// <summary>In the plain form, whatever is not closed brings its own brackets.</summary>
+    /// <summary>Prints an operand. Only pretty mode adds parentheses here, because in plain mode each operation prints its own.</summary>
     private string PrintOperand(BoundExpression operand, bool isClear = false) =>
         isPretty && !isClear && !IsClosed(operand) ? $"({Print(operand)})" : Print(operand);
 
@@ -105,18 +107,24 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
             + PrintOperand(right, isClear: StrengthOf(right) > StrengthOf(symbol))
         : $"{symbol} {PrintOperand(operands[0])}");
 
-    /// <summary>Only the order of arithmetic is taken as known; null, which compares with nothing, stands for all others.</summary>
+    /// <summary>
+    /// Returns the precedence of an arithmetic operator. All others get null, which is neither higher nor lower than any.
+    /// </summary>
     private static int? StrengthOf(string? symbol) => symbol switch { "+" or "-" => 1, "*" or "/" or "%" => 2, _ => null };
 
     private static int? StrengthOf(BoundExpression operand) => operand.Operands.Count == 2 ? StrengthOf(SymbolOf(operand)) : null;
 
-    /// <summary>Without a length, <c>character</c> and <c>bit</c> would be read as having the length 1.</summary>
+    /// <summary>
+    /// Returns a type's name. Plain <c>character</c> and <c>bit</c> are avoided, because they would be parsed as having length 1.
+    /// </summary>
     private string NameOf(SqlType type, int modifier) =>
         modifier < 0 && (type.Element ?? type) is var single && (single == SqlTypes.Char || single == SqlTypes.Bit)
             ? (single == SqlTypes.Bit ? "\"bit\"" : single.Name) + (single == type ? "" : "[]")
             : type.Oid < CatalogObjects.FirstUserOid ? TypeModifier.Format(type, modifier) : type.NameIn(context);
 
-    /// <summary><c>a in (1, 2)</c>, which is kept as a choice of equalities.</summary>
+    /// <summary>
+    /// Prints an IN list such as <c>a in (1, 2)</c>, which is bound as an OR of equalities. Returns null for any other OR.
+    /// </summary>
     private string? ListOf(LogicValue choice)
     {
         if (choice.Operands.Count < 2 || choice.Operands[0] is not FunctionValue { Function.Name: "=", Operands: [var value, _] })

@@ -5,10 +5,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog.Texts;
 
-/// <summary>An index as <c>pg_get_indexdef</c> shows it.</summary>
+/// <summary>Formats an index as <c>pg_get_indexdef</c> does.</summary>
 internal static class IndexText
 {
-    /// <summary><paramref name="hidesSchema"/>: the name of the table is enough.</summary>
+    /// <summary>Returns the CREATE INDEX statement. <paramref name="hidesSchema"/> leaves the table's name unqualified.</summary>
     public static string Of(RelationEntry entry, bool hidesSchema, bool isPretty, EvaluationContext context)
     {
         (Table table, TableIndex index) = (entry.Table!, entry.Index!);
@@ -33,7 +33,7 @@ internal static class IndexText
         index.IsDeferrable ? " DEFERRABLE" : "",
         index.Timing == ConstraintTiming.Deferred ? " INITIALLY DEFERRED" : "");
 
-    /// <summary>A name, a call, or another expression in brackets.</summary>
+    /// <summary>Formats a key column: a name, a function call, or another expression in parentheses.</summary>
     public static string OfColumn(Table table, IndexColumn column, bool isPretty, EvaluationContext context)
     {
         if (column.Expression is not { } expression)
@@ -43,7 +43,7 @@ internal static class IndexText
             ? text : $"({text})";
     }
 
-    /// <summary>The names of the columns of the index itself, from which its own name is made, too.</summary>
+    /// <summary>Returns the names of the index's own columns, from which its default name is also built.</summary>
     public static List<string> ColumnNamesOf(Table table, TableIndex index)
     {
         List<string> names = [];
@@ -68,7 +68,7 @@ internal static class IndexText
         }
         catch (SqlException error) when (error.SqlState == SqlState.FeatureNotSupported)
         {
-            // The stored text means the same, and the report of a duplicate must not fail over its notation.
+            // The stored text is equivalent, and reporting a duplicate key must not fail because of formatting.
             return expression;
         }
     }

@@ -10,7 +10,7 @@ using static ShardForge.Sql.SystemCatalog.Cell;
 
 namespace ShardForge.Sql.SystemCatalog.Texts;
 
-/// <summary>Routines as text: <c>pg_get_functiondef</c> and its parts. A body is shown as it was written.</summary>
+/// <summary>Formats routines for <c>pg_get_functiondef</c> and the related functions. A body is shown as it was written.</summary>
 internal sealed class RoutineText(Routine routine, EvaluationContext context)
 {
     public static void AddTo(FunctionCatalog catalog)

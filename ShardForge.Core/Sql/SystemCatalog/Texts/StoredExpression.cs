@@ -7,12 +7,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog.Texts;
 
-/// <summary>A default or a condition of a table, as the catalog keeps it, with the types that it has there.</summary>
+/// <summary>Binds a table's stored default or condition, and prints it with explicit types.</summary>
 internal static class StoredExpression
 {
     public static string Write(string text, Table? table, CatalogImage catalog, bool isPretty, EvaluationContext context)
     {
-        // Names in strings need a server; nothing else of the session counts.
+        // Literals such as 'users'::regclass need the catalog. No other session state may affect the result.
         EvaluationContext neutral = EvaluationContext.Default with { Server = context.As(Role.Administrator).Server };
         PlanContext plan = new(catalog, neutral, new ParameterTable([], names: null));
         ScopeTable names = new(table?.Name ?? "", table is null ? [] : [.. table.Columns.Select(column =>

@@ -7,8 +7,9 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.SystemCatalog.Texts;
 
-/// <summary>The query of a view, such that a view created from it today has the same columns and rows.</summary>
-/// <remarks>That is the text as it was written, unless names have changed around it:
+/// <summary>Formats a view's query for <c>pg_get_viewdef</c>, so that a view created from it now has the same columns and rows.</summary>
+/// <remarks>
+/// The text is returned as written, unless the view has a column list or the columns that it reads have changed:
 /// <code>
 /// create view v (x) as select a from t      SELECT * FROM (select a from public.t) v (x)
 /// after a was renamed to b                  select a from (SELECT b AS a FROM public.t) t
@@ -44,19 +45,19 @@ internal static class ViewText
         if (!query.Columns.Select(static column => column.Name).SequenceEqual(names))
             text = $"SELECT * FROM ({text}) {Identifiers.Quote(view.Name)} ({string.Join(", ", names.Select(Identifiers.Quote))})";
 
-        // pg_dump takes off the last character, which it knows to be a semicolon.
+        // pg_dump strips the last character, which it expects to be a semicolon.
         return $" {text};";
     }
 
     private static bool IsBeforeStar(Token token) =>
         token.Is("select") || token.Is("distinct") || token.Is("all") || token.Is(",") || token.Is(".") || token.Is(")");
 
-    /// <returns>Null: the relation still looks to the view as it did.</returns>
+    /// <returns>A select list that restores the columns as the view knew them, or null if they are unchanged.</returns>
     private static string? FindOldColumns(View view, UsedRelation used, CatalogImage catalog, bool readsAll, bool hasWholeRow)
     {
         RelationEntry relation = catalog.Objects.GetRelation(used.Id);
 
-        // The whole row shows the columns of today, which a list of the old ones would hide.
+        // A whole-row reference shows the current columns, which a list of the old ones would hide.
         if (hasWholeRow && view.Reads.Where(read => read.Relation == used.Id && read.IsUsed)
             .All(read => relation.FindColumn(read.Column)?.Name == read.Name))
             return null;

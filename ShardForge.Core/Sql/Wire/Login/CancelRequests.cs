@@ -2,9 +2,11 @@ using ShardForge.Sql.Session.Clients;
 
 namespace ShardForge.Sql.Wire.Login;
 
-/// <summary>Takes a client's request to cancel its statement to the node that runs it.</summary>
-/// <remarks>Requests come without a login and a key has only four bytes. So a wrong one holds its place for a while, and there are few
-/// places: that bounds both the guesses and the questions to other nodes.</remarks>
+/// <summary>Forwards a client's CancelRequest to the node that runs its statement.</summary>
+/// <remarks>
+/// These requests are unauthenticated, and the secret key has only four bytes. So only a limited number are handled at once, and a wrong
+/// key occupies its slot for a while. This limits both the guessing rate and the messages to other nodes.
+/// </remarks>
 [System.Diagnostics.CodeAnalysis.SuppressMessage("Design", "CA1001", Justification = "The semaphore never has a wait handle.")]
 internal sealed class CancelRequests(ClusterClients clients, TimeProvider timeProvider)
 {
@@ -14,7 +16,7 @@ internal sealed class CancelRequests(ClusterClients clients, TimeProvider timePr
 
     private readonly SemaphoreSlim _places = new(PlaceCount);
 
-    /// <summary>The client is told nothing, whether it was right or not.</summary>
+    /// <summary>Cancels the matching session's statement. The client gets no response, whether or not the key was right.</summary>
     public async Task CancelAsync(int processId, int key, CancellationToken cancellationToken)
     {
         await _places.WaitAsync(cancellationToken).ConfigureAwait(false);

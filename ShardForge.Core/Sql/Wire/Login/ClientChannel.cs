@@ -7,7 +7,7 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire.Login;
 
-/// <summary>A client's socket, open or with TLS, and what is read from and written to it.</summary>
+/// <summary>A client's socket, with or without TLS, and its message reader and writer.</summary>
 internal sealed class ClientChannel : IDisposable
 {
     private static readonly SslApplicationProtocol s_protocol = new("postgresql");
@@ -34,15 +34,15 @@ internal sealed class ClientChannel : IDisposable
 
     public MessageWriter Writer { get; private set; }
 
-    /// <summary>The client is on this machine.</summary>
+    /// <summary>Whether the client is on this machine (loopback or Unix socket).</summary>
     public bool IsLocal { get; }
 
     public bool IsUnixSocket => _socket.AddressFamily == AddressFamily.Unix;
 
-    /// <summary>With which the channel is encrypted; null: it is open.</summary>
+    /// <summary>The server certificate in use, or null if the connection is not encrypted.</summary>
     public X509Certificate2? Certificate { get; private set; }
 
-    /// <summary>The first byte, which stays to be read; 0: the client has gone.</summary>
+    /// <summary>Returns the first byte without consuming it, or 0 if the client has disconnected.</summary>
     public async ValueTask<byte> PeekAsync(CancellationToken cancellationToken)
     {
         byte[] first = new byte[1];
@@ -50,8 +50,9 @@ internal sealed class ClientChannel : IDisposable
         return count == 0 ? (byte)0 : first[0];
     }
 
-    /// <summary>From now on everything is encrypted. <paramref name="isDirect"/>: the client has not asked before, so it has to name the
-    /// protocol.</summary>
+    /// <summary>
+    /// Runs the TLS handshake. With <paramref name="isDirect"/>, the client sent no SSLRequest, so it must name the protocol by ALPN.
+    /// </summary>
     public async Task EncryptAsync(SslStreamCertificateContext certificate, bool isDirect, CancellationToken cancellationToken)
     {
         SslStream encrypted = new(_stream);
@@ -64,7 +65,7 @@ internal sealed class ClientChannel : IDisposable
         };
         await encrypted.AuthenticateAsServerAsync(options, cancellationToken).ConfigureAwait(false);
         if (isDirect && encrypted.NegotiatedApplicationProtocol != s_protocol)
-            throw new AuthenticationException("The client did not name the protocol postgresql.");
+            throw new AuthenticationException("A direct TLS connection must use the ALPN protocol postgresql.");
         Reader.Dispose();
         Writer.Dispose();
         Certificate = certificate.TargetCertificate;

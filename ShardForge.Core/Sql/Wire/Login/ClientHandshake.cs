@@ -3,7 +3,9 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire.Login;
 
-/// <summary>Everything up to the startup request: encryption, and requests to cancel, which come on connections of their own.</summary>
+/// <summary>
+/// Handles the messages up to the StartupMessage: encryption negotiation, and CancelRequests, which use their own connections.
+/// </summary>
 internal static class ClientHandshake
 {
     private const int StartupBytesMax = 10_000;
@@ -12,10 +14,10 @@ internal static class ClientHandshake
     private const int TlsCode = (1234 << 16) | 5679;
     private const int KerberosCode = (1234 << 16) | 5680;
 
-    // What a TLS client hello begins with; no startup request is that long.
+    // The first byte of a TLS ClientHello. No valid startup message is long enough to start with it.
     private const byte TlsRecord = 0x16;
 
-    /// <returns>Null: there is nothing more to do for this client.</returns>
+    /// <returns>The startup message, or null if the connection should simply be closed.</returns>
     public static async Task<StartupRequest?> RunAsync(
         ClientChannel channel, ServerCertificates certificates, CancelRequests cancels, CancellationToken cancellationToken)
     {
@@ -65,7 +67,7 @@ internal static class ClientHandshake
 
     private static async Task AnswerTlsAsync(ClientChannel channel, ServerCertificates certificates, CancellationToken cancellationToken)
     {
-        // Whatever stands behind the request was sent openly, maybe by somebody in between, and must not count as encrypted.
+        // Bytes after the SSLRequest were sent in plaintext, possibly by a man in the middle, and must not be treated as encrypted.
         if (channel.Reader.HasMore)
             throw new SqlException(WireState.ProtocolViolation, "received unencrypted data after SSL request");
         channel.Writer.WriteByte((byte)(certificates.HasAny ? 'S' : 'N'));
@@ -87,7 +89,7 @@ internal static class ClientHandshake
         if (minor == 0 && request.UnknownExtensions.Count == 0)
             return request;
 
-        // The client goes on with what there is, or leaves.
+        // Send NegotiateProtocolVersion. The client then continues with protocol 3.0, or disconnects.
         channel.Writer.Begin('v');
         channel.Writer.WriteInt32(ProtocolMajor << 16);
         channel.Writer.WriteInt32(request.UnknownExtensions.Count);

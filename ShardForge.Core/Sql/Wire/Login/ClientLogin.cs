@@ -8,12 +8,12 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire.Login;
 
-/// <summary>Says who may come in. One for a listener.</summary>
+/// <summary>Authenticates clients, and checks that their role may connect to the database. There is one per listener.</summary>
 internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine engine)
 {
     private const int PasswordBytesMax = 64 * 1024;
 
-    // Whoever tries passwords one after the other gets no further than this.
+    // The delay after a wrong password, which slows down guessing.
     private static readonly TimeSpan s_failureDelay = TimeSpan.FromMilliseconds(500);
 
     private readonly byte[] _secretOfServer = RandomNumberGenerator.GetBytes(SHA256.HashSizeInBytes);
@@ -22,8 +22,8 @@ internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine eng
 
     private TimeProvider TimeProvider => engine.Client.Context.TimeProvider;
 
-    /// <returns>As whom the client is logged in.</returns>
-    /// <exception cref="SqlException">The client is not let in, and has not been told yet.</exception>
+    /// <returns>The authenticated role.</returns>
+    /// <exception cref="SqlException">The login was rejected. The caller must send the error to the client.</exception>
     public async Task<Role> AdmitAsync(StartupRequest request, ClientChannel channel, CancellationToken cancellationToken)
     {
         SecurityImage security = await engine.Roles.ReadAsync(cancellationToken).ConfigureAwait(false);
@@ -68,7 +68,7 @@ internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine eng
         Write(writer, AuthenticationKind.SaslFinal, answer);
     }
 
-    /// <returns>Null: no password lets the role in.</returns>
+    /// <returns>The role's SCRAM verifier, or null if the role does not exist or has no valid password.</returns>
     private PasswordVerifier? FindVerifier(Role? role)
     {
         if (role?.Oid == Role.Administrator.Oid && _administrator is not null)
@@ -77,7 +77,9 @@ internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine eng
         return isValid && role?.Password is { } password ? PasswordVerifier.TryParse(password) : null;
     }
 
-    /// <summary>Looks like any, with the same salt at each try, and no password fits: so nobody learns which roles there are.</summary>
+    /// <summary>
+    /// Creates a mock verifier that no password matches. Its salt is stable for each name, so a client cannot tell which roles exist.
+    /// </summary>
     private PasswordVerifier CreateVerifierForNobody(string user)
     {
         const int IterationCount = 4_096, SaltBytes = 16;

@@ -7,15 +7,18 @@ using ShardForge.Sql.Security;
 
 namespace ShardForge.Sql.Wire.Login;
 
-/// <summary>The server's side of SCRAM-SHA-256 (RFC 5802, RFC 7677): client and server show each other that they know the password, and
-/// nobody on the way learns it.</summary>
+/// <summary>
+/// The server side of SCRAM-SHA-256 authentication (RFC 5802, RFC 7677). Both sides prove that they know the secret, and the password is
+/// never sent.
+/// </summary>
 /// <remarks><code>
 /// client-first   n,,n=*,r=CLIENT                    the name in it is ignored: the startup request has it
 /// server-first   r=CLIENT+SERVER,s=SALT,i=4096
 /// client-final   c=BINDING,r=CLIENT+SERVER,p=PROOF
 /// server-final   v=SIGNATURE
 /// </code>
-/// Under TLS, <c>BINDING</c> may have the hash of the certificate: so nobody can stand between with another one.</remarks>
+/// Under TLS, <c>BINDING</c> may contain the certificate's hash (channel binding), which defeats a man in the middle.
+/// </remarks>
 internal sealed class ScramExchange(PasswordVerifier secret, X509Certificate2? certificate)
 {
     public const string Mechanism = "SCRAM-SHA-256";
@@ -39,7 +42,7 @@ internal sealed class ScramExchange(PasswordVerifier secret, X509Certificate2? c
             throw Malformed("malformed SCRAM message");
         if (parts[0] == "y" && certificate is not null)
         {
-            // The client could have bound the channel and was told that the server cannot: somebody has changed the list.
+            // The client supports channel binding but was told that the server does not, so the mechanism list was tampered with.
             throw new SqlException(WireState.InvalidAuthorization, "SCRAM channel binding negotiation error")
             {
                 Detail = "The client supports SCRAM channel binding but thinks the server does not.",
@@ -58,7 +61,7 @@ internal sealed class ScramExchange(PasswordVerifier secret, X509Certificate2? c
         return _serverFirst;
     }
 
-    /// <returns>Null: the password is wrong.</returns>
+    /// <returns>The server-final message, or null if the password is wrong.</returns>
     public string? AnswerFinal(string message)
     {
         int proofAt = message.LastIndexOf(",p=", StringComparison.Ordinal);
@@ -81,7 +84,9 @@ internal sealed class ScramExchange(PasswordVerifier secret, X509Certificate2? c
             : null;
     }
 
-    /// <summary>RFC 5929: the certificate, hashed as its signature is; SHA-256 where that is weaker.</summary>
+    /// <summary>
+    /// Returns the channel binding data (RFC 5929): the certificate hashed with its signature's algorithm, but at least SHA-256.
+    /// </summary>
     private byte[] Binding()
     {
         if (!_header.StartsWith("p=", StringComparison.Ordinal))

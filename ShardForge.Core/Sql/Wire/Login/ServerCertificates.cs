@@ -3,7 +3,7 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace ShardForge.Sql.Wire.Login;
 
-/// <summary>The listener's certificate and its chain, as they are at each connection. Safe for concurrent use.</summary>
+/// <summary>Provides the listener's current TLS certificate and chain for each new connection. Thread-safe.</summary>
 internal sealed class ServerCertificates(PostgresListenerOptions options)
 {
     private readonly PemFiles? _files = options.CertificateFile is { } path ? new PemFiles(path, options.KeyFile) : null;
@@ -16,7 +16,7 @@ internal sealed class ServerCertificates(PostgresListenerOptions options)
         (X509Certificate2 certificate, X509Certificate2Collection chain) =
             _files?.ReadWithChain() ?? (options.ServerCertificate!(), options.ServerCertificateChain?.Invoke() ?? []);
 
-        // Building the chain takes longer than a handshake, so it is done again only for other certificates.
+        // Building the chain takes longer than a handshake, so it is cached until the certificates change.
         X509Certificate2[] all = [certificate, .. chain];
         if (_last is not { } last || !last.Item1.SequenceEqual(all, ReferenceEqualityComparer.Instance))
             _last = last = new(all, SslStreamCertificateContext.Create(certificate, chain, offline: chain.Count > 0));

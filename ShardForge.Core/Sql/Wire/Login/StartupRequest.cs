@@ -4,7 +4,7 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire.Login;
 
-/// <summary>With what a client begins: who it is, which database it wants, and its first settings.</summary>
+/// <summary>A client's StartupMessage: the user, the database and the initial settings.</summary>
 internal sealed class StartupRequest
 {
     private const string ExtensionPrefix = "_pq_.";
@@ -13,10 +13,10 @@ internal sealed class StartupRequest
 
     public string Database { get; private set; } = "";
 
-    /// <summary>In their order; a later one counts.</summary>
+    /// <summary>The settings in the order in which they apply. A later value overrides an earlier one.</summary>
     public List<(string Name, string Value)> Settings { get; } = [];
 
-    /// <summary>Parts of the protocol that the client would like and the server does not know.</summary>
+    /// <summary>The protocol extensions (<c>_pq_.*</c>) that the client requested and the server does not support.</summary>
     public List<string> UnknownExtensions { get; } = [];
 
     public static StartupRequest Read(ReadOnlyMemory<byte> bytes)
@@ -61,7 +61,9 @@ internal sealed class StartupRequest
         return request;
     }
 
-    /// <summary><c>-c name=value</c> and <c>--name=value</c>, as on PostgreSQL's command line.</summary>
+    /// <summary>
+    /// Parses the <c>options</c> parameter, which has <c>-c name=value</c> and <c>--name=value</c> as on PostgreSQL's command line.
+    /// </summary>
     private static IEnumerable<(string Name, string Value)> ReadOptions(string options)
     {
         List<string> words = Split(options);
@@ -77,7 +79,7 @@ internal sealed class StartupRequest
         }
     }
 
-    /// <summary>At blanks, unless a backslash stands before them.</summary>
+    /// <summary>Splits a text at white space, unless a backslash escapes it.</summary>
     private static List<string> Split(string text)
     {
         List<string> words = [];

@@ -3,10 +3,12 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Wire.Messages;
 
-/// <summary>Errors and notices, field by field.</summary>
+/// <summary>Writes ErrorResponse and NoticeResponse messages.</summary>
 internal static class ErrorMessages
 {
-    /// <summary><paramref name="isFatal"/>: the connection ends with it.</summary>
+    /// <summary>
+    /// Writes an ErrorResponse. <paramref name="isFatal"/> selects the severity FATAL, after which the connection is closed.
+    /// </summary>
     public static void WriteError(this MessageWriter writer, SqlException error, bool isFatal = false)
     {
         writer.Begin('E');

@@ -4,13 +4,13 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Wire.Messages;
 
-/// <summary>Reads the fields of a message's body, one after the other.</summary>
+/// <summary>Reads the fields of a protocol message in order.</summary>
 /// <exception cref="SqlException">08P01: the message is shorter or longer than its fields.</exception>
 internal ref struct MessageBody(ReadOnlyMemory<byte> body)
 {
     private ReadOnlySpan<byte> _rest = body.Span;
 
-    /// <summary>Of what is not read yet.</summary>
+    /// <summary>The number of unread bytes.</summary>
     public readonly int Length => _rest.Length;
 
     public byte ReadByte() => Take(1)[0];
@@ -19,7 +19,7 @@ internal ref struct MessageBody(ReadOnlyMemory<byte> body)
 
     public int ReadInt32() => BinaryPrimitives.ReadInt32BigEndian(Take(sizeof(int)));
 
-    /// <summary>Up to its zero.</summary>
+    /// <summary>Reads a null-terminated UTF-8 string.</summary>
     public string ReadText()
     {
         int length = _rest.IndexOf((byte)0);

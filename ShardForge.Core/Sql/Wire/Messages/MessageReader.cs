@@ -4,15 +4,16 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Wire.Messages;
 
-/// <summary>Reads what a client sends, message by message, out of one buffer.</summary>
+/// <summary>Reads a client's protocol messages from a stream, through one reused buffer.</summary>
 /// <remarks><code>
 /// message   type 1 | length 4, of itself and the body | body
 /// startup   length 4, likewise | body                                            everything before the login
 /// </code>
-/// A length is only announced: the buffer grows with the bytes that have arrived, never by what was promised.</remarks>
+/// The length field is not trusted: the buffer grows only as bytes actually arrive.
+/// </remarks>
 internal sealed class MessageReader(Stream stream) : IDisposable
 {
-    /// <summary>Of a message after the login: a value may have 64 MiB, and twice as much as hexadecimal text.</summary>
+    /// <summary>The maximum message size after login. A value may have 64 MiB, and twice that as hexadecimal text.</summary>
     public const int BytesMax = 160 * 1024 * 1024;
 
     private const int BufferBytes = 8 * 1024;
@@ -22,29 +23,29 @@ internal sealed class MessageReader(Stream stream) : IDisposable
     private byte[] _buffer = ArrayPool<byte>.Shared.Rent(BufferBytes);
     private int _bodyStart;
 
-    // Behind the message that is being looked at: what has arrived of the next ones.
+    // The bytes from _next to _end have been received and follow the current message.
     private int _next;
     private int _end;
 
-    /// <summary>0: it has none.</summary>
+    /// <summary>The type byte of the current message, or 0 for a startup message.</summary>
     public byte Type { get; private set; }
 
-    /// <summary>Good until the next read.</summary>
+    /// <summary>The body of the current message, which is valid until the next read.</summary>
     public ReadOnlyMemory<byte> Body => _buffer.AsMemory(_bodyStart, _next - _bodyStart);
 
-    /// <summary>Bytes that came behind the message.</summary>
+    /// <summary>Whether any bytes after the current message have been received.</summary>
     public bool HasMore => _end > _next;
 
-    /// <summary>Type of the next message, if that much of it is here already; else 0.</summary>
+    /// <summary>The type of the next message, or 0 if its first byte has not arrived.</summary>
     public byte NextType => HasMore ? _buffer[_next] : (byte)0;
 
-    /// <summary>The next message is here as a whole, so that reading it does not wait.</summary>
+    /// <summary>Whether the next message has arrived completely, so that reading it does not wait.</summary>
     public bool HasMessage =>
         _end - _next > LengthBytes && _end - _next > BinaryPrimitives.ReadUInt32BigEndian(_buffer.AsSpan(_next + 1));
 
-    /// <returns>False: the client has gone.</returns>
-    /// <exception cref="SqlException">The length is none, or above <paramref name="bytesMax"/>: what follows cannot be
-    /// understood.</exception>
+    /// <returns>False if the client has disconnected.</returns>
+    /// <exception cref="SqlException">The length is invalid or exceeds <paramref name="bytesMax"/>, so the rest of the stream cannot be
+    /// parsed.</exception>
     public ValueTask<bool> ReadAsync(int bytesMax, CancellationToken cancellationToken) => ReadAsync(1, bytesMax, cancellationToken);
 
     /// <inheritdoc cref="ReadAsync(int, CancellationToken)"/>
@@ -78,8 +79,9 @@ internal sealed class MessageReader(Stream stream) : IDisposable
         return true;
     }
 
-    /// <summary>Waits for more bytes, whose number the caller gives to <see cref="Advance"/>. In two steps, a wait allocates
-    /// nothing.</summary>
+    /// <summary>
+    /// Waits for more bytes. The caller passes their count to <see cref="Advance"/>, and this split keeps the wait allocation-free.
+    /// </summary>
     public ValueTask<int> ReceiveAsync(CancellationToken cancellationToken)
     {
         Forget();
@@ -88,14 +90,14 @@ internal sealed class MessageReader(Stream stream) : IDisposable
         return stream.ReadAsync(_buffer.AsMemory(_end), cancellationToken);
     }
 
-    /// <returns>False: the client has gone.</returns>
+    /// <returns>False if the client has disconnected.</returns>
     public bool Advance(int count)
     {
         _end += count;
         return count > 0;
     }
 
-    /// <summary>Gives back what a large message took.</summary>
+    /// <summary>Discards the current message, and shrinks the buffer after a large one.</summary>
     private void Forget()
     {
         _bodyStart = _next;

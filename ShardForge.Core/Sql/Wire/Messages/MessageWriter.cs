@@ -4,9 +4,11 @@ using System.Text;
 
 namespace ShardForge.Sql.Wire.Messages;
 
-/// <summary>Collects messages for a client and sends them together.</summary>
-/// <remarks>Whoever writes many looks at <see cref="IsFull"/> and flushes: so a client that reads slowly holds back its query, and not the
-/// memory of the node.</remarks>
+/// <summary>Buffers protocol messages for a client, and sends them together.</summary>
+/// <remarks>
+/// Code that writes many messages checks <see cref="IsFull"/> and flushes. This gives backpressure: a slow client slows down its own query
+/// instead of filling the node's memory.
+/// </remarks>
 internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDisposable
 {
     private const int BufferBytes = 8 * 1024;
@@ -23,7 +25,7 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
 
     public bool IsFull => _count >= FullBytes;
 
-    /// <summary>A message that was not ended is dropped: its writer has failed.</summary>
+    /// <summary>Begins a message. An unfinished previous message is discarded, because the code that wrote it has failed.</summary>
     public void Begin(char type)
     {
         if (_messageStart != None)
@@ -39,7 +41,7 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
         _messageStart = None;
     }
 
-    /// <summary>A message without a body.</summary>
+    /// <summary>Writes a message without a body.</summary>
     public void Write(char type)
     {
         Begin(type);
@@ -64,15 +66,15 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
         _count += sizeof(int);
     }
 
-    /// <summary>With the zero at its end.</summary>
+    /// <summary>Writes a null-terminated UTF-8 string.</summary>
     public void WriteText(string text)
     {
         Encoding.UTF8.GetBytes(text, this);
         WriteByte(0);
     }
 
-    /// <summary>Begins a part that has its length before it.</summary>
-    /// <returns>For <see cref="EndPart"/>.</returns>
+    /// <summary>Begins a length-prefixed field.</summary>
+    /// <returns>The position to pass to <see cref="EndPart"/>.</returns>
     public int BeginPart()
     {
         WriteInt32(0);

@@ -5,7 +5,7 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire.Queries;
 
-/// <summary>A Bind message up to its values, which can be read once the types of the statement's parameters are known.</summary>
+/// <summary>A partly parsed Bind message. Its parameter values are read later, once the statement's parameter types are known.</summary>
 internal readonly struct BindMessage
 {
     private readonly FormatCodes _formats;
@@ -28,7 +28,7 @@ internal readonly struct BindMessage
 
     public string StatementName { get; }
 
-    /// <summary>A binary value can only be read if its type is known.</summary>
+    /// <summary>Whether the statement must be described first, because a binary value cannot be read without its type.</summary>
     public bool NeedsDescription(PreparedStatement statement)
     {
         for (int i = 0; i < _count && statement.Description is null; i++)

@@ -5,12 +5,12 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire.Queries;
 
-/// <summary>What a client is told at the end of a statement: <c>SELECT 3</c>, <c>INSERT 0 1</c>, <c>CREATE TABLE</c>.</summary>
+/// <summary>Writes the CommandComplete message, with a tag such as <c>SELECT 3</c>, <c>INSERT 0 1</c> or <c>CREATE TABLE</c>.</summary>
 internal static class CommandTags
 {
     private const int DigitsMax = 20;
 
-    /// <summary><paramref name="rowCount"/>: rows that were sent.</summary>
+    /// <summary>Writes CommandComplete. <paramref name="rowCount"/> is the number of rows that were sent.</summary>
     public static void WriteCompletion(this MessageWriter writer, StatementResult result, long rowCount)
     {
         long count = result.ChangedCount >= 0 ? result.ChangedCount : rowCount;
@@ -18,7 +18,7 @@ internal static class CommandTags
         writer.Advance(Encoding.UTF8.GetBytes(result.Tag, writer.GetSpan(Encoding.UTF8.GetMaxByteCount(result.Tag.Length))));
         if (result.Tag is "SELECT" or "INSERT" or "UPDATE" or "DELETE" or "MERGE" or "FETCH" or "MOVE" or "COPY")
         {
-            // The zero was once the number of the new row.
+            // The zero was the new row's OID in old PostgreSQL versions.
             foreach (byte next in result.Tag == "INSERT" ? " 0 "u8 : " "u8)
                 writer.WriteByte(next);
             count.TryFormat(writer.GetSpan(DigitsMax), out int length, provider: CultureInfo.InvariantCulture);

@@ -10,10 +10,11 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire.Queries;
 
-/// <summary>Statements in steps: parsed, bound to values, described, executed. Everything up to a Sync is one transaction.</summary>
-/// <remarks>Clients send the steps of a statement together. So a look at what has arrived already saves work: a statement that runs right
-/// away is not planned for its description before, and one that is alone before the Sync commits by itself, and runs again after a
-/// conflict.</remarks>
+/// <summary>The extended query protocol: Parse, Bind, Describe and Execute. Everything up to a Sync is one implicit transaction.</summary>
+/// <remarks>
+/// Clients send these messages together, so peeking at the next one saves work. A statement that is executed right away is not planned
+/// separately for Describe. A single statement before the Sync runs as autocommit, and is retried after a conflict.
+/// </remarks>
 internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, RunningStatement running)
 {
     private const int PortalsMax = 4_096;
@@ -21,7 +22,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     private readonly Dictionary<string, Portal> _portals = new(StringComparer.Ordinal);
     private PreparedStatement? _unnamed;
 
-    // The client has asked for the columns of this one, and runs it next: they are known then.
+    // The portal whose Describe is postponed because Execute follows, which yields the columns without extra planning.
     private Portal? _describedNext;
     private bool _hasExecuted;
 
@@ -34,7 +35,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         PreparedStatement query = ReadQuery(message, cancellationToken);
         CheckTransaction(query);
 
-        // Else the next step finds what is wrong with it.
+        // Errors must be reported now, unless a Bind or Describe of the unnamed statement follows and will find them.
         if (query.Name.Length > 0 || channel.Reader.NextType is not ((byte)'B' or (byte)'D'))
             await query.DescribeAsync(session, cancellationToken).ConfigureAwait(false);
         if (query.Name.Length == 0)
@@ -289,7 +290,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     private ValueTask ClosePortalAsync(string name) => _portals.Remove(name, out Portal? portal) ? portal.DisposeAsync() : default;
 
-    /// <summary>Commits what nobody has put between BEGIN and COMMIT.</summary>
+    /// <summary>Handles Sync, which commits the implicit transaction, if there is one.</summary>
     public ValueTask SyncAsync(CancellationToken cancellationToken)
     {
         _hasExecuted = false;
@@ -307,7 +308,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         await session.CommitAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Portals live as long as their transaction.</summary>
+    /// <summary>Closes all portals, which end with their transaction.</summary>
     public async ValueTask ClosePortalsAsync()
     {
         foreach (string name in _portals.Keys)

@@ -3,8 +3,8 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire.Queries;
 
-/// <summary>Which values of a message are text, and which are binary.</summary>
-/// <remarks>No code: all are text. One: it counts for all.</remarks>
+/// <summary>The format codes of a Bind message, which say whether each value is text or binary.</summary>
+/// <remarks>With no code, all values are text. A single code applies to all values.</remarks>
 internal readonly struct FormatCodes
 {
     private readonly bool[]? _areBinary;

@@ -2,7 +2,7 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql.Wire.Queries;
 
-/// <summary>A statement with its values, ready to run or half-way through its rows.</summary>
+/// <summary>A portal: a prepared statement with bound parameter values, either ready to run or suspended between rows.</summary>
 internal sealed class Portal(PreparedStatement query, StatementParameter[] parameters, FormatCodes formats) : IAsyncDisposable
 {
     public PreparedStatement Query { get; } = query;
@@ -11,12 +11,12 @@ internal sealed class Portal(PreparedStatement query, StatementParameter[] param
 
     public FormatCodes Formats { get; } = formats;
 
-    /// <summary>Null: it has not begun.</summary>
+    /// <summary>The running statement, or null before the first Execute.</summary>
     public ScriptRun? Script { get; private set; }
 
     public StatementResult? Result { get; private set; }
 
-    /// <summary>Null: it has no rows, or not begun.</summary>
+    /// <summary>The result rows, or null if the statement has not started or returns no rows.</summary>
     public ResultCursor? Cursor { get; private set; }
 
     public bool IsDone { get; set; }

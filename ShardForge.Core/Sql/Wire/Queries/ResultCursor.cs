@@ -4,7 +4,7 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire.Queries;
 
-/// <summary>Sends the rows of a result, all at once or some at a time.</summary>
+/// <summary>Sends a result as RowDescription and DataRow messages, all at once or a limited number of rows at a time.</summary>
 internal sealed class ResultCursor(StatementResult result, FormatCodes formats) : IAsyncDisposable
 {
     private readonly IAsyncEnumerator<List<SqlValue[]>> _batches = result.Rows.GetAsyncEnumerator();
@@ -32,8 +32,8 @@ internal sealed class ResultCursor(StatementResult result, FormatCodes formats) 
         writer.End();
     }
 
-    /// <summary>Waits for the client where it reads slowly. <paramref name="rowsMax"/>: 0: all.</summary>
-    /// <returns>How many rows were sent.</returns>
+    /// <summary>Sends up to <paramref name="rowsMax"/> rows, or all if it is 0, and waits if the client reads slowly.</summary>
+    /// <returns>The number of rows that were sent.</returns>
     public async ValueTask<long> WriteAsync(
         MessageWriter writer, int rowsMax, EvaluationContext context, CancellationToken cancellationToken)
     {

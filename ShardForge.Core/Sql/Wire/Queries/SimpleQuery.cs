@@ -3,7 +3,7 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire.Queries;
 
-/// <summary>Runs a text with any number of statements, whose results are all text.</summary>
+/// <summary>The simple query protocol: runs a text with any number of statements, and returns the results in text format.</summary>
 internal sealed class SimpleQuery(SqlSession session, MessageWriter writer, RunningStatement running)
 {
     public async ValueTask RunAsync(string text, CancellationToken stopping)
@@ -28,7 +28,7 @@ internal sealed class SimpleQuery(SqlSession session, MessageWriter writer, Runn
         }
     }
 
-    /// <returns>False: the text is at its end.</returns>
+    /// <returns>False if this was the last statement of the text.</returns>
     private async ValueTask<bool> SendAsync(ScriptRun script, StatementResult result, CancellationToken stopping)
     {
         long count = 0;
@@ -50,7 +50,7 @@ internal sealed class SimpleQuery(SqlSession session, MessageWriter writer, Runn
             }
         }
 
-        // The client may take the last statement for done only when all of them are committed.
+        // The last statement's CommandComplete is sent only after the implicit transaction has committed.
         bool isLast = script.IsAtEnd;
         if (isLast)
             await script.NextAsync().ConfigureAwait(false);

@@ -6,8 +6,10 @@ using ShardForge.Sql.Wire.Messages;
 
 namespace ShardForge.Sql.Wire.Queries;
 
-/// <summary>The COPY messages of the protocol.</summary>
-/// <remarks><paramref name="aborted"/>: only the end of the connection interrupts a write, which would leave half a message.</remarks>
+/// <summary>The COPY subprotocol: exchanges CopyData messages with the client.</summary>
+/// <remarks>
+/// Writes are cancelled only by <paramref name="aborted"/>, when the connection ends, because that may leave half a message.
+/// </remarks>
 internal sealed class WireCopyChannel(MessageReader reader, MessageWriter writer, CancellationToken aborted) : ICopyChannel
 {
     public ValueTask BeginInputAsync(bool isBinary, int columnCount)
@@ -29,7 +31,7 @@ internal sealed class WireCopyChannel(MessageReader reader, MessageWriter writer
                 case 'f':
                     throw new SqlException(RuntimeState.Cancelled, $"COPY from stdin failed: {new MessageBody(reader.Body).ReadText()}");
                 case 'd' or 'H' or 'S':
-                    // Drivers send Flush and Sync behind every statement, before they know that it is a COPY.
+                    // Drivers send Flush and Sync after every statement, before they know that it is a COPY.
                     break;
                 default:
                     throw new SqlException(
@@ -37,7 +39,7 @@ internal sealed class WireCopyChannel(MessageReader reader, MessageWriter writer
             }
         }
 
-        throw new EndOfStreamException("The client left during COPY.");
+        throw new EndOfStreamException("The client disconnected during COPY.");
     }
 
     public void BeginOutput(bool isBinary, int columnCount) => WriteResponse('H', isBinary, columnCount);
