@@ -32,7 +32,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task A_truncated_batch_does_not_commit_on_two_of_five()
+    public async Task Rule05_A_truncated_batch_does_not_commit_on_two_of_five()
     {
         await using DotNextHarness group = await CreateFiveAsync(TimeSpan.FromSeconds(1));
         Assert.That(await group.WaitForLeaderAsync(), Is.Zero);
@@ -68,7 +68,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task A_follower_that_DotNext_considers_far_behind_does_not_commit_entries_it_lacks()
+    public async Task Rule05_A_follower_that_DotNext_considers_far_behind_does_not_commit_entries_it_lacks()
     {
         await using DotNextHarness group = await CreateFiveAsync(TimeSpan.FromSeconds(10));
         Assert.That(await group.WaitForLeaderAsync(), Is.Zero);
@@ -132,7 +132,7 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
-    public async Task Replicas_survive_any_exception_from_a_link()
+    public async Task Rule07_Replicas_survive_any_exception_from_a_link()
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(3, start: false);
         Exception[] errors =

@@ -51,7 +51,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task An_append_is_acknowledged_after_its_fsync()
+    public async Task Rule04_An_append_is_acknowledged_after_its_fsync()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 0, [2]);
@@ -89,7 +89,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task A_restarted_replica_withholds_its_vote_for_one_lease_period()
+    public async Task Rule10_A_restarted_replica_withholds_its_vote_for_one_lease_period()
     {
         await using HandMadeLeader candidate = await HandMadeLeader.CreateAsync(new RaftGroupOptions { IsNew = false });
         Assert.That((await candidate.AskVoteAsync(term: 5, lastIndex: 9, lastTerm: 4)).IsGranted, Is.False);
@@ -98,7 +98,7 @@ internal sealed class RaftFollowerTests
     }
 
     [Test]
-    public async Task A_restarted_replica_votes_when_the_lease_period_is_over()
+    public async Task Rule10_A_restarted_replica_votes_when_the_lease_period_is_over()
     {
         await using HandMadeLeader candidate = await HandMadeLeader.CreateAsync(
             new RaftGroupOptions { IsNew = false },
@@ -188,7 +188,7 @@ internal sealed class RaftFollowerTests
             term: 3, previous: 1, previousTerm: 2, commit: 0, [], sender: 2);
         await peer.Harness.WaitUntilAsync(() => peer.Log.HardStateWrites > writes, "the newer term to be on its way to the disk");
 
-        // The transfer names this replica, which then stands for election every 10 ms. Each attempt must leave the lease intact.
+        // The transfer names this replica, which then stands for election every 10 ms. No attempt may free it to vote for others.
         await peer.HandOverAsync(term: 2, heir: 1);
         peer.Log.ReleaseFlushes();
 

@@ -9,7 +9,7 @@ internal sealed class RaftLeadershipTests
     private const long LeaseTicks = 80;
 
     [Test]
-    public void The_lease_starts_at_the_send_time_that_a_majority_acknowledged()
+    public void Rule08_The_lease_starts_at_the_send_time_that_a_majority_acknowledged()
     {
         RaftLeadership leadership = Create(remoteCount: 2);
         Assert.That(leadership.HasLease(now: 1, LeaseTicks), Is.False, "nobody answered yet");
@@ -22,7 +22,7 @@ internal sealed class RaftLeadershipTests
     }
 
     [Test]
-    public void With_five_members_the_second_latest_acknowledgement_counts()
+    public void Rule08_With_five_members_the_second_latest_acknowledgement_counts()
     {
         RaftLeadership leadership = Create(remoteCount: 4);
         leadership.Of(3).OnAnswered(sentAt: 500);
@@ -40,7 +40,7 @@ internal sealed class RaftLeadershipTests
     [TestCase(3, 2)]
     [TestCase(4, 2)]
     [TestCase(6, 3)]
-    public void A_lease_needs_a_majority_including_the_leader(int remoteCount, int needed)
+    public void Rule08_A_lease_needs_a_majority_including_the_leader(int remoteCount, int needed)
     {
         RaftLeadership leadership = Create(remoteCount);
         for (int member = 0; member < needed; member++)

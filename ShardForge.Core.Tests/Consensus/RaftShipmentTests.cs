@@ -35,7 +35,7 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task An_append_that_only_references_shipped_entries_is_told_the_durable_index()
+    public async Task Rule04_An_append_that_only_references_shipped_entries_is_told_the_durable_index()
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
         ShipmentRecorder shipments = new(leader);
