@@ -132,7 +132,7 @@ public sealed class TransactionTests(bool sendsRequests)
             await foreach (KeyValuePair<byte[], byte[]> entry in transaction.ScanAsync(
                 KeyRange.Prefix(Bytes("a/")), new ScanOptions { Reverse = reverse, Limit = isLimited ? 2 : null }))
             {
-                entry.Key.AsSpan().Clear();     // the caller's
+                entry.Key.AsSpan().Clear();     // the caller owns the returned key
                 if (++count == 2 && !isLimited)
                     break;
             }

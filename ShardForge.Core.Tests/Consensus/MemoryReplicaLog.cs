@@ -10,7 +10,7 @@ internal sealed class MemoryReplicaLog : IReplicaLog
     private readonly Lock _gate = new();
     private readonly List<(long Sequence, TaskCompletionSource Source)> _waiters = [];
     private State _state;
-    private State? _onDisk;         // not null: flushes are held back, and this is what a crash leaves
+    private State? _onDisk;         // while fsyncs are held, the state that a crash leaves; otherwise null
     private long _sequence, _durableSequence;
 
     public MemoryReplicaLog(ReplicaId replica, RaftConfiguration configuration)

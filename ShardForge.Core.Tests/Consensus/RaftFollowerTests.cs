@@ -149,7 +149,7 @@ internal sealed class RaftFollowerTests
         Task<(Term, RaftAppendResult Result, LogIndex)> first = peer.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 0, [2]);
         while (!first.IsCompleted && peer.Log.LastIndex.Value == 0)
         {
-            peer.Log.Flush();           // the term's flush comes before the entry's
+            peer.Log.Flush();           // the term's fsync comes before the entry's
             await Task.Yield();
         }
 

@@ -110,8 +110,8 @@ internal sealed class RaftLeaseTests
     /// <summary>Polls all replicas continuously, and records when each lease was claimed and when each leadership was first seen.</summary>
     private sealed class LeaseWatch(DotNextHarness group)
     {
-        private readonly Dictionary<Term, long> _leaseAskedLast = [];        // latest start of a question that was answered "yes"
-        private readonly Dictionary<Term, long> _ledSince = [];              // first moment at which somebody was seen to lead in the term
+        private readonly Dictionary<Term, long> _leaseAskedLast = [];        // when the last check that found a lease began
+        private readonly Dictionary<Term, long> _ledSince = [];              // when a leader of the term was first seen
 
         public int LeasesSeen => _leaseAskedLast.Count;
 

@@ -239,7 +239,7 @@ internal sealed class RaftShipmentTests
             term: 3, previous: 1, previousTerm: 2, commit: 1, [3]);
         while (!append.IsCompleted)
         {
-            leader.Log.Flush();         // the term's flush comes before the entry's
+            leader.Log.Flush();         // the term's fsync comes before the entry's
             await Task.Yield();
         }
 

@@ -11,32 +11,35 @@ using static ShardForge.Tests.Replication.Requests;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>Plays a scenario: a history written down as text, against two shards on scripted groups.</summary>
+/// <summary>Plays a scenario, which is a history written as text, against two shards on scripted Raft groups.</summary>
 /// <remarks><code>
-/// oracle at 50 | hold | answer [n] | answer #2 | go          the next answer; whoever asks waits; answers (all, the first n, the second that waits)
-///                                                            "hold" chooses the answer when it is asked for, and gives it late
-/// commits hold | commit [n] | commits go                     entries of shard 1; those of shard 2 are committed at once
-/// elect n2 [keep 1] [unknown to n1] | depose n1              of shard 1; "keep": entries not yet committed that survive
-/// applies hold n2 | applies go n2
-/// w1: put k=v | delete k | batch k=v j=w | cas k a->b        a write (- is absent)
-/// t1: txn from 50 reads k j writes k=v                       one-shard transaction; "reads" makes it serializable
-/// g1: get k | get k at 55 | get k at now | scan at 55        a read; a name that comes again is the same operation
-/// begin s1                                                   its timestamp is taken now, its reads come later
-/// over t from 20 writes k=v 2/j=w                            a transaction over shards, the first key its primary; then its steps, one by one:
-/// t: prewrite 1 | t: decide [abort] | t: resolve 1           of the keys in shard 1; C is the largest M of the first answers
-/// t commits                                                  its coordinator acknowledges it, if every prewrite was answered with an M; else it says no
-/// t: decide another                                          somebody else has found all locks, and decides for the owner
-/// m: mark t 2/j                                              somebody else looks for its lock
-/// closes                                                     first of all: timestamps are closed at once, not seconds later
-/// f1: stale k at 55                                          on a follower (@n2), at or below what is closed there
-/// p: closes 100 @n2                                          n2 asks the leader of shard 1 to close a timestamp
-/// f1: changes above 5 up to 60                               a feed's page of shard 1: its changes, and up to where it is resolved
-/// w1: ... @n2                                                sent to n2; without it to whoever leads
-/// retry w1 | cancel w1                                       the same id once more; its deadline
-/// limit 80 | collect | hide k                                raise the limit of history; drop what it allows; a split took k away
+/// oracle at 50                         sets the oracle's next timestamp
+/// oracle hold | go                     delays the oracle's responses (each is chosen on request, and arrives late), or stops delaying
+/// oracle answer [n] | answer #2        releases all delayed responses, the first n, or only the second
+/// commits hold | commit [n] | commits go        controls the commits of shard 1; shard 2 commits immediately
+/// elect n2 [keep 1] [unknown to n1] | depose n1        changes the leader of shard 1; "keep" counts the uncommitted entries that survive
+/// applies hold n2 | applies go n2      suspends or resumes applying on a replica
+/// w1: put k=v | delete k | batch k=v j=w | cas k a->b        a write ("-" means absent)
+/// t1: txn from 50 reads k j writes k=v                       a single-shard transaction; "reads" makes it serializable
+/// g1: get k | get k at 55 | get k at now | scan at 55        a read; a repeated name continues the same operation
+/// begin s1                             takes the timestamp of s1 now; its reads come later
+/// over t from 20 writes k=v 2/j=w      declares a cross-shard transaction, whose first key is the primary; its steps follow one by one
+/// t: prewrite 1 | t: decide [abort] | t: resolve 1        a step for the keys in shard 1; the commit timestamp is the largest minimum
+///                                      commit timestamp among the first responses
+/// t commits                            the coordinator acknowledges if every prewrite succeeded, and otherwise reports a failure
+/// t: decide another                    another client has found all locks, and decides in place of the owner
+/// m: mark t 2/j                        another client looks for the lock of t, and sets an abort marker if there is none
+/// closes                               as the first command: timestamps are closed immediately instead of seconds later
+/// f1: stale k at 55                    a read on a follower (@n2), at or below its closed timestamp
+/// p: closes 100 @n2                    n2 asks the leader of shard 1 to close a timestamp
+/// f1: changes above 5 up to 60         a change feed page of shard 1, with its changes and its resolved timestamp
+/// w1: ... @n2                          sends the request to n2 instead of the leader
+/// retry w1 | cancel w1                 sends the request again with the same id, or expires its deadline
+/// limit 80 | collect | hide k          raises the history limit, collects old versions, or removes k as a split would
 /// </code>
-/// A key is of shard 1 unless it is written 2/k. Whatever ends is written to the transcript when it ends. After the last command everything
-/// that is held goes on, and the history is checked.</remarks>
+/// A key belongs to shard 1 unless it is written 2/k. Each operation is added to the transcript when it ends. After the last command,
+/// everything that is delayed is released and the history is checked.
+/// </remarks>
 internal sealed class Scenario : IAsyncDisposable
 {
     private readonly ScriptedOracle _oracle = new();
