@@ -2,8 +2,10 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>Names that PostgreSQL knows and this server does not, so that they are refused as not supported instead of as
-/// misspelt.</summary>
+/// <summary>
+/// Lists PostgreSQL types and functions that ShardForge lacks, so that their use is reported as "not supported" instead of "does not
+/// exist".
+/// </summary>
 internal static class MissingFeatures
 {
     private static readonly HashSet<string> s_types =

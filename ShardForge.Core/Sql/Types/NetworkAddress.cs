@@ -4,9 +4,11 @@ using System.Numerics;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>A value of inet or cidr: an address of <paramref name="Width"/> bits, whose first <paramref name="Prefix"/> are its
-/// network.</summary>
-/// <remarks>As a value it is <c>width | network | prefix | address</c>, whose bytes compare as PostgreSQL orders addresses.</remarks>
+/// <summary>
+/// An <c>inet</c> or <c>cidr</c> value: an address of <paramref name="Width"/> bits (32 or 128), of which the first
+/// <paramref name="Prefix"/> bits are the network part.
+/// </summary>
+/// <remarks>A <c>SqlValue</c> holds the bytes <c>width | network | prefix | address</c>, which sort in PostgreSQL's order.</remarks>
 internal readonly record struct NetworkAddress(int Width, UInt128 Address, int Prefix)
 {
     public UInt128 AllBits => UInt128.MaxValue >> (128 - Width);

@@ -4,12 +4,12 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>Decimal numbers as text.</summary>
+/// <summary>Parses and formats <c>numeric</c> values.</summary>
 internal static class NumericText
 {
     private const int ExponentMax = 140_000;
 
-    // Up to here the library's own way, whose time grows with the square, is as quick as halving.
+    // BigInteger.ToString takes quadratic time. Up to this many digits, it is still as fast as divide and conquer.
     private const int WholeDigitsMax = 1_024;
 
     public static string Format(BigInteger digits, int places)
@@ -37,8 +37,12 @@ internal static class NumericText
         return string.Create(count, (size, powers), static (text, state) => WriteHalves(text, state.size, state.powers));
     }
 
-    /// <summary><paramref name="places"/>: how many of the digits are behind the point; negative: so many zeros follow.</summary>
-    /// <exception cref="SqlException">22003, before anything is computed: it is too long on either side of the point.</exception>
+    /// <summary>
+    /// Creates a number from its decimal digits. <paramref name="places"/> is the number of digits after the decimal point; a negative
+    /// value appends that many zeros.
+    /// </summary>
+    /// <exception cref="SqlException">There are too many digits before or after the decimal point (22003). This is checked before any
+    /// computation.</exception>
     public static SqlNumeric FromDigits(ReadOnlySpan<char> digits, int places, bool isNegative)
     {
         digits = digits.TrimStart('0');
@@ -87,7 +91,7 @@ internal static class NumericText
         return true;
     }
 
-    // Fills all of the text, with zeros in front. Each of the powers of ten is the square of the one before.
+    // Fills the whole span, padding with leading zeros. Each entry of powers is the square of the previous one.
     private static void WriteHalves(Span<char> text, BigInteger size, List<BigInteger> powers)
     {
         if (text.Length <= WholeDigitsMax)

@@ -3,7 +3,9 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>Texts in the encodings that PostgreSQL knows, by its names for them. Everything is UTF-8 inside.</summary>
+/// <summary>
+/// Converts text to and from other character encodings, identified by their PostgreSQL names. The server encoding is always UTF-8.
+/// </summary>
 internal static class ServerEncoding
 {
     private const int Latin1 = 28591;
@@ -75,8 +77,8 @@ internal static class ServerEncoding
         ["gb18030"] = 54936,
     };
 
-    /// <summary><paramref name="role"/>: for the message: source or destination.</summary>
-    /// <exception cref="SqlException">22023: there is no such encoding; 22021: the bytes are none of it.</exception>
+    /// <summary>Decodes bytes. <paramref name="role"/> is "source" or "destination" and appears in the error message.</summary>
+    /// <exception cref="SqlException">The encoding is unknown (22023), or the bytes are invalid in it (22021).</exception>
     public static string Read(byte[] bytes, string name, string role)
     {
         try
@@ -93,7 +95,7 @@ internal static class ServerEncoding
     public static SqlException Invalid(string name, Exception? cause) =>
         new(SqlState.CharacterNotInRepertoire, $"invalid byte sequence for encoding \"{name.ToUpperInvariant()}\"", innerException: cause);
 
-    /// <exception cref="SqlException">22023: there is no such encoding; 22P05: it lacks a character.</exception>
+    /// <exception cref="SqlException">The encoding is unknown (22023), or it cannot represent one of the characters (22P05).</exception>
     public static byte[] Write(string text, string name, string role)
     {
         try

@@ -2,8 +2,10 @@ using System.Numerics;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>The numbers of <c>random()</c>: the generator of PostgreSQL, so that <c>setseed</c> brings back the same series.</summary>
-/// <remarks>xoroshiro128** by Blackman and Vigna; the state comes from the seed by splitmix64.</remarks>
+/// <summary>
+/// The generator behind <c>random()</c>. It uses PostgreSQL's algorithm, so <c>setseed</c> produces the same sequence as there.
+/// </summary>
+/// <remarks>The algorithm is xoroshiro128** by Blackman and Vigna, seeded with splitmix64.</remarks>
 internal sealed class SessionRandom : Random
 {
     private ulong _first;
@@ -11,7 +13,7 @@ internal sealed class SessionRandom : Random
 
     public SessionRandom(ulong seed) => Restart(seed);
 
-    /// <summary><paramref name="seed"/>: from -1 to 1.</summary>
+    /// <summary>Implements <c>setseed</c>. <paramref name="seed"/> is between -1 and 1.</summary>
     public void Restart(double seed) => Restart((ulong)(long)(((1L << 52) - 1) * seed));
 
     private void Restart(ulong seed)

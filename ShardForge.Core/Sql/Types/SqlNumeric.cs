@@ -5,20 +5,23 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>A decimal number of any length with PostgreSQL's scales: 12.50 is not written as 12.5, although both are equal.</summary>
+/// <summary>
+/// A <c>numeric</c> value: an arbitrary-precision decimal that keeps its scale as in PostgreSQL. 12.50 equals 12.5 but prints differently.
+/// </summary>
 /// <remarks><code>
 /// value = digits / 10^scale
-/// up to 18 digits   Bits = digits, Reference = one Scale for all numbers of that scale: nothing is allocated
-/// beyond            Reference = Large, with a BigInteger
+/// up to 18 digits   Bits = digits, Reference = a Scale shared by all numbers of that scale, so nothing is allocated
+/// more digits       Reference = Large, with a BigInteger
 /// NaN, infinities   Reference = Special
 /// </code>
-/// The scale that a result has is part of the answer; the rules stand at each operation.</remarks>
+/// Clients see the scale of a result, so each operation follows PostgreSQL's rule for it.
+/// </remarks>
 internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNumeric>
 {
-    /// <summary>Digits behind the point that a result may get.</summary>
+    /// <summary>The maximum scale that is chosen for an inexact result, such as a quotient.</summary>
     public const int ScaleMax = 1000;
 
-    /// <summary>Digits that a value can have before its point, and behind it.</summary>
+    /// <summary>The maximum number of digits before and after the decimal point.</summary>
     public const int DigitsBeforePointMax = 131_072, PlacesMax = 16_383;
 
     private const int SharedScaleCount = 64;
@@ -53,13 +56,13 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
 
     public bool IsFinite => Reference is not Special;
 
-    /// <summary>Its digits do not fit into <see cref="Bits"/>.</summary>
+    /// <summary>Whether the digits are in a BigInteger instead of <see cref="Bits"/>.</summary>
     public bool IsLarge => Reference is Large;
 
-    /// <summary>Digits behind the point.</summary>
+    /// <summary>The scale: the number of digits after the decimal point.</summary>
     public int DecimalPlaces => Reference is Scale scale ? scale.Places : Reference is Large large ? large.Places : 0;
 
-    /// <summary>Without the point: 1250 of 12.50.</summary>
+    /// <summary>The unscaled value: 1250 for 12.50.</summary>
     public BigInteger Digits => Reference is Large large ? large.Digits : Bits;
 
     public int Sign => Reference switch
@@ -97,14 +100,14 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         return Create(left.DigitsAt(places) + right.DigitsAt(places), places);
     }
 
-    /// <returns>False: the sum, or one of the two, is not a number with its digits in <see cref="Bits"/>.</returns>
+    /// <summary>The fast path of addition. Returns false if an operand or the sum does not fit in <see cref="Bits"/>.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static bool TryAddSmall(SqlNumeric left, SqlNumeric right, out SqlNumeric sum)
     {
         bool areSmall = ReferenceEquals(left.Reference, right.Reference) && left.Reference is Scale;
         if (!areSmall)
         {
-            // By copies: what a call gets the address of cannot stay in registers.
+            // Pass copies, because a variable whose address is taken cannot stay in registers.
             (SqlNumeric first, SqlNumeric second) = (left, right);
             (areSmall, left, right) = (TryAlign(ref first, ref second), first, second);
         }
@@ -113,7 +116,9 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         return areSmall && ((left.Bits ^ sum.Bits) & (right.Bits ^ sum.Bits)) >= 0;
     }
 
-    /// <summary>Gives both the same scale. False: one has too many digits for <see cref="Bits"/> then, and both are unchanged.</summary>
+    /// <summary>
+    /// Brings both numbers to the same scale. Returns false and changes nothing if one would not fit in <see cref="Bits"/>.
+    /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static bool TryAlign(ref SqlNumeric left, ref SqlNumeric right)
     {
@@ -176,7 +181,7 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         return right.IsFinite ? Divide(left, right, PlacesOfQuotient(left, right)) : Zero;
     }
 
-    /// <summary>Rounded half away from zero.</summary>
+    /// <summary>Divides to the given scale, rounding half away from zero.</summary>
     public static SqlNumeric Divide(SqlNumeric left, SqlNumeric right, int places)
     {
         int shift = places + right.DecimalPlaces - left.DecimalPlaces;
@@ -185,8 +190,10 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         return Create(DivideRounded(dividend, divisor), places);
     }
 
-    /// <summary>At least 16 significant digits, in steps of four, and never fewer than an operand has: PostgreSQL counts digits to base
-    /// 10,000.</summary>
+    /// <summary>
+    /// Chooses the scale of a quotient as PostgreSQL does: enough for 16 significant digits, and no less than either operand's scale. The
+    /// scale moves in steps of four, because PostgreSQL computes in base 10,000.
+    /// </summary>
     private static int PlacesOfQuotient(SqlNumeric left, SqlNumeric right)
     {
         (int leftWeight, int leftFirst) = left.LeadingDigit();
@@ -196,7 +203,7 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         return Math.Clamp(places, 0, ScaleMax);
     }
 
-    /// <summary>The first digit to base 10,000, and its power: (0, 12) of 12.5, (1, 3) of 30000.</summary>
+    /// <summary>Returns the exponent and the value of the first digit in base 10,000: (0, 12) for 12.5, and (1, 3) for 30000.</summary>
     internal (int Weight, int First) LeadingDigit()
     {
         if (Sign == 0)
@@ -204,12 +211,12 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         BigInteger digits = BigInteger.Abs(Digits);
         int exponent = CountDigits(digits) - DecimalPlaces - 1;
         int weight = (int)Math.Floor(exponent / 4.0);
-        // Digits of the value that stand in its first group of four.
+        // Keep only the decimal digits that belong to the first base-10,000 digit.
         int shift = (weight * 4) + DecimalPlaces;
         return (weight, (int)(shift >= 0 ? digits / PowerOfTen(shift) : digits * PowerOfTen(-shift)));
     }
 
-    /// <summary>With the sign of the left operand.</summary>
+    /// <summary>Returns the remainder, which has the sign of the left operand.</summary>
     public static SqlNumeric operator %(SqlNumeric left, SqlNumeric right)
     {
         if (left.IsNaN || right.IsNaN)
@@ -224,7 +231,7 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         return Create(BigInteger.Remainder(left.DigitsAt(places), right.DigitsAt(places)), places);
     }
 
-    /// <summary>Half away from zero; negative places round before the point.</summary>
+    /// <summary>Rounds half away from zero. A negative scale rounds to tens, hundreds and so on.</summary>
     public SqlNumeric Round(int places)
     {
         if (Reference is not Scale scale || places < 0 || (uint)(scale.Places - places) >= s_smallPowers.Length)
@@ -272,7 +279,7 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         if (positive.IsZero)
             return 1;
 
-        // A long power of ten takes milliseconds, so it is asked only where the logarithm is too close to tell.
+        // Computing a large power of ten takes milliseconds, so do it only if the logarithm is too close to an integer to decide.
         double log = BigInteger.Log10(positive);
         int nearest = (int)Math.Round(log);
         return Math.Abs(log - nearest) > LogErrorMax ? (int)log + 1 : positive >= PowerOfTen(nearest) ? nearest + 1 : nearest;
@@ -280,7 +287,7 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
 
     // ---- order
 
-    /// <summary>NaN equals itself and is above all others.</summary>
+    /// <summary>Compares by value. As in PostgreSQL, NaN equals itself and is greater than every other value.</summary>
     public int CompareTo(SqlNumeric other)
     {
         SqlNumeric self = this;
@@ -330,7 +337,9 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         return value < 0 ? -digits : digits;
     }
 
-    /// <summary>With as many digits as the type can be relied on for: 15 of a double, 6 of a real.</summary>
+    /// <summary>
+    /// Converts a floating-point number, keeping only its reliable digits: 15 for <c>double precision</c> and 6 for <c>real</c>.
+    /// </summary>
     public static SqlNumeric From(double value, int significantDigits)
     {
         if (double.IsNaN(value))
@@ -340,7 +349,7 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         return NumericText.Parse(value.ToString($"E{significantDigits - 1}", CultureInfo.InvariantCulture)).WithoutTrailingZeros();
     }
 
-    /// <summary>12.500 becomes 12.5.</summary>
+    /// <summary>Reduces the scale as far as possible: 12.500 becomes 12.5.</summary>
     public SqlNumeric WithoutTrailingZeros()
     {
         if (!IsFinite)
@@ -368,21 +377,21 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     {
         Special special => special.Order switch { 2 => double.NaN, 1 => double.PositiveInfinity, _ => double.NegativeInfinity },
 
-        // Both are exact as doubles, so the division is the only rounding.
+        // Both operands are exact as doubles, so only the division rounds.
         Scale scale when Bits is > -(1L << 53) and < 1L << 53 && scale.Places < s_smallPowers.Length =>
             (double)Bits / s_smallPowers[scale.Places],
         Large large when BigInteger.Log10(BigInteger.Abs(large.Digits)) - large.Places > DoubleLogMax => Sign * double.PositiveInfinity,
         _ => double.Parse(ToString(), CultureInfo.InvariantCulture),
     };
 
-    /// <summary>Rounded half away from zero.</summary>
+    /// <summary>Rounds half away from zero. Returns false for NaN and the infinities.</summary>
     public bool TryToInteger(out BigInteger value)
     {
         value = IsFinite ? Round(0).Digits : default;
         return IsFinite;
     }
 
-    /// <exception cref="OverflowException">It has more digits than <see cref="decimal"/>, or is no number.</exception>
+    /// <exception cref="OverflowException">The value has too many digits for a <see cref="decimal"/>, or is NaN or infinite.</exception>
     public decimal ToDecimal()
     {
         SqlNumeric value = DecimalPlaces > 28 ? Round(28) : this;

@@ -4,7 +4,9 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>Types between which a conversion is likely to be meant. The values are PostgreSQL's own, which clients read.</summary>
+/// <summary>
+/// The category of a type, which guides implicit casts. The values are those of <c>pg_type.typcategory</c>, which clients read.
+/// </summary>
 internal enum TypeCategory
 {
     Array = 'A',
@@ -24,52 +26,58 @@ internal enum TypeCategory
     Internal = 'Z',
 }
 
-/// <summary>A type of the catalog: what it is called, how its values are read, written and ordered. See <see cref="SqlTypes"/> for those
-/// that are built in.</summary>
-/// <remarks>Two types are equal when their oids are. Lengths and precisions are not part of it: see <see cref="TypeModifier"/>.</remarks>
+/// <summary>
+/// A SQL data type: its names, and how its values are parsed, formatted and compared. <see cref="SqlTypes"/> has the built-in types.
+/// </summary>
+/// <remarks>Two types are equal if their OIDs are. A length or precision is not part of the type; see <see cref="TypeModifier"/>.</remarks>
 internal sealed class SqlType : IEquatable<SqlType>
 {
-    /// <summary>As in <c>pg_type</c>: <c>int4</c>, <c>_text</c>.</summary>
+    /// <summary>The name in <c>pg_type</c>, such as <c>int4</c> or <c>_text</c>.</summary>
     public required string Name { get; init; }
 
     public required uint Oid { get; init; }
 
-    /// <summary>As messages and <c>format_type</c> have it: <c>integer</c>, <c>text[]</c>.</summary>
+    /// <summary>The name in error messages and from <c>format_type</c>, such as <c>integer</c> or <c>text[]</c>.</summary>
     public required string DisplayName { get; init; }
 
     public required TypeCategory Category { get; init; }
 
-    /// <summary>Chosen among equals when an unknown literal needs a type.</summary>
+    /// <summary>Whether this is the preferred type of its category, which breaks ties in type resolution.</summary>
     public bool IsPreferred { get; init; }
 
-    /// <summary>Bytes of a value in PostgreSQL; -1: they vary, -2: up to a zero. The wire protocol tells it.</summary>
+    /// <summary>
+    /// PostgreSQL's <c>typlen</c>, which the wire protocol reports: the size in bytes, -1 for variable length, or -2 for a null-terminated
+    /// string.
+    /// </summary>
     public short Length { get; init; } = -1;
 
-    /// <summary>Of an array.</summary>
+    /// <summary>The element type of an array type, otherwise null.</summary>
     public SqlType? Element { get; init; }
 
-    /// <summary>Of a range: the type of its bounds.</summary>
+    /// <summary>The subtype of a range type, otherwise null.</summary>
     public SqlType? RangeElement { get; init; }
 
-    /// <summary>Of the array of this type; 0: there is none.</summary>
+    /// <summary>The OID of the array type over this type, or 0 if there is none.</summary>
     public uint ArrayOid { get; init; }
 
     public required TypeFormat Format { get; init; }
 
     public string Schema { get; init; } = "pg_catalog";
 
-    /// <summary>Of an enum, a domain or a composite type.</summary>
+    /// <summary>The catalog entry of an enum, a domain or a composite type, otherwise null.</summary>
     public UserType? Definition { get; init; }
 
-    /// <summary>Of a composite type, and of a record whose shape is known.</summary>
+    /// <summary>The fields of a composite type or of a record whose shape is known, otherwise null.</summary>
     public IReadOnlyList<TypeField>? Fields { get; init; }
 
-    /// <summary>What a domain is defined over. An array of a domain has the array of the base type here.</summary>
+    /// <summary>The underlying type of a domain. For an array of a domain, the array of the base type. Otherwise null.</summary>
     public SqlType? Parent { get; init; }
 
     public int ParentModifier { get; init; } = TypeModifier.None;
 
-    /// <summary>The type without any domain. Values are stored, computed and sent in it; only a conversion looks at the domain.</summary>
+    /// <summary>
+    /// The type with all domains resolved. Values are stored, computed and sent as this type; only casts check the domain.
+    /// </summary>
     public SqlType Base => Parent?.Base ?? this;
 
     public bool IsUserDefined => Schema != "pg_catalog";
@@ -78,10 +86,10 @@ internal sealed class SqlType : IEquatable<SqlType>
 
     public bool IsRow => Format is RecordFormat;
 
-    /// <summary>A domain brings its own length or precision.</summary>
+    /// <summary>Returns the domain's own type modifier if this is a domain, otherwise the given one.</summary>
     public int ModifierOr(int modifier) => Parent is null ? modifier : ParentModifier;
 
-    /// <summary>Whether it is the type with that oid, or is built of it.</summary>
+    /// <summary>Whether this type has the given OID or contains such a type, as an element, field, subtype or underlying type.</summary>
     public bool Contains(uint oid) => Contains(part => part.Oid == oid);
 
     public bool Contains(Func<SqlType, bool> isWanted) => Contains(isWanted, []);
@@ -90,12 +98,12 @@ internal sealed class SqlType : IEquatable<SqlType>
         && ((Element ?? Parent ?? RangeElement)?.Contains(isWanted, seen)
             ?? Fields?.Any(each => each.Type.Contains(isWanted, seen)) ?? false));
 
-    /// <summary>With its schema, unless that is in the search path.</summary>
+    /// <summary>Returns the type's name, schema-qualified unless the schema is in the search path.</summary>
     public string NameIn(EvaluationContext context) => !IsUserDefined ? DisplayName.Replace("\"bit\"", "bit", StringComparison.Ordinal)
         : Element is { } element ? element.NameIn(context) + "[]"
         : (context.SearchPath.Contains(Schema) ? "" : Identifiers.Quote(Schema) + ".") + Identifiers.Quote(Name);
 
-    /// <summary>The array of this type.</summary>
+    /// <summary>The array type whose elements have this type.</summary>
     public SqlType Array => field ??= new SqlType
     {
         Name = "_" + Name,
@@ -113,7 +121,7 @@ internal sealed class SqlType : IEquatable<SqlType>
 
     public bool IsString => Category == TypeCategory.String;
 
-    /// <summary>Stands for others in the signature of a function.</summary>
+    /// <summary>Whether this is a pseudo-type such as <c>anyelement</c> or <c>record</c>, which no column can have.</summary>
     public bool IsPseudo => Category == TypeCategory.Pseudo;
 
     public bool Equals(SqlType? other) => other is not null && Oid == other.Oid;

@@ -3,7 +3,7 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>The types that every database has, with PostgreSQL's oids.</summary>
+/// <summary>The built-in types, with PostgreSQL's OIDs.</summary>
 internal static class SqlTypes
 {
     public static readonly SqlType Boolean = new()
@@ -67,7 +67,7 @@ internal static class SqlTypes
         Format = new FloatFormat(isSingle: false),
     };
 
-    /// <summary>Of a string or a NULL that nothing gave a type yet.</summary>
+    /// <summary>The type of a string literal or NULL whose type has not been resolved yet.</summary>
     public static readonly SqlType Unknown = Of("unknown", 705, 0, TypeCategory.Unknown, new TextFormat(), length: -2);
 
     public static readonly SqlType Char = Of("bpchar", 1042, 1014, TypeCategory.String, new PaddedTextFormat(), "character");
@@ -152,12 +152,12 @@ internal static class SqlTypes
     public static readonly SqlType DateRange = Range("daterange", 3912, 3913, Date);
     public static readonly SqlType Int8Range = Range("int8range", 3926, 3927, Int8);
 
-    // Types of columns of pg_catalog.
+    // Types that only pg_catalog columns use.
     public static readonly SqlType OidVector = Vector("oidvector", 30, 1013, Oid);
     public static readonly SqlType NodeTree = Of("pg_node_tree", 194, 0, TypeCategory.Internal, new TextFormat());
     public static readonly SqlType AclItem = Of("aclitem", 1033, 1034, TypeCategory.User, new TextFormat(), length: 12);
 
-    // Types that no column has: rows of any shape, and places in the signatures of functions.
+    // Pseudo-types, for anonymous records and function signatures. No column can have them.
     public static readonly SqlType Record = Of("record", 2249, 2287, TypeCategory.Pseudo, new RecordFormat());
     public static readonly SqlType Void = Of("void", 2278, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType Any = Of("any", 2276, 0, TypeCategory.Pseudo, new TextFormat(), "\"any\"", 4);
@@ -169,7 +169,7 @@ internal static class SqlTypes
     public static readonly SqlType AnyCompatible = Of("anycompatible", 5077, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyCompatibleArray = Of("anycompatiblearray", 5078, 0, TypeCategory.Pseudo, new TextFormat());
 
-    /// <summary>Without the arrays.</summary>
+    /// <summary>All built-in types except their array types.</summary>
     public static IReadOnlyList<SqlType> All { get; } =
     [
         Boolean, Bytea, InternalChar, Name, Int8, Int2, Int4, RegProc, Text, Oid, Xid, Json, Float4, Float8, Unknown, Char, VarChar, Date,
@@ -187,12 +187,14 @@ internal static class SqlTypes
 
     private static readonly Dictionary<uint, SqlType> s_byOid = s_byName.Values.ToDictionary(type => type.Oid);
 
-    /// <summary>By the catalog's name: <c>int4</c>, <c>_int4</c>.</summary>
+    /// <summary>Finds a built-in type by its <c>pg_type</c> name, such as <c>int4</c> or <c>_int4</c>.</summary>
     public static bool TryGet(string name, [NotNullWhen(true)] out SqlType? type) => s_byName.TryGetValue(name, out type);
 
     public static bool TryGet(uint oid, [NotNullWhen(true)] out SqlType? type) => s_byOid.TryGetValue(oid, out type);
 
-    /// <summary>Equal to <see cref="Record"/>, with fields that the binder can select.</summary>
+    /// <summary>
+    /// Returns a type that equals <see cref="Record"/> but has known fields, so that the binder can resolve field selections.
+    /// </summary>
     public static SqlType RecordOf(IReadOnlyList<TypeField> fields) => new()
     {
         Name = Record.Name,

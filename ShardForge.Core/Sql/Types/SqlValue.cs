@@ -6,22 +6,23 @@ using ShardForge.Sql.Types.Ranges;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>One value of any type, in 16 bytes. Which type it is of, the plan knows; the value does not.</summary>
+/// <summary>A SQL value of any type in 16 bytes, like PostgreSQL's Datum. The value does not record its type; the plan knows it.</summary>
 /// <remarks><code>
 /// type                                          bits                              reference
 /// NULL                                          0                                 null
-/// boolean                                       0 or 1                            a mark
-/// smallint, integer, bigint, oid                the number                        a mark
-/// real, double precision                        of the double                     a mark
-/// date                                          days since 2000-01-01             a mark
-/// time, timestamp, timestamptz                  microseconds (since 2000-01-01)   a mark
-/// numeric                                       digits                            their scale; or all of it, see SqlNumeric
-/// enum                                          place among the labels            the label
+/// boolean                                       0 or 1                            a sentinel
+/// smallint, integer, bigint, oid                the number                        a sentinel
+/// real, double precision                        the bits of the double            a sentinel
+/// date                                          days since 2000-01-01             a sentinel
+/// time, timestamp, timestamptz                  microseconds (since 2000-01-01)   a sentinel
+/// numeric                                       digits                            the scale or the whole number (SqlNumeric)
+/// enum                                          the label's sort order            the label
 /// text, varchar, char, name                     0                                 string
 /// bytea, uuid, interval, jsonb, array, record   0                                 byte[], Guid, SqlInterval, JsonValue,
 ///                                                                                 SqlArray, SqlRecord
 /// </code>
-/// So the default is NULL, and numbers and times need no allocation.</remarks>
+/// The default value is NULL, and numbers, dates and times need no allocation.
+/// </remarks>
 internal readonly struct SqlValue
 {
     private static readonly object s_inline = new();
@@ -39,10 +40,10 @@ internal readonly struct SqlValue
 
     public bool IsNull => _reference is null;
 
-    /// <summary>For code that moves values without knowing their types.</summary>
+    /// <summary>The raw reference half, for code that moves values without knowing their types.</summary>
     public object? Reference => _reference;
 
-    /// <summary>Of the types that are whole numbers inside: integers, dates, times.</summary>
+    /// <summary>The value of a type that is represented as an integer: integers, dates and times.</summary>
     public long Integer => _bits;
 
     public bool Boolean => _bits != 0;
@@ -51,7 +52,7 @@ internal readonly struct SqlValue
 
     public SqlNumeric Numeric => new(_bits, _reference!);
 
-    /// <summary>Of every type that is a string inside, and the label of an enum.</summary>
+    /// <summary>The value of a type that is represented as a string, or the label of an enum.</summary>
     public string Text => (string)_reference!;
 
     public byte[] Bytes => (byte[])_reference!;
@@ -72,7 +73,7 @@ internal readonly struct SqlValue
 
     public TimeWithZone TimeWithZone => (TimeWithZone)_reference!;
 
-    /// <summary>What it has outside of its 16 bytes, as an estimate.</summary>
+    /// <summary>The estimated heap memory that the value uses in addition to its own 16 bytes.</summary>
     public int HeapBytes => _reference is null || ReferenceEquals(_reference, s_inline) ? 0 : _reference switch
     {
         string text => 24 + (2 * text.Length),
@@ -83,7 +84,7 @@ internal readonly struct SqlValue
         _ => 16,
     };
 
-    /// <summary>Judged by the element in the middle, so that the estimate costs the same for any length.</summary>
+    /// <summary>Extrapolates from the middle element, so that the estimate takes constant time.</summary>
     private static int BytesOf(SqlValue[] values) => values.Length == 0 ? 0 : Times(values.Length, values[values.Length / 2].HeapBytes);
 
     private static int BytesOf(JsonValue json) => StackGuard.Descend(json) switch
@@ -97,10 +98,14 @@ internal readonly struct SqlValue
 
     private static int Times(int count, int bytes) => (int)Math.Min(count * (16L + bytes), 1 << 30);
 
-    /// <summary>Equal at first sight, in whatever type. Others may be equal too.</summary>
+    /// <summary>
+    /// A cheap test for the same bits and the same reference. True implies equality in any type; false does not imply inequality.
+    /// </summary>
     public bool IsIdentical(SqlValue other) => _bits == other._bits && ReferenceEquals(_reference, other._reference);
 
-    /// <summary>An assignment for places that get one number after the other: it spares the collector's look at a reference.</summary>
+    /// <summary>
+    /// Assigns this value to a slot. If the reference is unchanged, as in a run of numbers, the GC write barrier is skipped.
+    /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void CopyTo(ref SqlValue place)
     {
@@ -141,22 +146,21 @@ internal readonly struct SqlValue
     public static SqlValue Enum(long order, string label) => new(order, label);
 }
 
-/// <summary>A span of time in the three parts that do not turn into each other: a month has no fixed number of days, a day none of
-/// hours.</summary>
+/// <summary>An <c>interval</c> value. The three parts are kept separate, because the lengths of months and of days vary.</summary>
 internal sealed record SqlInterval(long Microseconds, int Days, int Months)
 {
     public static SqlInterval Zero { get; } = new(0, 0, 0);
 }
 
-/// <summary>A time of day with its distance from UTC, in seconds west of it, as PostgreSQL keeps it.</summary>
+/// <summary>A <c>timetz</c> value. As in PostgreSQL, the offset is in seconds west of UTC.</summary>
 internal sealed record TimeWithZone(long Microseconds, int SecondsWest);
 
 internal sealed record SqlRecord(IReadOnlyList<SqlType> Types, SqlValue[] Values)
 {
-    // A recursive query can put a row into a row again and again, and everything that reads rows recurses.
+    // A recursive query can nest rows without limit, and all code that reads rows is recursive.
     private const int DepthMax = 100;
 
-    // Fields are shared, so row(r, r) again and again costs no memory, but doubles the work of whoever reads the row.
+    // Nested rows are shared, so repeating row(r, r) takes no memory, but it doubles the work of reading the row each time.
     private const int BytesMax = 0x3FFFFFFF;
 
     private (int Depth, int Bytes) Extent { get; } = Measure(Values) switch
@@ -183,16 +187,16 @@ internal sealed record SqlRecord(IReadOnlyList<SqlType> Types, SqlValue[] Values
         return (deepest, all);
     }
 
-    /// <summary>Of its fields, where they have some: a row of a table does, <c>row(1, 2)</c> does not.</summary>
+    /// <summary>The field names, or null if there are none. A table's row has names; <c>row(1, 2)</c> does not.</summary>
     public IReadOnlyList<string>? Names { get; init; }
 }
 
-/// <summary>Elements row by row. An array without elements has no dimensions.</summary>
+/// <summary>An array value, with its elements in row-major order. An empty array has no dimensions.</summary>
 internal sealed record SqlArray(SqlType ElementType, int[] Lengths, int[] LowerBounds, SqlValue[] Elements)
 {
     public static SqlArray Empty(SqlType elementType) => new(elementType, [], [], []);
 
-    /// <summary>Of one dimension, counted from 1.</summary>
+    /// <summary>Creates a one-dimensional array with lower bound 1.</summary>
     public static SqlArray Of(SqlType elementType, params SqlValue[] elements) =>
         elements.Length == 0 ? Empty(elementType) : new SqlArray(elementType, [elements.Length], [1], elements);
 }

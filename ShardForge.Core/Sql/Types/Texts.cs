@@ -4,31 +4,37 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>Strings as PostgreSQL sees them: characters are code points, and order is that of their UTF-8 bytes (collation C).</summary>
+/// <summary>
+/// String helpers with PostgreSQL's semantics: a character is a code point, and strings sort by their UTF-8 bytes (the C collation).
+/// </summary>
 internal static class Texts
 {
     public static readonly SearchValues<char> Letters = SearchValues.Create("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ");
 
-    /// <summary>What makes an element of an array need quotes.</summary>
+    /// <summary>The characters that force an array element to be quoted.</summary>
     public static readonly SearchValues<char> ArraySigns = SearchValues.Create("{},\"\\ \t\n\r\f\v");
 
-    /// <summary>What makes a field of a record need quotes.</summary>
+    /// <summary>The characters that force a record field to be quoted.</summary>
     public static readonly SearchValues<char> RecordSigns = SearchValues.Create("(),\"\\ \t\n\r\f\v");
 
     public static readonly SearchValues<char> ClockSigns = SearchValues.Create("0123456789:.");
 
-    /// <summary>Of numbers with signs and points, times and year-month pairs.</summary>
+    /// <summary>The characters of signed decimal numbers, times of day and year-month pairs.</summary>
     public static readonly SearchValues<char> NumberSigns = SearchValues.Create("0123456789.:-+");
 
-    /// <summary>Refuses a result of more characters than are certain to fit PostgreSQL's limit of 1 GiB, before it is allocated.</summary>
-    /// <exception cref="SqlException">54000.</exception>
+    /// <summary>
+    /// Rejects a string length that might exceed PostgreSQL's limit of 1 GiB in UTF-8. Call it before allocating the string.
+    /// </summary>
+    /// <exception cref="SqlException">The length is too large (54000).</exception>
     public static void CheckSize(long length)
     {
         if (length > 0x3FFFFFFF / 4)
             throw new SqlException(SqlState.LimitExceeded, "requested length too large");
     }
 
-    /// <summary>For each round of a loop that appends to a result: checks its size, and looks for a cancellation.</summary>
+    /// <summary>
+    /// Checks the size of a growing result and checks for cancellation. Call it in each iteration of a loop that appends.
+    /// </summary>
     public static void CheckGrowth(StringBuilder text)
     {
         const int ShortMax = 1 << 20;
@@ -67,7 +73,7 @@ internal static class Texts
         });
     }
 
-    /// <summary>A search that can be cancelled: at worst it takes the product of both lengths.</summary>
+    /// <summary>A cancellable substring search. The worst case takes time proportional to the product of the two lengths.</summary>
     public static int IndexOf<T>(ReadOnlySpan<T> whole, ReadOnlySpan<T> part) where T : IEquatable<T>
     {
         const int HeadLength = 32;
@@ -85,7 +91,7 @@ internal static class Texts
         return -1;
     }
 
-    /// <summary>The parts between the occurrences of a separator, which must not be empty.</summary>
+    /// <summary>Splits a text at each occurrence of a separator, which must not be empty.</summary>
     public static IEnumerable<string> Split(string text, string separator)
     {
         int start = 0;
@@ -98,7 +104,7 @@ internal static class Texts
         yield return text[start..];
     }
 
-    /// <summary>White space in the text of a value is ASCII: a no-break space is data.</summary>
+    /// <summary>Tests for ASCII white space, the only kind that input functions skip. A no-break space is data.</summary>
     public static bool IsSpace(char character) => character is ' ' or (>= '\t' and <= '\r');
 
     public static int Compare(ReadOnlySpan<char> left, ReadOnlySpan<char> right)
@@ -108,7 +114,7 @@ internal static class Texts
             return left.Length.CompareTo(right.Length);
         char first = left[same];
         char second = right[same];
-        // Halves of characters beyond U+FFFF come after every other one in UTF-8, but not in UTF-16.
+        // Characters above U+FFFF sort last in UTF-8, but their surrogates do not in UTF-16.
         return char.IsSurrogate(first) == char.IsSurrogate(second) ? first.CompareTo(second) : char.IsSurrogate(first) ? 1 : -1;
     }
 
@@ -126,7 +132,9 @@ internal static class Texts
         return count;
     }
 
-    /// <returns>Where the character with this number begins, counted from 0; the text's end if there are fewer.</returns>
+    /// <summary>
+    /// Converts a zero-based code point index to a UTF-16 index. Returns the length of the text if it has too few characters.
+    /// </summary>
     public static int IndexOfCharacter(string text, int number)
     {
         if (number >= text.Length)
@@ -139,13 +147,16 @@ internal static class Texts
         return index;
     }
 
-    /// <summary>Most texts are ASCII, which needs neither counting nor decoding.</summary>
+    /// <summary>Decodes UTF-8, with a fast path for ASCII.</summary>
     public static string FromUtf8(ReadOnlySpan<byte> bytes) => Ascii.IsValid(bytes)
         ? string.Create(bytes.Length, bytes, static (text, bytes) => Ascii.ToUtf16(bytes, text, out _)) : Encoding.UTF8.GetString(bytes);
 
     public static byte[] ToUtf8(string text) => Encoding.UTF8.GetBytes(text);
 
-    /// <summary>What lies before the first character counts for the length, but is not there.</summary>
+    /// <summary>
+    /// Converts the 1-based start and the length of <c>substring</c> to a zero-based range. Positions before 1 count toward the length, so
+    /// <c>substring('abc', 0, 2)</c> is <c>a</c>.
+    /// </summary>
     public static (int First, int End) Clip(int count, long start, long length)
     {
         if (length < 0)

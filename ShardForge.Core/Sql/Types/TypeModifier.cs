@@ -4,7 +4,10 @@ using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types;
 
-/// <summary>Lengths and precisions, packed into a number as PostgreSQL packs them: the wire protocol and the catalog show it.</summary>
+/// <summary>
+/// Encodes and applies type modifiers (typmod), such as lengths and precisions. The encoding is PostgreSQL's, because clients see it in the
+/// wire protocol and the catalog.
+/// </summary>
 /// <remarks><code>
 /// varchar(n), char(n)      n + 4
 /// bit(n), varbit(n)        n
@@ -23,7 +26,7 @@ internal static class TypeModifier
     private const int AllFields = 0x7FFF;
     private const int FullPrecision = 0xFFFF;
 
-    /// <exception cref="SqlException">The type has none, or they are out of range.</exception>
+    /// <exception cref="SqlException">The type takes no modifier, or the modifier is out of range.</exception>
     public static int Encode(SqlType type, TypeReference reference)
     {
         SqlType element = type.Element ?? type;
@@ -73,14 +76,18 @@ internal static class TypeModifier
         return ((precision << 16) | (scale & 0x7FF)) + Header;
     }
 
-    /// <summary>PostgreSQL keeps six digits of a second, and only warns of more.</summary>
+    /// <summary>
+    /// Validates a fractional seconds precision. A value above 6 is reduced to 6, as in PostgreSQL, which only warns about it.
+    /// </summary>
     private static int CheckPrecision(SqlType type, int precision) => precision < 0
         ? throw new SqlException(SqlState.InvalidParameterValue,
             $"{type.Name.ToUpperInvariant()}({precision}) precision must not be negative")
         : Math.Min(precision, 6);
 
-    /// <summary>Makes a value of the right type fit.</summary>
-    /// <remarks><paramref name="isExplicit"/>: a cast cuts what is too long, an assignment refuses it.</remarks>
+    /// <summary>Coerces a value to a type modifier by padding, truncating or rounding it.</summary>
+    /// <remarks>
+    /// An explicit cast (<paramref name="isExplicit"/>) truncates a string that is too long, whereas an assignment raises an error.
+    /// </remarks>
     public static SqlValue Apply(SqlType type, SqlValue value, int modifier, bool isExplicit)
     {
         if (modifier < 0 || value.IsNull)
@@ -120,7 +127,7 @@ internal static class TypeModifier
         if (count <= length)
             return pads ? SqlValue.From(text + new string(' ', length - count)) : value;
         int end = Texts.IndexOfCharacter(text, length);
-        // Blanks may always go: the standard says so.
+        // The SQL standard allows excess trailing spaces to be truncated without an error.
         if (!isExplicit && text.AsSpan(end).ContainsAnyExcept(' '))
             throw new SqlException(SqlState.StringTooLong,
                 $"value too long for type {(pads ? "character" : "character varying")}({length})");
@@ -146,7 +153,7 @@ internal static class TypeModifier
         };
     }
 
-    /// <summary>Behind a type's name, as <c>format_type</c> writes it: <c>(10,2)</c>.</summary>
+    /// <summary>Returns the type's name with its modifier, as <c>format_type</c> does: <c>numeric(10,2)</c>.</summary>
     public static string Format(SqlType type, int modifier)
     {
         if (modifier < 0)

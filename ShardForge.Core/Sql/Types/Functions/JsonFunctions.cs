@@ -387,6 +387,6 @@ internal static class JsonFunctions
 
     private static SqlException WrongKind(bool isObject) =>
         new(SqlState.InvalidParameterValue, isObject
-            ? "cannot deconstruct a value that is no object"
-            : "cannot extract elements from a value that is no array");
+            ? "cannot deconstruct a non-object"
+            : "cannot extract elements from a non-array");
 }

@@ -5,7 +5,7 @@ using ShardForge.Sql.Types.Patterns;
 
 namespace ShardForge.Sql.Types.JsonPaths;
 
-/// <summary>Reads the SQL standard's paths into JSON: <c>strict $.a[*] ? (@.price > 5).name</c>.</summary>
+/// <summary>Parses a SQL/JSON path (the <c>jsonpath</c> type) by recursive descent: <c>strict $.a[*] ? (@.price > 5).name</c>.</summary>
 /// <remarks><code>
 /// expression  term (+ - term)                      condition   both (|| both)        both  test (&amp;&amp; test)
 /// term        signed (* / % signed)                test        ! (condition)   exists (expression)   expression == expression   …
@@ -28,12 +28,12 @@ internal sealed class PathParser
         _tokens = new PathLexer(text).ReadAll();
     }
 
-    /// <exception cref="SqlException">22P02: the text is empty; 42601: it is no path.</exception>
+    /// <exception cref="SqlException">The text is empty (22P02) or has a syntax error (42601).</exception>
     public static PathExpression Parse(string text)
     {
         PathParser parser = new(text);
 
-        // Each operator and each step is a level for the evaluator, so the length has a bound as the brackets have.
+        // The evaluator recurses once per operator and per step, so the token count is limited as well as the nesting depth.
         if (parser._tokens.Count > 2 * DepthMax)
             throw StackGuard.TooDeep();
         if (parser._tokens.Count == 1)
@@ -195,7 +195,7 @@ internal sealed class PathParser
         char sign = Next.Text[0];
         PathNode operand = ToValue(ReadNext(ReadSigned));
 
-        // The sign of a number that stands alone is part of it.
+        // Fold the sign into a numeric literal.
         return operand is PathLiteral { Value: JsonNumber number }
             ? new PathLiteral(sign == '-' ? new JsonNumber(-number.Value) : number) : new PathSign(sign, operand);
     }

@@ -5,7 +5,7 @@ using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Types.JsonPaths;
 
-/// <summary>Writes a path as PostgreSQL shows it: keys in quotes, brackets where an operator stands inside another one.</summary>
+/// <summary>Formats a <c>jsonpath</c> as PostgreSQL does, with quoted keys and with parentheses around nested operators.</summary>
 internal static class PathText
 {
     public static string Write(PathExpression path)
@@ -15,7 +15,7 @@ internal static class PathText
         return text.ToString();
     }
 
-    /// <summary>Tighter operators have higher numbers.</summary>
+    /// <summary>Returns the precedence of the node's operator. A higher number binds more tightly.</summary>
     private static int PriorityOf(PathNode node) => node switch
     {
         PathLogic logic => logic.IsAnd ? 1 : 0,
@@ -41,7 +41,7 @@ internal static class PathText
                 text.Append(node is PathRoot ? "$" : node is PathCurrent ? "@" : "last");
                 break;
             case PathStep step:
-                // A point behind a number would be a part of it.
+                // Without parentheses, the dot after a number would be parsed as a decimal point.
                 if (step.Source is PathLiteral { Value: JsonNumber })
                     WriteAround(text, "(", step.Source, ")");
                 else

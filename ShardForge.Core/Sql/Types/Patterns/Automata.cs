@@ -7,16 +7,17 @@ internal enum ScanKind
 {
     Forward,
     Backward,
-    /// <summary>A match may begin at any place that the scan passes.</summary>
+    /// <summary>An unanchored scan: a match may start at any position.</summary>
     ForwardAnywhere,
     BackwardAnywhere,
 }
 
-/// <summary>The automata for the parts of one regular expression, made when first needed, within one budget. Safe for concurrent
-/// use.</summary>
+/// <summary>
+/// Builds and caches the automata for the subexpressions of one regular expression. They share one size budget. Thread-safe.
+/// </summary>
 internal sealed class Automata
 {
-    // Some 5 MB of each at most. Everyday expressions have a few dozen.
+    // The limits on NFA states and on cached DFA states, about 5 MB each. Typical expressions need a few dozen.
     private const int StepsMax = 200_000, SituationsMax = 2_000;
 
     private readonly ConcurrentDictionary<(PatternNode, ScanKind), Automaton> _made = new(concurrencyLevel: 1, capacity: 4);
@@ -27,13 +28,16 @@ internal sealed class Automata
     public Automaton Of(PatternNode pattern, ScanKind kind) =>
         _made.GetOrAdd((pattern, kind), static (key, all) => new Automaton(all, key.Item1, key.Item2), this);
 
-    /// <exception cref="SqlException">2201B.</exception>
+    /// <summary>Charges one NFA state to the budget.</summary>
+    /// <exception cref="SqlException">The regular expression is too complex (2201B).</exception>
     public void CountStep()
     {
         if (_stepCount >= StepsMax || Interlocked.Increment(ref _stepCount) > StepsMax)
             throw TooComplex();
     }
 
-    /// <returns>False: no more of them are to be kept.</returns>
+    /// <summary>
+    /// Charges one cached DFA state to the budget. Returns false if the budget is used up and the state must not be cached.
+    /// </summary>
     public bool TryCountSituation() => _situationCount < SituationsMax && Interlocked.Increment(ref _situationCount) <= SituationsMax;
 }

@@ -4,12 +4,16 @@ using System.Text;
 
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>Finds the places up to which a pattern matches, in one pass over the text. Safe for concurrent use.</summary>
-/// <remarks>A situation is the set of <see cref="PatternSteps"/> that the text so far leads to. The situation after a character is computed
-/// once and then looked up. Constraints need the character on both sides, so a match is known one character late.</remarks>
+/// <summary>
+/// A lazily built DFA that finds the positions where a match of a pattern can end, in one pass over the text. Thread-safe.
+/// </summary>
+/// <remarks>
+/// A DFA state is the set of NFA states (<see cref="PatternSteps"/>) that the text so far can reach. Each transition is computed once and
+/// then cached. Constraints such as <c>\y</c> need the characters on both sides of a position, so a match is detected one character late.
+/// </remarks>
 internal sealed class Automaton
 {
-    // One slot for each character of ASCII, and one for the end of the text.
+    // The transition table has one slot per ASCII character and one for the end of the text. Other characters share a hashed table.
     private const int NoCharacter = 128, OtherSlots = 128;
 
     private readonly ConcurrentDictionary<string, Situation> _known = new(concurrencyLevel: 1, capacity: 8, StringComparer.Ordinal);
@@ -25,13 +29,13 @@ internal sealed class Automaton
         _steps = new PatternSteps(all, pattern, _isBackward);
     }
 
-    /// <summary>Reads from one place towards another.</summary>
-    /// <param name="search">Has the text.</param>
-    /// <param name="from">Where matches begin.</param>
-    /// <param name="limit">The last place where one may end.</param>
-    /// <param name="wantsNearest">The scan stops at the first end.</param>
-    /// <param name="ends">Gets all ends, the nearest first.</param>
-    /// <returns>The last end that was found; -1: none.</returns>
+    /// <summary>Scans the text, forward or backward, for positions where a match ends.</summary>
+    /// <param name="search">The text and its work budget.</param>
+    /// <param name="from">The position where the scan starts.</param>
+    /// <param name="limit">The farthest position where a match may end.</param>
+    /// <param name="wantsNearest">Whether to stop at the first end, which gives the shortest match.</param>
+    /// <param name="ends">Receives all end positions, nearest first.</param>
+    /// <returns>The last end position found, or -1 if there is no match.</returns>
     public int Scan(PatternSearch search, int from, int limit, bool wantsNearest = false, List<int>? ends = null)
     {
         string text = search.Text;
@@ -138,11 +142,14 @@ internal sealed class Automaton
             : new Situation(steps, behind, hasMatched, Next: null);
     }
 
-    /// <summary><paramref name="HasMatched"/>: before the last character. <paramref name="Next"/>: null: it is not kept.</summary>
-    /// <remarks>Threads that fill in a move at the same time compute the same one.</remarks>
+    /// <summary>
+    /// A DFA state. <paramref name="HasMatched"/> says that a match ended just before the last character read. <paramref name="Next"/> is
+    /// the transition table, or null if the state is not cached.
+    /// </summary>
+    /// <remarks>No lock is needed: threads that fill in the same transition concurrently compute the same result.</remarks>
     private sealed record Situation(int[] Steps, Neighbour Behind, bool HasMatched, Situation?[]? Next)
     {
-        /// <summary>For characters beyond ASCII: the latest of those that share a slot.</summary>
+        /// <summary>The cached transitions for non-ASCII characters. If several characters hash to one slot, the latest wins.</summary>
         public OtherMove?[]? Others { get; set; }
     }
 

@@ -3,10 +3,10 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>Reads the characters of a regular expression: plain ones, escapes, and lists in brackets.</summary>
+/// <summary>Reads the character-level syntax of a regular expression: literal characters, escapes and bracket expressions.</summary>
 internal sealed class CharacterReader(string pattern)
 {
-    /// <summary>In the pattern, of what is read next.</summary>
+    /// <summary>The index in the pattern of the next character to read.</summary>
     public int At { get; set; }
 
     public ReadOnlySpan<char> Rest => pattern.AsSpan(At);
@@ -29,7 +29,7 @@ internal sealed class CharacterReader(string pattern)
         return character.Value;
     }
 
-    /// <summary><c>\d</c> and its kin; null: something else comes next.</summary>
+    /// <summary>Reads a class shorthand such as <c>\d</c> or <c>\W</c>, or returns null if none is next.</summary>
     public Func<Rune, bool>? TryReadShorthand()
     {
         if (Rest is not ['\\', ('d' or 's' or 'w' or 'D' or 'S' or 'W') and var letter, ..])
@@ -39,7 +39,7 @@ internal sealed class CharacterReader(string pattern)
         return char.IsLower(letter) ? members : each => !members(each);
     }
 
-    /// <summary>One character, as it is or as an escape.</summary>
+    /// <summary>Reads one literal or escaped character and returns its code point.</summary>
     public int ReadCharacter()
     {
         if (!Accept("\\"))
@@ -81,7 +81,10 @@ internal sealed class CharacterReader(string pattern)
         return count < digitsMin || code == int.MaxValue ? throw BadEscape() : (int)code;
     }
 
-    /// <summary>What follows an opening bracket. <paramref name="stopsAtLines"/>: a negated list takes no line break.</summary>
+    /// <summary>
+    /// Reads a bracket expression after its <c>[</c>. If <paramref name="stopsAtLines"/> is set, a negated expression does not match a
+    /// newline.
+    /// </summary>
     public CharacterSet ReadList(bool ignoresCase, bool stopsAtLines)
     {
         CharacterSet set = new(ignoresCase) { IsNegated = Accept("^") };

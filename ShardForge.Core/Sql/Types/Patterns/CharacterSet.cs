@@ -3,7 +3,7 @@ using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>The characters that one place of a regular expression takes. Unchanged once the expression is read.</summary>
+/// <summary>The set of characters that match one position of a regular expression. Not modified after parsing.</summary>
 internal sealed class CharacterSet(bool ignoresCase)
 {
     private readonly List<(int First, int Last)> _ranges = [];
@@ -14,7 +14,7 @@ internal sealed class CharacterSet(bool ignoresCase)
 
     public static bool IsWord(Rune character) => Characters.IsLetterOrDigit(character.Value) || character.Value == '_';
 
-    /// <summary>By the name in <c>[:alpha:]</c>; null: there is none.</summary>
+    /// <summary>Finds a character class by its name, as in <c>[:alpha:]</c>. Returns null for an unknown name.</summary>
     public static Func<Rune, bool>? FindClass(string name, bool ignoresCase = false) => name switch
     {
         "alpha" => static each => Characters.IsLetter(each.Value),
@@ -37,7 +37,10 @@ internal sealed class CharacterSet(bool ignoresCase)
 
     private static bool IsVisible(Rune character) => Characters.IsPrintable(character.Value) && !Characters.IsSpace(character.Value);
 
-    /// <summary>As in PostgreSQL, the pattern is mapped and the text is not: <c>s</c> takes S, but not the long ſ.</summary>
+    /// <summary>
+    /// Adds a range of code points. As in PostgreSQL, case-insensitive matching maps the pattern and not the text, so <c>s</c> matches S
+    /// but not the long ſ.
+    /// </summary>
     public CharacterSet Add(int first, int last)
     {
         _ranges.Add((first, last));

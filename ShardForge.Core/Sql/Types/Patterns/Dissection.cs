@@ -3,17 +3,23 @@ using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>Divides a text that a pattern matches among the parts of the pattern, to find the groups and check back references.</summary>
-/// <remarks>Earlier parts choose first, each the longest or shortest text that leaves a match to the rest: <c>(week|wee)(night|knights)</c>
-/// divides "weeknights" into "wee" and "knights". Without back references the first choice always holds.</remarks>
+/// <summary>
+/// Splits a matched text among the subexpressions of the pattern, to find the capture groups and to verify back references.
+/// </summary>
+/// <remarks>
+/// Earlier subexpressions choose first. Each takes the longest (or, if non-greedy, the shortest) text that still lets the rest match:
+/// <c>(week|wee)(night|knights)</c> splits "weeknights" into "wee" and "knights". Only back references can force backtracking.
+/// </remarks>
 internal sealed class Dissection(Automata automata, PatternSearch search, int groupCount)
 {
     private const int CostOfPart = 32;
 
     public (int Start, int End)?[] Groups { get; } = new (int, int)?[groupCount + 1];
 
-    /// <summary>The automaton of the pattern takes the text between both places.</summary>
-    /// <returns>False: a back reference fails, and no group inside has a text.</returns>
+    /// <summary>
+    /// Assigns the capture groups inside the pattern. The pattern's automaton must already have accepted the given range.
+    /// </summary>
+    /// <returns>False if a back reference does not match. All groups inside the pattern are then unset.</returns>
     public bool Divide(PatternNode pattern, int start, int end)
     {
         if (pattern.IsPlain)
@@ -33,7 +39,9 @@ internal sealed class Dissection(Automata automata, PatternSearch search, int gr
         };
     }
 
-    /// <summary>Where a match from one place may end, in the order of the pattern's preference.</summary>
+    /// <summary>
+    /// Returns the possible ends of a match that starts at the given position, longest first unless the pattern is non-greedy.
+    /// </summary>
     public List<int> FindEnds(PatternNode pattern, int start, int limit)
     {
         List<int> ends = [];
@@ -43,7 +51,7 @@ internal sealed class Dissection(Automata automata, PatternSearch search, int gr
         return ends;
     }
 
-    /// <summary>Where a match up to one place may begin, in ascending order.</summary>
+    /// <summary>Returns the possible starts of a match that ends at the given position, in ascending order.</summary>
     private List<int> FindStarts(PatternNode pattern, int limit, int end)
     {
         List<int> starts = [];
@@ -70,7 +78,10 @@ internal sealed class Dissection(Automata automata, PatternSearch search, int gr
         return false;
     }
 
-    /// <summary>Groups keep the last round. A round is empty only where the text is too short for the rounds that are required.</summary>
+    /// <summary>
+    /// Splits the range into the iterations of a quantifier. Groups capture the last iteration. An iteration may be empty only if the text
+    /// is too short for the minimum count.
+    /// </summary>
     private bool DivideRounds(RepeatPattern repeat, int start, int end)
     {
         PatternNode round = repeat.Parts[0];

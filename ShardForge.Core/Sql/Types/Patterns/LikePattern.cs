@@ -3,11 +3,16 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>Patterns of LIKE and SIMILAR TO: <c>%</c> any text, <c>_</c> one character, a backslash takes the next one as it is.</summary>
+/// <summary>
+/// Implements LIKE and SIMILAR TO patterns: <c>%</c> matches any text, <c>_</c> matches one character, and a backslash escapes the next
+/// character.
+/// </summary>
 internal static class LikePattern
 {
-    /// <summary>Linear but for the product of both lengths at worst: after a mismatch only the last <c>%</c> takes one more
-    /// character.</summary>
+    /// <summary>
+    /// Matches a LIKE pattern. After a mismatch, only the last <c>%</c> is extended, so the worst case is the product of the two lengths
+    /// and never exponential.
+    /// </summary>
     public static bool Matches(string text, string pattern)
     {
         int at = 0;
@@ -54,7 +59,7 @@ internal static class LikePattern
         return next == pattern.Length;
     }
 
-    /// <summary>The same pattern with the backslash for its escape character.</summary>
+    /// <summary>Rewrites a pattern with an ESCAPE clause into one that uses the backslash as its escape character.</summary>
     public static string Escape(string pattern, string escape)
     {
         CheckEscape(escape);
@@ -87,8 +92,10 @@ internal static class LikePattern
             { Hint = "Escape string must be empty or one character." };
     }
 
-    /// <summary>As a regular expression: the standard's patterns have alternatives, repetitions and brackets too. What stands between two
-    /// escaped quotes is a group, and the text before it is as short as it can be.</summary>
+    /// <summary>
+    /// Translates a SIMILAR TO pattern into a regular expression. For <c>substring</c>, the part between two escaped double quotes becomes
+    /// a capture group, and the part before it is non-greedy.
+    /// </summary>
     public static string FromSimilar(string pattern, string escape)
     {
         CheckEscape(escape);

@@ -2,7 +2,10 @@ using System.Text;
 
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>What a regular expression has found in a text. <paramref name="Groups"/>: the whole first; null: it took no part.</summary>
+/// <summary>
+/// One match of a regular expression. <paramref name="Groups"/> has the whole match at index 0, and null for a group that did not
+/// participate.
+/// </summary>
 internal sealed record PatternMatch(string Text, (int Start, int End)?[] Groups)
 {
     public int Start => Groups[0]!.Value.Start;
@@ -11,7 +14,9 @@ internal sealed record PatternMatch(string Text, (int Start, int End)?[] Groups)
 
     public string? TextOf(int group) => group < Groups.Length && Groups[group] is var (start, end) ? Text[start..end] : null;
 
-    /// <summary><c>\1</c> and <c>\&amp;</c> stand for what was found. A group that the pattern does not have is empty.</summary>
+    /// <summary>
+    /// Appends a replacement string, expanding <c>\1</c> to <c>\9</c> and <c>\&amp;</c>. A group that does not exist expands to nothing.
+    /// </summary>
     public void Fill(string replacement, StringBuilder target)
     {
         for (int i = 0; i < replacement.Length; i++)

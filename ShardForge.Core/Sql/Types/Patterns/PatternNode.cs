@@ -1,32 +1,34 @@
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>What a part of a regular expression prefers, and what it has inside: chapter 9.7.3.5 of PostgreSQL's manual.</summary>
+/// <summary>
+/// The greediness of a subexpression, and whether it contains captures or back references. See section 9.7.3.5 of PostgreSQL's manual.
+/// </summary>
 [Flags]
 internal enum PatternTraits
 {
     None = 0,
     Longest = 1,
     Shortest = 2,
-    /// <summary>Some of its parts prefer the longest text and some the shortest.</summary>
+    /// <summary>The subexpression has both greedy and non-greedy parts.</summary>
     Mixed = 4,
     Captures = 8,
     RefersBack = 16,
     Preference = Longest | Shortest,
 }
 
-/// <summary>A part of a regular expression. Immutable.</summary>
+/// <summary>A node in the syntax tree of a regular expression. Immutable.</summary>
 internal abstract class PatternNode(PatternTraits traits)
 {
     public PatternTraits Traits { get; } = traits;
 
     public bool PrefersShortest => Traits.HasFlag(PatternTraits.Shortest);
 
-    /// <summary>Knowing that it matches a text is all there is to know.</summary>
+    /// <summary>Whether the node has no capture groups or back references, so that its match need not be split further.</summary>
     public bool IsPlain => (Traits & (PatternTraits.Captures | PatternTraits.RefersBack)) == PatternTraits.None;
 
     public virtual IReadOnlyList<PatternNode> Parts => [];
 
-    /// <summary>The first preference counts.</summary>
+    /// <summary>Combines the traits of two adjacent subexpressions. The first one that is greedy or non-greedy decides for both.</summary>
     public static PatternTraits Combine(PatternTraits first, PatternTraits second)
     {
         PatternTraits both = first | second;
@@ -45,7 +47,7 @@ internal sealed class CharacterPattern(CharacterSet set) : PatternNode(PatternTr
     public CharacterSet Set => set;
 }
 
-/// <summary>What stands on one side of a place in the text.</summary>
+/// <summary>The kind of character on one side of a position in the text. <c>None</c> is the start or end of the text.</summary>
 internal enum Neighbour
 {
     None,
@@ -54,7 +56,9 @@ internal enum Neighbour
     Other,
 }
 
-/// <summary><c>^</c>, <c>\m</c> and their kin. <paramref name="holds"/> gets the left neighbour, then the right one.</summary>
+/// <summary>
+/// A zero-width constraint such as <c>^</c> or <c>\m</c>. <paramref name="holds"/> tests the left and the right neighbour of a position.
+/// </summary>
 internal sealed class AnchorPattern(Func<Neighbour, Neighbour, bool> holds) : PatternNode(PatternTraits.None)
 {
     public Func<Neighbour, Neighbour, bool> Holds => holds;
@@ -73,7 +77,7 @@ internal sealed class SequencePattern(PatternNode[] parts) : PatternNode(Combine
 {
     public override IReadOnlyList<PatternNode> Parts => parts;
 
-    /// <summary>All but the first of at least two parts.</summary>
+    /// <summary>The sequence without its first part. Requires at least two parts.</summary>
     public PatternNode Rest => LazyInitializer.EnsureInitialized(ref field, () => Of(parts[1..]));
 
     public static PatternNode Of(PatternNode[] parts) => parts is [var only] ? only : new SequencePattern(parts);
@@ -84,7 +88,7 @@ internal sealed class ChoicePattern(PatternNode[] branches) : PatternNode(Combin
     public override IReadOnlyList<PatternNode> Parts => branches;
 }
 
-/// <summary><paramref name="number"/>: of its opening bracket, from 1.</summary>
+/// <summary>A capture group. Groups are numbered from 1 in the order of their opening parentheses.</summary>
 internal sealed class GroupPattern(PatternNode inner, int number) : PatternNode(inner.Traits | PatternTraits.Captures)
 {
     public override IReadOnlyList<PatternNode> Parts { get; } = [inner];
@@ -99,7 +103,7 @@ internal sealed class BackReferencePattern(GroupPattern group, bool ignoresCase)
     public bool IgnoresCase => ignoresCase;
 }
 
-/// <summary><paramref name="max"/>: <see cref="Unbounded"/> for <c>*</c> and <c>+</c>.</summary>
+/// <summary>A quantified subexpression. <paramref name="max"/> is <see cref="Unbounded"/> for <c>*</c> and <c>+</c>.</summary>
 internal sealed class RepeatPattern(PatternNode inner, int min, int max, PatternTraits traits) : PatternNode(traits)
 {
     public const int Unbounded = int.MaxValue;
@@ -110,10 +114,13 @@ internal sealed class RepeatPattern(PatternNode inner, int min, int max, Pattern
 
     public int Max => max;
 
-    /// <summary>The same with its last round apart, which is the one that groups keep. <see cref="Min"/> is at least 1.</summary>
+    /// <summary>
+    /// An equivalent pattern with the last iteration split off, because groups capture that one: <c>x{2,5}</c> becomes <c>x{1,4}x</c>.
+    /// Requires a <see cref="Min"/> of at least 1.
+    /// </summary>
     public PatternNode LastApart => LazyInitializer.EnsureInitialized(ref field, () => new SequencePattern(
         [new RepeatPattern(Parts[0], min - 1, max == Unbounded ? max : max - 1, Traits & PatternTraits.Preference), Parts[0]]));
 
-    /// <summary>Any number of rounds.</summary>
+    /// <summary>The same subexpression repeated any number of times: <c>x*</c>.</summary>
     public PatternNode Open => LazyInitializer.EnsureInitialized(ref field, () => new RepeatPattern(Parts[0], 0, Unbounded, Traits));
 }

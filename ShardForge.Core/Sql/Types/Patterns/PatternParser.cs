@@ -6,9 +6,12 @@ using static ShardForge.Sql.Types.Patterns.CharacterReader;
 
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>Reads a regular expression of PostgreSQL: chapter 9.7.3 of its manual.</summary>
-/// <remarks>Options: i, c; n or m (lines: points stop at their ends, ^ and $ stand there), p (the first half of that), w (the second);
-/// x (blanks and comments are left out); q (the text itself).</remarks>
+/// <summary>Parses a PostgreSQL regular expression. See section 9.7.3 of PostgreSQL's manual.</summary>
+/// <remarks>
+/// The main flags are <c>i</c> and <c>c</c> (case-insensitive and case-sensitive), <c>p</c> (a dot does not match a newline), <c>w</c>
+/// (<c>^</c> and <c>$</c> match at newlines), <c>n</c> or <c>m</c> (both of these), <c>x</c> (white space and comments are ignored) and
+/// <c>q</c> (the pattern is a literal string).
+/// </remarks>
 internal sealed class PatternParser
 {
     private const int GroupsMax = 1_000, RepeatsMax = 255;
@@ -16,13 +19,13 @@ internal sealed class PatternParser
     private static readonly SearchValues<char> s_options = SearchValues.Create("bceimnpqstwx");
 
     private readonly CharacterReader _reader;
-    private readonly List<GroupPattern?> _groups = [];      // null: not closed yet
+    private readonly List<GroupPattern?> _groups = [];      // null while the group is still open
     private bool _ignoresCase, _stopsAtLines, _knowsLines, _skipsBlanks, _isLiteral;
     private int _lookAroundDepth;
 
     private PatternParser(string pattern) => _reader = new CharacterReader(pattern);
 
-    /// <exception cref="SqlException">2201B: the expression has no meaning; 22023: there is no such option.</exception>
+    /// <exception cref="SqlException">The expression is invalid (2201B), or a flag is unknown (22023).</exception>
     public static (PatternNode Root, int GroupCount) Parse(string pattern, string flags)
     {
         PatternParser parser = new(pattern);
@@ -67,7 +70,10 @@ internal sealed class PatternParser
         }
     }
 
-    /// <summary><c>***=</c>: the rest is a text; <c>***:</c>: it is an expression; then perhaps options: <c>(?in)</c>.</summary>
+    /// <summary>
+    /// Reads an optional director (<c>***=</c> for a literal string, <c>***:</c> for a regular expression), then optional embedded options
+    /// such as <c>(?in)</c>.
+    /// </summary>
     private void ReadPrefix()
     {
         if (_isLiteral || (_isLiteral = _reader.Accept("***=")))
@@ -113,7 +119,10 @@ internal sealed class PatternParser
         return branches is [var only] ? only : new ChoicePattern([.. branches]);
     }
 
-    /// <summary>Neighbours that agree in their preference and have no groups are one part, which takes its text as a whole.</summary>
+    /// <summary>
+    /// Reads one branch. Adjacent atoms that have no groups and do not conflict in greediness are merged into one part, which is matched as
+    /// a whole.
+    /// </summary>
     private PatternNode ReadSequence()
     {
         List<PatternNode> parts = [], run = [];
@@ -167,7 +176,7 @@ internal sealed class PatternParser
         static SqlException BadCount() => Invalid("invalid repetition count(s)");
     }
 
-    // ---- single places
+    // ---- atoms and constraints
 
     private PatternNode? TryReadConstraint()
     {
@@ -233,7 +242,9 @@ internal sealed class PatternParser
         return _groups[index] = group;
     }
 
-    /// <summary>Several digits that are the number of no group are the octal code of a character.</summary>
+    /// <summary>
+    /// Reads a back reference, or returns null. A multi-digit number greater than the number of groups so far is an octal escape instead.
+    /// </summary>
     private BackReferencePattern? TryReadBackReference()
     {
         if (_reader.Rest is not ['\\', >= '1' and <= '9', ..])

@@ -2,17 +2,18 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>One text that a regular expression is tried on, and the work that this has cost. One thread at a time.</summary>
+/// <summary>The text that a regular expression is being matched against, and the work spent on it so far. Not thread-safe.</summary>
 internal sealed class PatternSearch(string text, CancellationToken cancellationToken)
 {
-    // In characters read: about a millisecond, and some ten seconds. The bound is for callers that nobody cancels, such as an index.
+    // Work is counted in characters read. Cancellation is checked about every millisecond, and a search fails after about ten seconds. That
+    // limit protects callers that cannot be cancelled, such as index maintenance.
     private const int WorkBetweenLooks = 1 << 18, LooksMax = 1 << 13;
 
     private int _workLeft = WorkBetweenLooks, _lookCount;
 
     public string Text { get; } = text;
 
-    /// <exception cref="Language.SqlException">2201B.</exception>
+    /// <exception cref="Language.SqlException">The search has used up its work budget (2201B).</exception>
     public void Spend(int work)
     {
         if ((_workLeft -= work) < 0)

@@ -2,12 +2,14 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>A pattern as a graph of steps, any number of which are taken side by side (Thompson, 1968). Immutable.</summary>
-/// <remarks>A back reference becomes the pattern of its group without the constraints, so it lets too much pass; <see cref="Dissection"/>
-/// compares the texts.</remarks>
+/// <summary>The NFA of a pattern, by Thompson's construction (1968). Each step is one NFA state. Immutable.</summary>
+/// <remarks>
+/// A back reference is approximated by its group's pattern without the constraints, so the NFA may accept too much.
+/// <see cref="Dissection"/> then compares the actual texts.
+/// </remarks>
 internal sealed class PatternSteps
 {
-    /// <summary>The step behind the last one.</summary>
+    /// <summary>The accepting state.</summary>
     public const int End = -1;
 
     private readonly List<(PatternNode? Test, int Next, int Other)> _steps = [];
@@ -22,10 +24,12 @@ internal sealed class PatternSteps
 
     public int First { get; }
 
-    /// <summary>A test is a character or a constraint. A step without one goes on with both of its successors.</summary>
+    /// <summary>
+    /// Returns a state. Its test is a character set or a constraint. A state without a test has epsilon transitions to both successors.
+    /// </summary>
     public (PatternNode? Test, int Next, int Other) this[int step] => _steps[step];
 
-    /// <returns>The first step of the pattern, whose last ones lead to <paramref name="next"/>.</returns>
+    /// <summary>Adds the states of a pattern, ending in <paramref name="next"/>, and returns the entry state.</summary>
     private int Add(PatternNode pattern, int next, bool hasConstraints)
     {
         StackGuard.Check();

@@ -1,16 +1,20 @@
 namespace ShardForge.Sql.Types.Patterns;
 
-/// <summary>A regular expression with PostgreSQL's rules: of the matches that begin first, the longest or the shortest counts.</summary>
+/// <summary>
+/// A compiled regular expression with PostgreSQL's semantics: the leftmost match wins, and among those the longest (or, if the expression
+/// is non-greedy, the shortest).
+/// </summary>
 /// <remarks><code>
 /// PatternParser → PatternNode → PatternSteps → Automaton (where matches begin and end) → Dissection (groups) → PatternMatch
 /// </code>
-/// A matcher that backtracks, as that of .NET, takes the first alternative that fits and so finds other texts. Safe for concurrent use.
+/// .NET's backtracking engine cannot be used, because it takes the first alternative that matches and so finds different matches.
+/// Thread-safe.
 /// </remarks>
 internal sealed class RegularExpression
 {
     private const int KeptCount = 16;
 
-    /// <summary>A statement asks for the same ones row by row.</summary>
+    /// <summary>A per-thread cache of compiled expressions, because a statement uses the same patterns for every row.</summary>
     [ThreadStatic]
     private static List<RegularExpression>? s_threadKept;
 
@@ -48,7 +52,7 @@ internal sealed class RegularExpression
         _anywhere.Scan(new PatternSearch(text, cancellationToken), 0, text.Length, wantsNearest: true) >= 0
         && (!RefersBack || Matches(text, start: 0, cancellationToken).Any());
 
-    /// <summary>Those that begin at or behind a place, one after the other.</summary>
+    /// <summary>Returns the non-overlapping matches that start at or after the given position, from left to right.</summary>
     public IEnumerable<PatternMatch> Matches(string text, int start, CancellationToken cancellationToken)
     {
         PatternSearch search = new(text, cancellationToken);

@@ -2,10 +2,10 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Ranges;
 
-/// <summary>One end of a range. NULL for <paramref name="Value"/>: there is no end on that side.</summary>
+/// <summary>The lower or upper bound of a range. A NULL <paramref name="Value"/> means that the range is unbounded on that side.</summary>
 internal readonly record struct RangeBound(SqlValue Value, bool IsInclusive, bool IsLower)
 {
-    /// <summary>By where the range begins or ends: <c>(1</c> is behind <c>[1</c>, and <c>1)</c> before <c>1]</c>.</summary>
+    /// <summary>Orders bounds by position: <c>(1</c> comes after <c>[1</c>, and <c>1)</c> comes before <c>1]</c>.</summary>
     public int CompareTo(RangeBound other, SqlType element)
     {
         if (Value.IsNull || other.Value.IsNull)
@@ -21,16 +21,16 @@ internal readonly record struct RangeBound(SqlValue Value, bool IsInclusive, boo
         return !IsInclusive ? IsLower ? 1 : -1 : other.IsLower ? -1 : 1;
     }
 
-    /// <summary>The end of what lies on the other side.</summary>
+    /// <summary>Returns the bound of the adjacent range: <c>[1</c> becomes <c>1)</c>.</summary>
     public RangeBound Flip() => new(Value, !IsInclusive, !IsLower);
 }
 
-/// <summary>All values between two bounds, or none at all. Ranges of whole numbers and dates are kept as <c>[1,5)</c>.</summary>
+/// <summary>A value of a range type, possibly empty. Ranges of integers and dates are kept in the canonical form <c>[1,5)</c>.</summary>
 internal sealed record SqlRange(RangeBound Lower, RangeBound Upper, bool IsEmpty = false)
 {
     public static SqlRange Empty { get; } = new(new RangeBound(SqlValue.Null, false, true), new RangeBound(SqlValue.Null, false, false), true);
 
-    /// <exception cref="SqlException">22000: the bounds are the wrong way round.</exception>
+    /// <exception cref="SqlException">The lower bound is greater than the upper bound (22000).</exception>
     public static SqlRange Create(SqlType element, RangeBound lower, RangeBound upper)
     {
         (lower, upper) = (ToCanonical(element, lower), ToCanonical(element, upper));
@@ -68,7 +68,7 @@ internal sealed record SqlRange(RangeBound Lower, RangeBound Upper, bool IsEmpty
     public bool IsBefore(SqlRange other, SqlType element) =>
         !IsEmpty && !other.IsEmpty && Upper.CompareTo(other.Lower, element) < 0;
 
-    /// <summary>Nothing lies between them, and nothing is in both.</summary>
+    /// <summary>Implements <c>-|-</c>: the ranges touch, with no gap and no overlap.</summary>
     public bool IsAdjacent(SqlRange other, SqlType element) =>
         !IsEmpty && !other.IsEmpty && (Touch(Upper, other.Lower, element) || Touch(other.Upper, Lower, element));
 
@@ -88,7 +88,7 @@ internal sealed record SqlRange(RangeBound Lower, RangeBound Upper, bool IsEmpty
     public SqlRange Intersect(SqlRange other, SqlType element) => !Overlaps(other, element) ? Empty : new SqlRange(
         Lower.CompareTo(other.Lower, element) >= 0 ? Lower : other.Lower, Upper.CompareTo(other.Upper, element) <= 0 ? Upper : other.Upper);
 
-    /// <summary>The smallest range that has both.</summary>
+    /// <summary>Returns the smallest range that contains both ranges, as <c>range_merge</c> does.</summary>
     public SqlRange Merge(SqlRange other, SqlType element)
     {
         if (IsEmpty || other.IsEmpty)

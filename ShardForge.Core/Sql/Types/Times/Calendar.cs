@@ -2,8 +2,10 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>Days and microseconds since 2000-01-01, as PostgreSQL counts, in the Gregorian calendar for all times.</summary>
-/// <remarks>Years are astronomical: 0 is 1 BC. .NET's own dates end where PostgreSQL's go on.</remarks>
+/// <summary>Date arithmetic in the proleptic Gregorian calendar, on days and microseconds since 2000-01-01 as in PostgreSQL.</summary>
+/// <remarks>
+/// Years are astronomical, so year 0 is 1 BC. .NET's date types cannot be used, because their range is smaller than PostgreSQL's.
+/// </remarks>
 internal static class Calendar
 {
     public const long MicrosecondsPerSecond = 1_000_000;
@@ -11,7 +13,7 @@ internal static class Calendar
     public const long MicrosecondsPerHour = 60 * MicrosecondsPerMinute;
     public const long MicrosecondsPerDay = 24 * MicrosecondsPerHour;
 
-    /// <summary>The infinities of timestamps; those of dates are <see cref="DateInfinity"/> and its counterpart.</summary>
+    /// <summary>The timestamp <c>infinity</c>. Dates use <see cref="DateInfinity"/> instead.</summary>
     public const long Infinity = long.MaxValue;
     public const long NegativeInfinity = long.MinValue;
     public const long DateInfinity = int.MaxValue;
@@ -20,10 +22,10 @@ internal static class Calendar
     public const int YearMin = -4713;
     public const int DateYearMax = 5_874_897;
 
-    /// <summary>Begin of 294277-01-01: the first moment that no timestamp has.</summary>
+    /// <summary>The exclusive upper limit of timestamps: midnight at the start of 294277-01-01.</summary>
     public const long TimestampEnd = 9_223_371_331_200_000_000;
 
-    /// <summary>Begin of 4714-11-24 BC.</summary>
+    /// <summary>The earliest timestamp: midnight at the start of 4714-11-24 BC.</summary>
     public const long TimestampMin = -211_813_488_000_000_000;
 
     private const int DaysPer400Years = 146_097;
@@ -37,8 +39,9 @@ internal static class Calendar
 
     public static int DaysInMonth(long year, int month) => month == 2 ? IsLeapYear(year) ? 29 : 28 : month is 4 or 6 or 9 or 11 ? 30 : 31;
 
-    /// <summary>A year that begins in March has its leap day at the end, so that the months before it always have the same
-    /// lengths.</summary>
+    /// <summary>
+    /// Converts a date to days since 2000-01-01. The computation starts each year in March, which puts the leap day at the end.
+    /// </summary>
     public static long ToDays(long year, int month, int day)
     {
         if (month <= 2)
@@ -61,11 +64,13 @@ internal static class Calendar
         return ((int)(yearOfEra + (era * 400) + (month >= 10 ? 1 : 0)), (int)(month < 10 ? month + 3 : month - 9), day);
     }
 
-    /// <summary>0: Sunday.</summary>
+    /// <summary>Returns the day of the week, where 0 is Sunday.</summary>
     public static int DayOfWeek(long days) => (int)Modulo(days + 6, 7);
 
-    /// <summary>Weeks begin on Monday; the first one has the year's first Thursday, so a date's week may belong to a neighbouring
-    /// year.</summary>
+    /// <summary>
+    /// Returns the ISO 8601 year and week. Weeks begin on Monday, and week 1 contains the year's first Thursday, so the ISO year may differ
+    /// from the calendar year.
+    /// </summary>
     public static (int Year, int Week) ToIsoWeek(long days)
     {
         long thursday = days - Modulo(days + 5, 7) + 3;
@@ -87,7 +92,7 @@ internal static class Calendar
 
     public static SqlException OutOfRange(string what) => new(SqlState.DateTimeOverflow, $"{what} out of range");
 
-    /// <summary>To this many digits behind the point, half away from zero.</summary>
+    /// <summary>Rounds to the given number of fractional digits of a second, half away from zero.</summary>
     public static long RoundSeconds(long microseconds, int digits)
     {
         long unit = digits switch { 0 => 1_000_000, 1 => 100_000, 2 => 10_000, 3 => 1_000, 4 => 100, 5 => 10, _ => 1 };

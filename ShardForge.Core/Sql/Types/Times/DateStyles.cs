@@ -11,7 +11,7 @@ internal enum DateStyle
     German,
 }
 
-/// <summary>Dates and timestamps in the notation that the setting DateStyle asks for.</summary>
+/// <summary>Formats dates and timestamps according to the <c>DateStyle</c> setting.</summary>
 /// <remarks><code>
 /// SQL   12/17/1997 07:37:16 PST      German   17.12.1997 07:37:16 PST      Postgres   Wed Dec 17 07:37:16 1997 PST
 /// </code></remarks>
@@ -43,7 +43,10 @@ internal static class DateStyles
         return text + zone + (year > 0 ? "" : " BC");
     }
 
-    /// <summary>The value of the setting. What <paramref name="value"/> does not mention stays as in <paramref name="current"/>.</summary>
+    /// <summary>
+    /// Returns the canonical form of a new <c>DateStyle</c> value, such as <c>ISO, MDY</c>. If <paramref name="value"/> omits the style or
+    /// the field order, that part is taken from <paramref name="current"/>.
+    /// </summary>
     public static string Normalize(string value, string current)
     {
         (string? style, string? order) = (null, null);

@@ -3,12 +3,13 @@ using ShardForge.Sql.Language;
 
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>Reads dates and times in the many notations that PostgreSQL takes.</summary>
+/// <summary>Parses dates and times in the input formats that PostgreSQL accepts.</summary>
 /// <remarks><code>
 /// 2026-01-02 03:04:05.6+02    2026-01-02T03:04:05Z    20260102 030405    01/02/2026    2-Jan-2026    Jan 2, 2026 3:04 pm America/New_York
 /// now    today    yesterday    tomorrow    epoch    infinity    -infinity    allballs
 /// </code>
-/// One pass over the text; each piece says by its form what it is, and what is missing or given twice is an error.</remarks>
+/// The parser makes one pass and classifies each token by its form. A missing or repeated field is an error.
+/// </remarks>
 internal ref struct DateTimeParser
 {
     private static readonly string[] s_months = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
@@ -32,7 +33,7 @@ internal ref struct DateTimeParser
     private long? _time;
     private int? _offset;
     private SqlTimeZone? _zone;
-    private long? _special;                  // a whole timestamp in UTC, of now, today and their kin
+    private long? _special;                  // the UTC timestamp of now, epoch or infinity
     private bool _isSpecialLocalDate;
 
     private DateTimeParser(string text, string typeName, EvaluationContext context)
@@ -45,11 +46,13 @@ internal ref struct DateTimeParser
 
     private readonly bool HasDate => _year is not null || _month is not null || _day is not null;
 
-    /// <summary>A region whose offset has changed needs a date.</summary>
+    /// <summary>Whether the input is a valid time of day. A region whose UTC offset varies is only accepted together with a date.</summary>
     private readonly bool IsTimeOfDay =>
         _time is not null && _special is null && (HasDate || _zone is null || _zone.IsFixed || _zone.HasHistory);
 
-    /// <returns>With a zone: in UTC. Without: as written, whatever zone stands there.</returns>
+    /// <summary>
+    /// Parses a timestamp. For <c>timestamptz</c>, the result is in UTC. For <c>timestamp</c>, any zone in the text is ignored.
+    /// </summary>
     public static long ParseTimestamp(string text, EvaluationContext context, bool hasZone)
     {
         DateTimeParser parser = new(text, hasZone ? "timestamp with time zone" : "timestamp", context);
@@ -96,19 +99,19 @@ internal ref struct DateTimeParser
             return new TimeWithZone(Calendar.Split(context.TimeZone.ToLocal(special)).Time, -context.TimeZone.OffsetAt(special));
         if (!parser.IsTimeOfDay)
             throw parser.Invalid();
-        // A region's distance from UTC depends on the day: the text's own, or today.
+        // A region's UTC offset depends on the date. Use the date in the text, or else today.
         SqlTimeZone zone = parser._zone ?? context.TimeZone;
         int offset = parser._offset ?? zone.OffsetOfLocal(Calendar.ToTimestamp(
             parser.HasDate ? parser.GetDays() : zone.IsFixed ? 0 : parser.ReadToday(), parser.GetTime()));
         return new TimeWithZone(parser.GetTime(), -offset);
     }
 
-    /// <summary>In <c>J2451545</c> days are counted from 4714 BC.</summary>
+    /// <summary>The Julian day number of 2000-01-01. Julian days, written as <c>J2451545</c>, count from 4714 BC.</summary>
     private const long JulianDayOf2000 = 2_451_545;
 
     private const long EpochOfUnix = -946_684_800_000_000;
 
-    // ---- pieces
+    // ---- tokens
 
     private void ReadAll()
     {
@@ -158,7 +161,7 @@ internal ref struct DateTimeParser
             int fraction = next == '.' ? 1 + CountDigits(_rest[(digits + 1)..]) : 0;
             if (digits >= 4 && fraction == 4 && !HasDate && _time is null && _typeName is not ("time" or "time with time zone"))
             {
-                // 2026.123: the day of the year.
+                // A year and a day of the year, as in 2026.123.
                 _year = ParseNumber(Take(digits));
                 _dayOfYear = (int)ParseNumber(Take(fraction)[1..]);
                 return;
@@ -174,14 +177,14 @@ internal ref struct DateTimeParser
         return end < 0 ? text.Length : end;
     }
 
-    /// <summary>Three parts with the same sign between them; one of them may be a month's name.</summary>
+    /// <summary>Reads up to three date fields with the same separator between them. One field may be a month name.</summary>
     private void ReadDate(char separator)
     {
         int length = 0;
         int separators = 0;
         while (length < _rest.Length && (char.IsAsciiLetterOrDigit(_rest[length]) || (_rest[length] == separator && separators < 2)))
         {
-            // 2026-01-02T03:04: the letter begins the time.
+            // In 2026-01-02T03:04, the letter starts the time.
             if (separators == 2 && char.IsAsciiLetter(_rest[length]) && char.IsAsciiDigit(_rest[length - 1]))
                 break;
             separators += _rest[length] == separator ? 1 : 0;
@@ -193,7 +196,7 @@ internal ref struct DateTimeParser
         ReadOnlySpan<char> date = Take(length);
         if (separators == 1 && CountDigits(date) >= 4 && date.Length - CountDigits(date) == 4 && separator != '/')
         {
-            // 2026-123: the day of the year.
+            // A year and a day of the year, as in 2026-123.
             _year = ParseNumber(date[..CountDigits(date)]);
             _dayOfYear = (int)ParseNumber(date[(CountDigits(date) + 1)..]);
             return;
@@ -211,7 +214,7 @@ internal ref struct DateTimeParser
         }
     }
 
-    /// <summary>Which of year, month and day a number is: by its length, then by the order that the session prefers.</summary>
+    /// <summary>Assigns a number to the year, month or day, first by its length and then by the field order of <c>DateStyle</c>.</summary>
     private void ReadDatePart(ReadOnlySpan<char> part)
     {
         int value = (int)Math.Min(ParseNumber(part), int.MaxValue);
@@ -222,7 +225,7 @@ internal ref struct DateTimeParser
         }
         else if (_hasMonthName && _hasShortYear && _day is null && part.Length >= 3)
         {
-            // 08-Jan-1999 where the year is expected first.
+            // Input such as 08-Jan-1999 under YMD order: the first number was the day after all.
             (_day, _year, _hasShortYear) = ((int?)_year, value, false);
         }
         else if (_year is null && _month is null && _day is null && _context.DateOrder == DateOrder.YearMonthDay)
@@ -280,12 +283,14 @@ internal ref struct DateTimeParser
             throw FieldOutOfRange();
     }
 
-    /// <summary>PostgreSQL goes through a double here, and so do halves of a microsecond.</summary>
+    /// <summary>
+    /// Converts a fraction of a second to microseconds. It goes through a double, so that half a microsecond rounds as in PostgreSQL.
+    /// </summary>
     internal static long ParseFraction(ReadOnlySpan<char> text) => text.Length <= 1
         ? 0
         : (long)Math.Round(double.Parse(text, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture) * 1_000_000);
 
-    /// <summary>Digits alone: <c>20260102</c>, <c>030405</c>, or one part of a date.</summary>
+    /// <summary>Reads digits without separators: a date (<c>20260102</c>), a time (<c>030405</c>) or a single date field.</summary>
     private void ReadBareNumber(ReadOnlySpan<char> digits, ReadOnlySpan<char> fraction)
     {
         bool isClock = _typeName is "time" or "time with time zone";
@@ -431,7 +436,7 @@ internal ref struct DateTimeParser
 
     private void SetMonth(int month)
     {
-        // In 2 Jan the number was taken for a month first.
+        // In "2 Jan", the number was first taken as the month, so it becomes the day.
         _hasMonthName = true;
         if (_month is not null && _day is null)
             _day = _month;
@@ -461,7 +466,7 @@ internal ref struct DateTimeParser
 
     private readonly long GetDays()
     {
-        // A number alone is taken for a month, and most numbers are none.
+        // A lone number is taken as a month, so most lone numbers are reported as out of range.
         if (_month is < 1 or > 12)
             throw FieldOutOfRange();
         if (_year is not { } year || ((_month is null || _day is null) && _dayOfYear is null))

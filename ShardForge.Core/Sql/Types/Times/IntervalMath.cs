@@ -3,14 +3,14 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>Arithmetic with intervals, whose three parts are carried along separately until a date says how long a month is.</summary>
+/// <summary>Interval arithmetic. Months, days and microseconds stay separate until the interval is applied to a date.</summary>
 internal static class IntervalMath
 {
     public const int DaysPerMonth = 30;
 
     private const double SecondsPerDay = 86_400;
 
-    /// <summary>For comparisons a month has 30 days and a day 24 hours.</summary>
+    /// <summary>Returns the length used to compare intervals, counting a month as 30 days and a day as 24 hours.</summary>
     public static Int128 ToMicroseconds(SqlInterval value) =>
         value.Microseconds + (((Int128)value.Days + ((Int128)value.Months * DaysPerMonth)) * Calendar.MicrosecondsPerDay);
 
@@ -40,7 +40,9 @@ internal static class IntervalMath
         }
     }
 
-    /// <summary>What is left of a month becomes days, what is left of a day hours: half of <c>1 month</c> is <c>15 days</c>.</summary>
+    /// <summary>
+    /// Multiplies an interval. Fractional months spill into days, and fractional days into time: half of <c>1 month</c> is <c>15 days</c>.
+    /// </summary>
     public static SqlInterval Multiply(SqlInterval value, double factor) =>
         Scale(value.Months * factor, value.Days * factor, value.Microseconds * factor);
 
@@ -73,8 +75,9 @@ internal static class IntervalMath
 
     // ---- with timestamps
 
-    /// <summary>Months first, where the day may have to give way (31 January + 1 month is the last of February), then days, then
-    /// time.</summary>
+    /// <summary>
+    /// Adds the months, then the days, then the time. Adding months clamps the day: January 31 plus 1 month is the last day of February.
+    /// </summary>
     public static long AddTo(long timestamp, SqlInterval value)
     {
         if (!Calendar.IsFinite(timestamp))
@@ -84,13 +87,15 @@ internal static class IntervalMath
         return sum >= Calendar.TimestampMin && sum < Calendar.TimestampEnd ? (long)sum : throw Calendar.OutOfRange("timestamp");
     }
 
-    /// <summary>A day in a zone is not always 24 hours long, so months and days are added to what its clocks show.</summary>
+    /// <summary>
+    /// Adds an interval to a <c>timestamptz</c>. Months and days are added in local time, because a day is not always 24 hours long.
+    /// </summary>
     public static long AddTo(long timestamp, SqlInterval value, SqlTimeZone zone)
     {
         if (!Calendar.IsFinite(timestamp))
             return timestamp;
 
-        // One after the other: if the months lead into a gap, the days are added to the time after it.
+        // Convert back after each step. If adding the months lands in a daylight saving gap, the days are added to the time after the gap.
         if (value.Months != 0)
             timestamp = zone.ToUtc(AddTo(zone.ToLocal(timestamp), new SqlInterval(0, 0, value.Months)));
         if (value.Days != 0)
@@ -117,7 +122,7 @@ internal static class IntervalMath
         return new SqlInterval(difference % Calendar.MicrosecondsPerDay, (int)(difference / Calendar.MicrosecondsPerDay), 0);
     }
 
-    /// <summary>Difference by the calendar: full months first, then what is left of days and time.</summary>
+    /// <summary>Implements <c>age</c>: the difference in whole calendar months, plus the remaining days and time.</summary>
     public static SqlInterval Age(long left, long right)
     {
         if (!Calendar.IsFinite(left) || !Calendar.IsFinite(right))
@@ -125,7 +130,7 @@ internal static class IntervalMath
         return left < right ? Negate(AgeOfLater(right, left)) : AgeOfLater(left, right);
     }
 
-    /// <summary>A day that is missing is borrowed from a month, as long as the earlier one is.</summary>
+    /// <summary>Subtracts field by field. A negative day count borrows one month, with the length of the earlier date's month.</summary>
     private static SqlInterval AgeOfLater(long later, long earlier)
     {
         (long laterDays, long laterTime) = Calendar.Split(later);
@@ -150,7 +155,7 @@ internal static class IntervalMath
         return new SqlInterval(time, days, months);
     }
 
-    /// <summary>24 hours become a day.</summary>
+    /// <summary>Implements <c>justify_hours</c>, which turns each 24 hours into a day.</summary>
     public static SqlInterval JustifyHours(SqlInterval value)
     {
         long days = value.Days + (value.Microseconds / Calendar.MicrosecondsPerDay);
@@ -162,7 +167,7 @@ internal static class IntervalMath
         return days == (int)days ? value with { Microseconds = time, Days = (int)days } : throw Calendar.OutOfRange("interval");
     }
 
-    /// <summary>30 days become a month.</summary>
+    /// <summary>Implements <c>justify_days</c>, which turns each 30 days into a month.</summary>
     public static SqlInterval JustifyDays(SqlInterval value)
     {
         long months = (long)value.Months + (value.Days / DaysPerMonth);
@@ -174,7 +179,9 @@ internal static class IntervalMath
         return value with { Months = ToMonths(months), Days = days };
     }
 
-    /// <summary>Both, with one sign for all parts.</summary>
+    /// <summary>
+    /// Implements <c>justify_interval</c>, which carries hours into days and days into months, and gives all parts the same sign.
+    /// </summary>
     public static SqlInterval Justify(SqlInterval value)
     {
         Int128 all = ToMicroseconds(value);
@@ -187,7 +194,9 @@ internal static class IntervalMath
 
     // ---- fields
 
-    /// <summary>Cuts what the type does not keep: <c>interval hour to minute</c> has no seconds.</summary>
+    /// <summary>
+    /// Applies an interval's type modifier by dropping the smaller fields: <c>interval hour to minute</c> keeps no seconds.
+    /// </summary>
     public static SqlInterval Fit(SqlInterval value, IntervalFields fields, int precision)
     {
         bool hasAll = ((int)fields & 0x7FFF) == 0x7FFF;

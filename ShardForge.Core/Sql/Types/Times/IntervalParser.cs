@@ -4,10 +4,12 @@ using ShardForge.Sql.Language.Syntax;
 
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>Reads intervals: <c>1 year 2 mons 3 days 04:05:06</c>, <c>1.5 hours ago</c>, <c>1-2</c>, <c>P1Y2MT3H</c>.</summary>
+/// <summary>
+/// Parses interval input such as <c>1 year 2 mons 3 days 04:05:06</c>, <c>1.5 hours ago</c>, <c>1-2</c>, <c>P1Y2MT3H</c>.
+/// </summary>
 internal ref struct IntervalParser
 {
-    // So many hours, and sums of them, still fit a decimal as microseconds.
+    // The largest accepted number. Even sums of this many hours fit in a decimal when converted to microseconds.
     private const decimal CountMax = 1e19m;
 
     private readonly string _text;
@@ -26,7 +28,7 @@ internal ref struct IntervalParser
         _rest = text.AsSpan().Trim(" \t\n\r\f\v");
     }
 
-    /// <summary>Each may be given once.</summary>
+    /// <summary>The units of an interval. Each may appear only once in the input.</summary>
     [Flags]
     private enum Units
     {
@@ -46,13 +48,15 @@ internal ref struct IntervalParser
         Time = Microsecond | Millisecond | Second | Minute | Hour,
     }
 
-    /// <summary><paramref name="fields"/>: of the type: the smallest one is the unit of a number that has none, as in <c>interval '5'
-    /// day</c>.</summary>
+    /// <summary>
+    /// Parses an interval. <paramref name="fields"/> comes from the type modifier; its smallest field is the unit of a bare number, as in
+    /// <c>interval '5' day</c>.
+    /// </summary>
     public static SqlInterval Parse(string text, IntervalStyle style, IntervalFields fields = IntervalFields.All)
     {
         IntervalParser parser = new(text, fields);
 
-        // In the SQL standard a leading minus counts for all parts, unless another one has a sign of its own.
+        // In the SQL standard style, a leading minus applies to all fields unless another field has its own sign.
         parser._negatesAll = style == IntervalStyle.SqlStandard && parser._rest.StartsWith('-')
             && !text.Contains('+', StringComparison.Ordinal) && !parser._rest.Contains(" -", StringComparison.Ordinal);
         if (parser._rest.Length > 1 && parser._rest[0] is 'P' && parser._rest[1] != ' ')
@@ -163,7 +167,10 @@ internal ref struct IntervalParser
         return word.ToString().ToLowerInvariant();
     }
 
-    /// <summary>In <c>3 04:05</c> and <c>3 4 hours</c> the number that stands alone counts days.</summary>
+    /// <summary>
+    /// Whether a time or a number of hours follows, which makes the preceding bare number a day count, as in <c>3 04:05</c> or <c>3 4
+    /// hours</c>.
+    /// </summary>
     private readonly bool IsBeforeTime()
     {
         StackGuard.Check();
@@ -180,7 +187,7 @@ internal ref struct IntervalParser
             : _fields.HasFlag(IntervalFields.Day) ? "day" : _fields.HasFlag(IntervalFields.Month) ? "month" : "year";
     }
 
-    /// <summary>As in PostgreSQL, ten letters of a word count.</summary>
+    /// <summary>Looks up a unit name. As in PostgreSQL, only the first ten letters are compared.</summary>
     private readonly Units UnitOf(string word) => word[..Math.Min(word.Length, 10)] switch
     {
         "us" or "usec" or "usecs" or "usecond" or "useconds" or "microsecon" => Units.Microsecond,
@@ -198,7 +205,10 @@ internal ref struct IntervalParser
         _ => throw Invalid(),
     };
 
-    /// <summary>The fraction of a unit flows down: half a month is 15 days, half a day 12 hours; but half a year is six months.</summary>
+    /// <summary>
+    /// Adds a quantity. Fractions spill into smaller units: half a month is 15 days, and half a day is 12 hours. Fractional years are
+    /// rounded to whole months.
+    /// </summary>
     private void Add(decimal count, Units unit)
     {
         switch (unit)
@@ -233,7 +243,7 @@ internal ref struct IntervalParser
         _microseconds += Math.Round((count - Math.Truncate(count)) * Calendar.MicrosecondsPerDay);
     }
 
-    /// <summary>A letter behind each number; those behind the T are units of time.</summary>
+    /// <summary>Reads the ISO 8601 format with designators, such as <c>P1Y2MT3H</c>. The units after the T are time units.</summary>
     private void ReadIso()
     {
         _rest = _rest[1..];
@@ -274,7 +284,7 @@ internal ref struct IntervalParser
         }
     }
 
-    /// <summary>The other form of ISO 8601: <c>P0001-02-03T04:05:06</c>, or the same without signs.</summary>
+    /// <summary>Reads the ISO 8601 alternative format, <c>P0001-02-03T04:05:06</c>, with or without separators.</summary>
     private void ReadIsoFields(int length, bool isTime)
     {
         string text = _rest[..length].ToString();

@@ -3,7 +3,7 @@ using System.Text;
 
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>Intervals as text, in the four styles that a session can choose.</summary>
+/// <summary>Formats intervals in the four styles of the <c>IntervalStyle</c> setting.</summary>
 internal static class IntervalText
 {
     public static string Format(SqlInterval value, IntervalStyle style) => style switch
@@ -14,7 +14,7 @@ internal static class IntervalText
         _ => FormatPostgres(value),
     };
 
-    /// <summary><c>1 year 2 mons -3 days +04:05:06.7</c>: a plus stands only behind something negative.</summary>
+    /// <summary>Formats as <c>1 year 2 mons -3 days +04:05:06.7</c>. A plus sign is written only after a negative field.</summary>
     private static string FormatPostgres(SqlInterval value)
     {
         StringBuilder text = new();
@@ -46,7 +46,9 @@ internal static class IntervalText
         isAfterNegative = count < 0;
     }
 
-    /// <summary><c>@ 1 year 2 mons -3 days 4 hours ago</c>: the first part decides the sign of all.</summary>
+    /// <summary>
+    /// Formats as <c>@ 1 year 2 mons -3 days 4 hours ago</c>. If the first field is negative, all signs are flipped and "ago" is added.
+    /// </summary>
     private static string FormatVerbose(SqlInterval value)
     {
         long time = value.Microseconds;

@@ -3,8 +3,10 @@ using System.Text.RegularExpressions;
 
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>A zone as POSIX writes it: <c>UTC+3</c>, <c>&lt;+02&gt;-02</c>, <c>CET-1CEST,M3.5.0,M10.5.0/3</c>. The sign counts to the
-/// west. See appendix B.5 of PostgreSQL's manual.</summary>
+/// <summary>
+/// A POSIX time zone specification, such as <c>UTC+3</c>, <c>&lt;+02&gt;-02</c> or <c>CET-1CEST,M3.5.0,M10.5.0/3</c>. Positive offsets are
+/// west of UTC. See appendix B.5 of PostgreSQL's manual.
+/// </summary>
 internal sealed partial class PosixZone
 {
     private const int SecondsPerHour = 3_600;
@@ -21,7 +23,7 @@ internal sealed partial class PosixZone
         int offset = parts.Groups["summer"] is { Success: true } given ? -Seconds(given.Value) : Standard.SecondsEast + SecondsPerHour;
         _summer = new(names[1].Value.Trim('<', '>'), offset, IsDaylightTime: true);
 
-        // Without dates, those of the United States count.
+        // Without transition rules, those of the United States apply.
         (_begin, _end) = parts.Groups["change"].Captures is [var begin, var end]
             ? (Change.Of(begin.Value), Change.Of(end.Value)) : (Change.Of("M3.2.0"), Change.Of("M11.1.0"));
     }
@@ -30,7 +32,7 @@ internal sealed partial class PosixZone
 
     public bool HasDaylightTime => _begin is not null;
 
-    /// <summary>Reads a name in upper case, or returns null if it is of another kind.</summary>
+    /// <summary>Parses an upper-case name, or returns null if it is not a POSIX specification.</summary>
     public static PosixZone? TryParse(string name) => Syntax().Match(name) is { Success: true } parts ? new PosixZone(parts) : null;
 
     public ZonePeriod At(long timestamp)
@@ -45,7 +47,7 @@ internal sealed partial class PosixZone
 
     private static int Number(string text) => int.Parse(text, CultureInfo.InvariantCulture);
 
-    /// <summary>Of <c>-3:30</c> and the like.</summary>
+    /// <summary>Converts an offset such as <c>-3:30</c> to seconds.</summary>
     private static int Seconds(string text) => (text[0] == '-' ? -1 : 1)
         * text.TrimStart('+', '-').Split(':').Concat(["0", "0"]).Take(3).Aggregate(0, static (sum, part) => (sum * 60) + Number(part));
 
@@ -56,8 +58,10 @@ internal sealed partial class PosixZone
         """, RegexOptions.IgnorePatternWhitespace | RegexOptions.ExplicitCapture)]
     private static partial Regex Syntax();
 
-    /// <summary><c>M3.5.0</c>: the last Sunday of March; <c>J60</c>: March 1 in any year; <c>59</c>: so many days after
-    /// January 1.</summary>
+    /// <summary>
+    /// A daylight saving transition rule. <c>M3.5.0</c> is the last Sunday of March, <c>J60</c> is March 1 in any year, and <c>59</c> is 59
+    /// days after January 1.
+    /// </summary>
     private sealed record Change(char Kind, int[] Numbers, int SecondOfDay)
     {
         public static Change Of(string text)
@@ -67,7 +71,7 @@ internal sealed partial class PosixZone
                 parts.Length > 1 ? Seconds(parts[1]) : 2 * SecondsPerHour);
         }
 
-        /// <summary>On the clock that is changed, since 2000-01-01.</summary>
+        /// <summary>Returns the time of the transition in seconds since 2000-01-01, in the local time in effect before it.</summary>
         public long SecondIn(int year) => (DayIn(year) * 24 * SecondsPerHour) + SecondOfDay;
 
         private long DayIn(int year)

@@ -4,12 +4,11 @@ using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>What a zone's clocks show between two of its transitions.</summary>
+/// <summary>The abbreviation and UTC offset of a time zone between two transitions.</summary>
 internal readonly record struct ZonePeriod(string Abbreviation, int SecondsEast, bool IsDaylightTime);
 
-/// <summary>A time zone by any of the names that PostgreSQL takes: a region, a POSIX zone or an abbreviation.</summary>
-/// <remarks>In names like <c>UTC+3</c> the sign counts to the west, as POSIX has it; in numbers and after a time it counts to the
-/// east.</remarks>
+/// <summary>A time zone in any form that PostgreSQL accepts: an IANA region, a POSIX specification or an abbreviation.</summary>
+/// <remarks>In POSIX names such as <c>UTC+3</c>, a positive offset is west of UTC. In a plain number or after a time, it is east.</remarks>
 internal sealed class SqlTimeZone
 {
     private const int NameLengthMax = 255;
@@ -50,7 +49,7 @@ internal sealed class SqlTimeZone
     }
 
     /// <summary>Finds the zone of AT TIME ZONE or of a value. Abbreviations come first, so <c>CET</c> is UTC+1 all year.</summary>
-    /// <exception cref="SqlException">There is none of that name.</exception>
+    /// <exception cref="SqlException">No time zone has that name.</exception>
     public static SqlTimeZone Find(string name) => TryFind(name, out SqlTimeZone? zone)
         ? zone!
         : throw new SqlException(SqlState.InvalidParameterValue, $"time zone \"{name}\" not recognized");
@@ -58,8 +57,10 @@ internal sealed class SqlTimeZone
     public static bool TryFind(string name, out SqlTimeZone? zone) =>
         (zone = ZoneAbbreviations.Find(name) ?? FindWithoutAbbreviations(name)) is not null;
 
-    /// <summary>Finds a session's zone. That is never an abbreviation, so <c>CET</c> is the region with daylight time.</summary>
-    /// <exception cref="SqlException">There is none of that name.</exception>
+    /// <summary>
+    /// Finds the zone for the <c>TimeZone</c> setting. Abbreviations do not apply, so <c>CET</c> is the region with daylight time.
+    /// </summary>
+    /// <exception cref="SqlException">No time zone has that name.</exception>
     public static SqlTimeZone FindForSession(string name) => FindWithoutAbbreviations(name)
         ?? throw new SqlException(SqlState.InvalidParameterValue, $"invalid value for parameter \"TimeZone\": \"{name}\"");
 
@@ -76,7 +77,7 @@ internal sealed class SqlTimeZone
             : posix.HasDaylightTime ? new SqlTimeZone(name, posix.At) : new SqlTimeZone(name, posix.Standard);
     }
 
-    /// <summary><c>+02</c>, <c>-0330</c>, <c>+2:30:15</c>.</summary>
+    /// <summary>Parses a numeric offset such as <c>+02</c>, <c>-0330</c> or <c>+2:30:15</c> into seconds east of UTC.</summary>
     public static bool TryParseOffset(ReadOnlySpan<char> text, out int seconds)
     {
         seconds = 0;
@@ -109,7 +110,10 @@ internal sealed class SqlTimeZone
         return true;
     }
 
-    /// <summary>An abbreviation with a history means what it last meant before the time, or else what it first meant.</summary>
+    /// <summary>
+    /// Returns the period in effect at a UTC timestamp. An abbreviation whose offset has changed has its latest meaning up to that time, or
+    /// else its earliest meaning.
+    /// </summary>
     public ZonePeriod At(long timestamp) => _rules is null ? _fixed
         : _meanings is null ? _rules(timestamp)
         : _meanings is [] ? _rules(timestamp) with { SecondsEast = Region.OffsetOfLocal(Region.ToLocal(timestamp)) }
@@ -123,7 +127,9 @@ internal sealed class SqlTimeZone
     public long ToLocal(long timestamp) =>
         Calendar.IsFinite(timestamp) ? timestamp + (OffsetAt(timestamp) * Calendar.MicrosecondsPerSecond) : timestamp;
 
-    /// <summary>A time that the clocks skip or show twice has the smaller of the two offsets, as in PostgreSQL.</summary>
+    /// <summary>
+    /// Converts local time to UTC. As in PostgreSQL, a time that a transition skips or repeats gets the smaller of the two offsets.
+    /// </summary>
     public long ToUtc(long local) => Calendar.IsFinite(local) ? local - (OffsetOfLocal(local) * Calendar.MicrosecondsPerSecond) : local;
 
     public int OffsetOfLocal(long local)
@@ -134,7 +140,7 @@ internal sealed class SqlTimeZone
         return OffsetAt(local - (after * Calendar.MicrosecondsPerSecond)) == after ? after : OffsetAt(local - Calendar.MicrosecondsPerDay);
     }
 
-    /// <summary>Where a bare number counts to the east: in <c>make_timestamptz</c>.</summary>
+    /// <summary>Finds the zone for <c>make_timestamptz</c>, where a positive numeric offset is east of UTC.</summary>
     public static SqlTimeZone FindByOffsetOrName(string name) => TryParseOffset(name, out int seconds) ? Fixed(seconds)
         : name is [>= '0' and <= '9', ..] || (name is ['+' or '-', ..] && !name.AsSpan().ContainsAnyExcept(Texts.NumberSigns))
         ? throw new SqlException(SqlState.InvalidParameterValue, $"invalid numeric time zone: \"{name}\"") : Find(name);

@@ -3,7 +3,7 @@ using System.Text;
 
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>Dates and times as text, in ISO's notation. Reading them is <see cref="DateTimeParser"/>'s work.</summary>
+/// <summary>Formats dates and times in ISO style. <see cref="DateTimeParser"/> parses them.</summary>
 internal static class TimeText
 {
     public static string FormatDate(long days)
@@ -16,7 +16,7 @@ internal static class TimeText
             : string.Create(CultureInfo.InvariantCulture, $"{1 - year:D4}-{month:D2}-{day:D2} BC");
     }
 
-    /// <summary>Fractions of a second lose their zeros at the end.</summary>
+    /// <summary>Formats a time as <c>03:04:05.6</c>, without trailing zeros in the fraction.</summary>
     public static string FormatTime(long microseconds)
     {
         StringBuilder text = new(16);
@@ -24,7 +24,7 @@ internal static class TimeText
         return text.ToString();
     }
 
-    /// <summary>Without its sign.</summary>
+    /// <summary>Appends the absolute value of a time. The caller writes any sign.</summary>
     public static void AppendTime(StringBuilder text, long microseconds)
     {
         (long hours, microseconds) = (Math.Abs(microseconds / Calendar.MicrosecondsPerHour), Math.Abs(microseconds % Calendar.MicrosecondsPerHour));
@@ -40,7 +40,9 @@ internal static class TimeText
             text.Append('.').Append(microseconds.ToString("D6", CultureInfo.InvariantCulture).TrimEnd('0'));
     }
 
-    /// <summary>Without a zone: the timestamp is local. With one: it is an instant, shown as the zone's clocks have it.</summary>
+    /// <summary>
+    /// Formats a <c>timestamp</c> if the zone is null. Otherwise formats a <c>timestamptz</c> in the zone's local time, with its offset.
+    /// </summary>
     public static string FormatTimestamp(long timestamp, SqlTimeZone? zone)
     {
         if (!Calendar.IsFinite(timestamp))
@@ -56,7 +58,7 @@ internal static class TimeText
         return text.Append(year > 0 ? "" : " BC").ToString();
     }
 
-    /// <summary><c>+02</c>, <c>-03:30</c>.</summary>
+    /// <summary>Formats a UTC offset as <c>+02</c> or <c>-03:30</c>.</summary>
     public static string FormatOffset(int secondsEast)
     {
         int seconds = Math.Abs(secondsEast);

@@ -2,10 +2,12 @@ using System.Globalization;
 
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>The time zone abbreviations that PostgreSQL takes by default.</summary>
+/// <summary>The time zone abbreviations that PostgreSQL accepts by default.</summary>
 internal static class ZoneAbbreviations
 {
-    /// <summary>Each has its minutes east of UTC, with a D for daylight time, or the region whose history gives its offset.</summary>
+    /// <summary>
+    /// Each entry gives either the offset in minutes east of UTC (with D for daylight time) or the region whose history defines the offset.
+    /// </summary>
     private const string Table = """
         ACDT 630 D, ACSST 630 D, ACST 570, ACT -300, ACWST 525, ADT -180 D, AEDT 660 D, AESST 660 D, AEST 600, AFT 270, AKDT -480 D,
         AKST -540, ALMST 420 D, ALMT 360, AMST Asia/Yerevan, AMT -240, ANAST Asia/Anadyr, ANAT Asia/Anadyr,

@@ -23,7 +23,7 @@ internal static class Characters
 
     public static string ToLower(string text) => Ascii.IsValid(text) ? text.ToLowerInvariant() : Map(text, ToLower);
 
-    /// <summary><c>initcap</c>: a word is a run of letters and digits.</summary>
+    /// <summary>Implements <c>initcap</c>. A word is a run of letters and digits.</summary>
     public static string Capitalize(string text)
     {
         bool isInWord = false;
@@ -67,7 +67,7 @@ internal static class Characters
         return result.ToString();
     }
 
-    /// <summary>A class of its own, so that ASCII text never loads the tables.</summary>
+    /// <summary>The Unicode tables. They are in a separate class, so that ASCII text never loads them.</summary>
     private sealed class Tables(UnicodeTable table)
     {
         public static Tables Instance { get; } = new(new UnicodeTable("Characters.txt"));

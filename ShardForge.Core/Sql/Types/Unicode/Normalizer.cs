@@ -86,7 +86,10 @@ internal sealed class Normalizer
         }
     }
 
-    /// <summary>A character joins the last starter unless something of the same or a higher class stands between them.</summary>
+    /// <summary>
+    /// Applies canonical composition. A character combines with the last starter unless a character of the same or a higher combining class
+    /// is between them.
+    /// </summary>
     private List<int> Compose(List<int> codes)
     {
         List<int> composed = new(codes.Count);

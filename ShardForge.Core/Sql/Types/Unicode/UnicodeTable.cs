@@ -16,7 +16,7 @@ internal sealed class UnicodeTable
     public UnicodeTable(string name)
     {
         using Stream stream = typeof(UnicodeTable).Assembly.GetManifestResourceStream(name)
-            ?? throw new InvalidOperationException($"The assembly lacks {name}.");
+            ?? throw new InvalidOperationException($"The embedded resource {name} is missing from the assembly.");
         using StreamReader reader = new(stream);
         List<string> section = [];
         while (reader.ReadLine() is { } line)
