@@ -59,7 +59,7 @@ public sealed class MembershipTests
         Assert.That(Counts(cluster, 1), Does.Not.ContainKey("node-1"));
         Assert.That(cluster[1].GetStatus().Nodes.Select(static node => node.NodeId), Is.EqualTo(new[] { "node-2", "node-3", "node-4" }));
         await UntilAsync(
-            () => cluster[0].GetStatus().Problems.Any(static problem => problem.Contains("taken out", StringComparison.Ordinal)),
+            () => cluster[0].GetStatus().Problems.Any(static problem => problem.Contains("removed from", StringComparison.Ordinal)),
             "the removed node to say so");
         ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => cluster[0].WaitUntilReadyAsync());
         Assert.That(error!.Message, Does.Contain("node-1"));

@@ -9,14 +9,12 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata;
 
-/// <summary>What the metadata group knows of the cluster: settings, nodes, shards and where their replicas are. Immutable; shared
-/// freely.</summary>
+/// <summary>An immutable version of the metadata group's state: the cluster's settings, nodes, shards and replica placement.</summary>
 /// <remarks>
-/// The state of <see cref="Version"/> 1 is the <em>formation record</em> (R37): every initial member keeps exactly that one, and the
-/// replicas that it names start with it. Every change makes a new state with the next version.
-/// <para>Invariants: nodes are ordered by id and never leave the list (a removed one is marked); shards are ordered by their slots, which
-/// cover all slots without overlap; replica ids are unique over all groups, below <see cref="NextReplicaId"/>, and never used again
-/// (R29).</para>
+/// The state with <see cref="Version"/> 1 is the <em>formation record</em> (R37). Every initial member stores exactly that state, and the
+/// replicas that it names start from it. Each change creates a state with the next version.
+/// <para>Invariants: nodes are ordered by id, and a removed node is marked rather than deleted. Shards are ordered by slot and cover all
+/// slots without overlap. Replica ids are unique over all groups, below <see cref="NextReplicaId"/>, and never reused (R29).</para>
 /// </remarks>
 internal sealed record ClusterState
 {
@@ -26,45 +24,46 @@ internal sealed record ClusterState
 
     public required string ClusterName { get; init; }
 
-    /// <summary>Rises by one with every change.</summary>
+    /// <summary>The state's version, which increases by one with every change.</summary>
     public required ulong Version { get; init; }
 
-    /// <summary>What all nodes of the cluster know (R42).</summary>
+    /// <summary>The feature level that all nodes of the cluster support (R42).</summary>
     public required int FeatureLevel { get; init; }
 
-    /// <summary>As chosen at formation. What was changed since counts before it: <see cref="HistoryWindow"/>,
-    /// <see cref="ReplicationFactor"/>.</summary>
+    /// <summary>
+    /// The settings chosen at formation. <see cref="HistoryWindow"/> and <see cref="ReplicationFactor"/> also reflect later changes.
+    /// </summary>
     public required ClusterSettings Settings { get; init; }
 
-    /// <summary>What was changed since, while the cluster ran.</summary>
+    /// <summary>The cluster settings that were changed after formation.</summary>
     public SettingTable ChangedSettings { get; init; } = SettingTable.Empty;
 
-    /// <summary>How long old versions are kept at least (R28).</summary>
+    /// <summary>The minimum time for which old versions are kept (R28).</summary>
     public TimeSpan HistoryWindow => ChangedSettings.Get(ClusterSetting.HistoryWindow, Settings.HistoryWindow);
 
-    /// <summary>How many replicas a shard is to have, as far as there are nodes.</summary>
+    /// <summary>The target number of replicas for each shard, if there are enough nodes.</summary>
     public int ReplicationFactor => ChangedSettings.Get(ClusterSetting.ReplicationFactor,
         Settings.GrowsReplication ? Placement.DefaultReplicationFactor : Settings.ReplicationFactor);
 
-    /// <summary>Ordered by id (ordinal).</summary>
+    /// <summary>All nodes, including removed ones, in the ordinal order of their ids.</summary>
     public required IReadOnlyList<NodeInfo> Nodes { get; init; }
 
     /// <summary>The metadata group, group 0.</summary>
     public required GroupInfo MetadataGroup { get; init; }
 
-    /// <summary>Ordered by slot range.</summary>
+    /// <summary>The shards, ordered by slot range.</summary>
     public required IReadOnlyList<ShardInfo> Shards { get; init; }
 
     /// <summary>The id that the next new replica gets.</summary>
     public required ulong NextReplicaId { get; init; }
 
-    /// <summary>Holds on history, those that have expired too until the next change of the list.</summary>
+    /// <summary>The holds on history. Expired holds stay in the list until it next changes.</summary>
     public IReadOnlyList<HistoryHold> Holds { get; init; } = [];
 
-    /// <summary>Rises with every change of <see cref="Holds"/>; 0: there never was one (R54).</summary>
+    /// <summary>The revision of <see cref="Holds"/>, which increases with every change and is 0 if there never was a hold (R54).</summary>
     public ulong HoldsNumber { get; init; }
 
-    /// <summary>The node of that id, a removed one too; null: never heard of.</summary>
+    /// <summary>Returns the node with this id, even if it was removed, or null if there never was one.</summary>
     public NodeInfo? FindNode(string nodeId)
     {
         foreach (NodeInfo node in Nodes)
@@ -76,7 +75,7 @@ internal sealed record ClusterState
         return null;
     }
 
-    /// <summary>The nodes that are there, without one of them.</summary>
+    /// <summary>The nodes that are not removed, except for <paramref name="nodeId"/>.</summary>
     public IEnumerable<NodeInfo> NodesBut(string nodeId) =>
         Nodes.Where(node => !node.IsRemoved && !string.Equals(node.NodeId, nodeId, StringComparison.Ordinal));
 
@@ -97,7 +96,7 @@ internal sealed record ClusterState
         return Shards[low];
     }
 
-    /// <summary>The shard of that id; null: there is none.</summary>
+    /// <summary>Returns the shard with this id, or null.</summary>
     public ShardInfo? FindShard(ShardId shard)
     {
         foreach (ShardInfo info in Shards)
@@ -109,10 +108,10 @@ internal sealed record ClusterState
         return null;
     }
 
-    /// <summary>Group 0, or a shard's group; null: there is no such shard.</summary>
+    /// <summary>Returns the metadata group or a shard's group, or null if there is no such shard.</summary>
     public GroupInfo? FindGroup(ShardId shard) => shard == ShardId.Metadata ? MetadataGroup : FindShard(shard)?.Group;
 
-    /// <summary>The replicas that a node is to host, group 0's first, as far as they are in their groups already.</summary>
+    /// <summary>The replicas on a node that are members of their groups. The metadata replica comes first.</summary>
     public IReadOnlyList<HostedReplica> ReplicasOn(string nodeId)
     {
         List<HostedReplica> hosted = [];
@@ -129,12 +128,13 @@ internal sealed record ClusterState
         return hosted;
     }
 
-    /// <summary>The replicas that a node is to create, empty, and that are added to their groups once they are level; group 0's
-    /// first.</summary>
+    /// <summary>
+    /// The learners that a node must create empty, and that join their groups once they have caught up. The metadata replica comes first.
+    /// </summary>
     public IReadOnlyList<HostedReplica> ReplicasToAddOn(string nodeId)
     {
         List<HostedReplica> added = [];
-        // One that an earlier data directory of the node was to have may have voted there already: it must not come back empty (R38).
+        // A replica assigned to the node's earlier data directory may have voted there, so it must not be recreated empty (R38).
         ReplicaId first = FindNode(nodeId)?.FirstReplica ?? default;
         Look(ShardId.Metadata, SlotRange.All, MetadataGroup);
         foreach (ShardInfo shard in Shards)
@@ -150,9 +150,9 @@ internal sealed record ClusterState
     }
 
     /// <summary>
-    /// The replicas that splits give a node, those of splits under way too (R40), each with the other members of its group. They begin with
-    /// their parent's state; where the parent's replica here came by a snapshot from behind the split, nothing is left that would make
-    /// them, and the node creates them empty.
+    /// The replicas on a node that splits may have created, including splits in progress (R40), each with the other members of its group. A
+    /// child normally starts from its parent's data. If the local parent skipped the split by installing a later snapshot, the node must
+    /// create the child empty.
     /// </summary>
     public IReadOnlyList<HostedReplica> ChildrenOn(string nodeId)
     {
@@ -160,7 +160,7 @@ internal sealed record ClusterState
         ReplicaId first = FindNode(nodeId)?.FirstReplica ?? default;
         foreach (ShardInfo shard in Shards)
         {
-            // One that was never split has no child, and is none.
+            // A shard in its first epoch was never split and is not a child.
             if (shard.Epoch > Placement.FirstEpoch)
                 Look(shard.Shard, shard.Slots, shard.Epoch, shard.Group.Replicas);
             if (shard.Split is { } split)
@@ -181,12 +181,13 @@ internal sealed record ClusterState
     }
 
     /// <summary>
-    /// Whether a replica has left its group, or never came to be in it: then its data goes (R41). Ids are given out in order and a replica
-    /// is named from then on until its removal is complete, so this holds for ever once it does, whatever older state a node may have.
+    /// Whether a replica was removed from its group, or its addition was cancelled, so that its data can be deleted (R41). Ids are assigned
+    /// in order, and the state names a replica from then until its removal completes. A true result is therefore final, even from an
+    /// outdated state.
     /// </summary>
     public bool IsGone(ReplicaId replica) => GoneOf([replica]).Any();
 
-    /// <summary>Those of some replicas that are gone, by one look at all groups.</summary>
+    /// <summary>Returns those of <paramref name="replicas"/> that are gone, with a single pass over all groups.</summary>
     public IEnumerable<ReplicaId> GoneOf(IEnumerable<ReplicaId> replicas)
     {
         HashSet<ReplicaId> named = [.. MetadataGroup.Named];
@@ -200,7 +201,7 @@ internal sealed record ClusterState
         return replicas.Where(replica => replica.Value < NextReplicaId && !named.Contains(replica));
     }
 
-    /// <summary>Whether any replica, also one that is on its way in or out, is on a node.</summary>
+    /// <summary>Whether a node has any replica, including one that is being added or removed.</summary>
     public bool HasReplicasOn(string nodeId)
     {
         if (MetadataGroup.IsOn(nodeId))
@@ -215,84 +216,91 @@ internal sealed record ClusterState
     }
 }
 
-/// <summary>What is chosen when a cluster is formed; later the stored values hold.</summary>
+/// <summary>The settings that are chosen when a cluster is formed. From then on, the stored values override each node's options.</summary>
 internal sealed record ClusterSettings
 {
     public required int ShardCount { get; init; }
 
-    /// <summary>How many replicas a group of shards is to have, as far as there are nodes.</summary>
+    /// <summary>The target number of replicas for each shard, if there are enough nodes.</summary>
     public required int ReplicationFactor { get; init; }
 
-    /// <summary>Nobody chose the replication factor: it grows with the cluster, up to
-    /// <see cref="Placement.DefaultReplicationFactor"/>.</summary>
+    /// <summary>
+    /// Whether the replication factor was left unset, so that it grows with the cluster up to
+    /// <see cref="Placement.DefaultReplicationFactor"/>.
+    /// </summary>
     public bool GrowsReplication { get; init; }
 
     public required PartitionRule PartitionRule { get; init; }
 
-    /// <summary>How long old versions are kept at least (R28).</summary>
+    /// <summary>The minimum time for which old versions are kept (R28).</summary>
     public TimeSpan HistoryWindow { get; init; } = TimeSpan.FromMinutes(10);
 
-    /// <summary>How long records and results are kept at least (R18): far longer than a transaction may take.</summary>
+    /// <summary>
+    /// The minimum time for which the outcomes of transactions and requests are kept (R18). It far exceeds a transaction's time limit.
+    /// </summary>
     public TimeSpan Horizon => HistoryWindow > s_horizonMin ? HistoryWindow : s_horizonMin;
 
     private static readonly TimeSpan s_horizonMin = TimeSpan.FromMinutes(10);
 }
 
-/// <summary>A node of the cluster.</summary>
+/// <summary>The metadata group's record of a node.</summary>
 internal sealed record NodeInfo
 {
     public required string NodeId { get; init; }
 
-    /// <summary>Where others dial it (<see cref="Network.EndPointText"/>); empty: it has no listener.</summary>
+    /// <summary>The node's advertised address (<see cref="Network.EndPointText"/>), or empty if it has no listener.</summary>
     public required string Address { get; init; }
 
-    /// <summary>Random id of its data directory (R38); empty: none is known yet.</summary>
+    /// <summary>The random id of the node's data directory (R38), or empty if it is not known yet.</summary>
     public required Guid InstanceId { get; init; }
 
-    /// <summary>How often the directory was opened, as last registered (R38).</summary>
+    /// <summary>How many times the data directory had been opened when the node last registered (R38).</summary>
     public required ulong OpenCounter { get; init; }
 
-    /// <summary>How far its node log is known to be durable, counted over the life of the directory (R38); zero: nothing is
-    /// known.</summary>
+    /// <summary>The highest known durable end of the node's log, counted over the life of its directory (R38), or 0 if unknown.</summary>
     public ulong LogEnd { get; init; }
 
-    /// <summary>The highest feature level that it knows (R42).</summary>
+    /// <summary>The highest feature level that the node's build supports (R42).</summary>
     public required int SupportedFeatureLevel { get; init; }
 
-    /// <summary>See <see cref="NodeLabels"/>.</summary>
+    /// <summary>The node's encoded labels; see <see cref="NodeLabels"/>.</summary>
     public string Labels { get; init; } = "";
 
-    /// <summary>It left; its id can come back only as a replacement.</summary>
+    /// <summary>Whether the node was removed from the cluster. Its id can return only as a replacement.</summary>
     public bool IsRemoved { get; init; }
 
-    /// <summary>It is to leave: its replicas are moved away, and it gets no new ones.</summary>
+    /// <summary>Whether the node is being decommissioned: its replicas are moved away, and it gets no new ones.</summary>
     public bool IsLeaving { get; init; }
 
     /// <summary>
-    /// Replicas below this one that are on this node were an earlier data directory's (R38): they are lost, and are taken out of their
-    /// groups. None: the directory was never replaced.
+    /// The lowest replica id that belongs to the node's current data directory (R38). Its replicas with lower ids were lost with an earlier
+    /// directory and are removed from their groups. The value is unset if the directory was never replaced.
     /// </summary>
     public ReplicaId FirstReplica { get; init; }
 
-    /// <summary>Whether it takes part and is to stay.</summary>
+    /// <summary>Whether the node is neither removed nor leaving.</summary>
     public bool IsActive => !IsRemoved && !IsLeaving;
 }
 
-/// <summary>The replicas of a Raft group.</summary>
+/// <summary>The metadata group's record of a Raft group's replicas.</summary>
 internal sealed record GroupInfo
 {
-    /// <summary>Rises with every change of range: what was evaluated under one is appended under it (R11).</summary>
+    /// <summary>
+    /// The shard's epoch, which increases whenever its slot range changes. A command must be appended in the epoch in which it was
+    /// evaluated (R11).
+    /// </summary>
     public required Epoch Epoch { get; init; }
 
-    /// <summary>Rises with every step of placement: a step names the one it was thought out for, and does nothing at another
-    /// (R41).</summary>
+    /// <summary>
+    /// A counter that increases with every placement step. A step names the value for which it was planned, and is ignored at any other
+    /// (R41).
+    /// </summary>
     public ulong PlacementEpoch { get; init; }
 
-    /// <summary>The step that is under way; null: none. The group's leader carries it out, whoever that is, again until it is
-    /// done.</summary>
+    /// <summary>The membership change in progress, or null. Whichever replica leads the group retries it until it is done.</summary>
     public ReplicaChange? Change { get; init; }
 
-    /// <summary>Ordered by replica id.</summary>
+    /// <summary>The members, ordered by replica id.</summary>
     public required IReadOnlyList<RaftMember> Replicas { get; init; }
 
     public RaftMember? ReplicaOn(string nodeId)
@@ -306,7 +314,7 @@ internal sealed record GroupInfo
         return null;
     }
 
-    /// <summary>The members, and the one that is on its way in or out.</summary>
+    /// <summary>The ids of the members, and of the replica that is being added or removed.</summary>
     public IEnumerable<ReplicaId> Named
     {
         get
@@ -321,7 +329,7 @@ internal sealed record GroupInfo
     public bool IsOn(string nodeId) =>
         ReplicaOn(nodeId) is not null || string.Equals(Change?.Replica.NodeId, nodeId, StringComparison.Ordinal);
 
-    /// <summary>The node that hosts a replica; null: the replica is not of this group.</summary>
+    /// <summary>Returns the node that hosts a member, or null if the replica is not a member of this group.</summary>
     public string? NodeOf(ReplicaId replica)
     {
         foreach (RaftMember member in Replicas)
@@ -334,14 +342,15 @@ internal sealed record GroupInfo
     }
 }
 
-/// <summary>A replica on its way into its group, or out of it.</summary>
+/// <summary>A replica that is being added to its group or removed from it.</summary>
 internal sealed record ReplicaChange(MemberChange Kind, RaftMember Replica);
 
-/// <summary>A split that is under way (R40): the child gets the slots from <paramref name="At"/> on, and a replica beside each one of the
-/// parent.</summary>
+/// <summary>
+/// A split in progress (R40). The child gets the slots from <paramref name="At"/> on, and a replica on each node that hosts the parent.
+/// </summary>
 internal sealed record ShardSplit(ShardId Child, Slot At, IReadOnlyList<RaftMember> Replicas);
 
-/// <summary>A shard: its slots and its group.</summary>
+/// <summary>The metadata group's record of a shard: its slots and its Raft group.</summary>
 internal sealed record ShardInfo
 {
     public required ShardId Shard { get; init; }
@@ -350,28 +359,28 @@ internal sealed record ShardInfo
 
     public required GroupInfo Group { get; init; }
 
-    /// <summary>The replica that should lead while it can, so that leaders are spread over the nodes.</summary>
+    /// <summary>The replica that should lead whenever it can, so that leaders are spread over the nodes.</summary>
     public required ReplicaId PreferredLeader { get; init; }
 
-    /// <summary>Not null: it is being split; then no replica comes or goes.</summary>
+    /// <summary>The split in progress, or null. No replica is added or removed during a split.</summary>
     public ShardSplit? Split { get; init; }
 
     public Epoch Epoch => Group.Epoch;
 }
 
-/// <summary>A replica that a node is to host.</summary>
-/// <param name="Shard">Its group; <see cref="ShardId.Metadata"/> for group 0.</param>
-/// <param name="Replica">Never used before or after.</param>
-/// <param name="Slots">Of a shard: its slots.</param>
-/// <param name="Epoch">Of the group.</param>
-/// <param name="Members">The group's replicas, this one included.</param>
-/// <param name="PrefersToLead">Whether it should lead while it can.</param>
+/// <summary>A replica that the cluster state assigns to a node.</summary>
+/// <param name="Shard">The replica's shard, or <see cref="ShardId.Metadata"/> for the metadata group.</param>
+/// <param name="Replica">The replica's id, which is never reused.</param>
+/// <param name="Slots">The shard's slots.</param>
+/// <param name="Epoch">The shard's epoch.</param>
+/// <param name="Members">The configuration with which the replica's log is created.</param>
+/// <param name="PrefersToLead">Whether this is the group's preferred leader.</param>
 internal sealed record HostedReplica(ShardId Shard, ReplicaId Replica, SlotRange Slots, Epoch Epoch, IReadOnlyList<RaftMember> Members,
     bool PrefersToLead)
 {
-    /// <summary>For <c>INodeLog.CreateReplicaAsync</c>.</summary>
+    /// <summary>Encodes the members for <c>INodeLog.CreateReplicaAsync</c>.</summary>
     public byte[] EncodeConfiguration() => new RaftConfiguration(Members).Encode();
 
-    /// <summary>For <c>INodeLog.CreateReplicaAsync</c>.</summary>
+    /// <summary>Encodes shard, slots and epoch for <c>INodeLog.CreateReplicaAsync</c>.</summary>
     public byte[] EncodeDescriptor() => new ReplicaDescriptor(Shard, Slots, Epoch).Encode();
 }

@@ -1,27 +1,31 @@
 namespace ShardForge.Metadata;
 
-/// <summary>Feature levels of a cluster (R42): what every node of it knows. An entry, frame or behaviour that older builds do not know
-/// waits for its level.</summary>
+/// <summary>
+/// The feature levels that make rolling upgrades safe (R42). A log entry, message or behaviour that older builds do not understand is used
+/// only after the whole cluster has reached its level.
+/// </summary>
 internal static class FeatureLevels
 {
-    /// <summary>The first release: everything that this build writes.</summary>
+    /// <summary>The level of a newly formed cluster, which every build supports.</summary>
     public const int First = 1;
 
-    /// <summary>Values that expire (R27): in versions, locks, requests and pages.</summary>
+    /// <summary>Expiring values (TTL, R27) in versions, locks, requests and scan pages.</summary>
     public const int Expiry = 2;
 
-    /// <summary>Rows of tables beside the user's keys (<see cref="NamespaceKey"/>): older builds look for them in other slots.</summary>
+    /// <summary>
+    /// Key namespaces for table rows (<see cref="NamespaceKey"/>). Older builds would look for such keys in the wrong slots.
+    /// </summary>
     public const int Namespaces = 3;
 
-    /// <summary>Holds on history (R54), in the metadata group and in the logs of shards.</summary>
+    /// <summary>Holds on history (R54), in the metadata group and in the shards' logs.</summary>
     public const int Holds = Namespaces;
 
-    /// <summary>Settings of the cluster that are changed while it runs.</summary>
+    /// <summary>Cluster settings that can be changed at run time.</summary>
     public const int Settings = Namespaces;
 
     /// <summary>PostgreSQL's lock model: table locks, four row lock modes, the wait-for graph and ordered sequences.</summary>
     public const int Locks = 4;
 
-    /// <summary>The highest one that this build knows.</summary>
+    /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Locks;
 }

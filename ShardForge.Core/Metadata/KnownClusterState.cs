@@ -1,24 +1,24 @@
 namespace ShardForge.Metadata;
 
-/// <summary>The latest state of the cluster that this node knows, with those who wait for a newer one.</summary>
-/// <remarks>The version never goes back. Threads: safe for concurrent use; waiters are completed outside of the lock.</remarks>
-/// <param name="nodeId">For errors.</param>
-/// <param name="stop">The end of the node.</param>
+/// <summary>Holds the latest cluster state known to this node, and lets callers wait for a newer one.</summary>
+/// <remarks>The version never decreases. The class is thread-safe, and waiters are completed outside the lock.</remarks>
+/// <param name="nodeId">This node's id, for error messages.</param>
+/// <param name="stop">Cancelled when the node stops.</param>
 internal sealed class KnownClusterState(string nodeId, CancellationToken stop)
 {
     private readonly Lock _gate = new();
     private ClusterState? _current;             // written under the lock, read without it
     private TaskCompletionSource _news = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>Null: the node is not a member yet.</summary>
+    /// <summary>The latest state, or null if the node is not a member yet.</summary>
     public ClusterState? Current => Volatile.Read(ref _current);
 
     /// <exception cref="ShardUnavailableException">The node is not a member yet.</exception>
     public ClusterState State =>
         Current ?? throw new ShardUnavailableException($"Node {nodeId} is not a member of a cluster yet. Nothing was done.");
 
-    /// <summary>Takes in a state if it is newer than the known one.</summary>
-    /// <returns>Wakes those who wait for news, when the caller sets it; null: the state is known already, or older.</returns>
+    /// <summary>Adopts a state if it is newer than the known one.</summary>
+    /// <returns>A signal that the caller must complete to wake the waiters, or null if the state is not newer.</returns>
     public TaskCompletionSource? TryReplace(ClusterState state)
     {
         lock (_gate)
@@ -30,7 +30,7 @@ internal sealed class KnownClusterState(string nodeId, CancellationToken stop)
         }
     }
 
-    /// <summary>Has everybody who waits look at their condition again, though the state is the same.</summary>
+    /// <summary>Makes all waiters check their conditions again, although the state has not changed.</summary>
     public void WakeWaiters()
     {
         TaskCompletionSource news;
@@ -39,7 +39,7 @@ internal sealed class KnownClusterState(string nodeId, CancellationToken stop)
         news.SetResult();
     }
 
-    /// <summary>Waits until the latest state fulfils a condition.</summary>
+    /// <summary>Waits until the latest state satisfies a condition.</summary>
     public async ValueTask<ClusterState> WaitForAsync(Func<ClusterState, bool> condition, CancellationToken cancellationToken)
     {
         while (true)
@@ -51,8 +51,10 @@ internal sealed class KnownClusterState(string nodeId, CancellationToken stop)
         }
     }
 
-    /// <summary>Waits for a state that is newer than a version, in real time and for at most <paramref name="waitMax"/>. Loops wait here a
-    /// few times a second, so the end of the time is no exception.</summary>
+    /// <summary>
+    /// Waits up to <paramref name="waitMax"/> of real time for a state newer than <paramref name="version"/>. A timeout does not throw,
+    /// because loops wait here several times a second.
+    /// </summary>
     /// <exception cref="OperationCanceledException">The node was stopped.</exception>
     public async Task WaitForNewsAsync(ulong version, TimeSpan waitMax)
     {

@@ -3,13 +3,13 @@ using ShardForge.Metadata.Group;
 
 namespace ShardForge.Metadata;
 
-/// <summary>Log lines of the metadata: one per change of state. Event ids 6000 to 6099.</summary>
+/// <summary>The metadata layer's log messages, with event ids 6000 to 6099.</summary>
 internal static partial class MetadataLog
 {
     [LoggerMessage(6000, LogLevel.Information, "{Node}: formed cluster {Cluster} ({ClusterId}) of {Nodes} nodes with {Shards} shards")]
     public static partial void Formed(ILogger logger, string node, string cluster, Guid clusterId, int nodes, int shards);
 
-    [LoggerMessage(6001, LogLevel.Information, "{Node}: joined cluster {Cluster} ({ClusterId}), as {Peer} knows it")]
+    [LoggerMessage(6001, LogLevel.Information, "{Node}: joined cluster {Cluster} ({ClusterId}) through {Peer}")]
     public static partial void Joined(ILogger logger, string node, string cluster, Guid clusterId, string peer);
 
     [LoggerMessage(6002, LogLevel.Error, "{Node}: cannot become a member: {Reason}")]
@@ -25,26 +25,26 @@ internal static partial class MetadataLog
     public static partial void ImageNotWritten(ILogger logger, string node, long index, Exception error);
 
     [LoggerMessage(6006, LogLevel.Warning,
-        "{Node}: the last known cluster state was not written; the next start finds its peers by an older one")]
+        "{Node}: the cluster state cache could not be written; the next start will use an older one")]
     public static partial void TopologyNotWritten(ILogger logger, string node, Exception error);
 
     [LoggerMessage(6007, LogLevel.Information, "{Node}: serves as the metadata group's leader")]
     public static partial void Serving(ILogger logger, string node);
 
-    [LoggerMessage(6008, LogLevel.Warning, "{Node}: what {Peer} answered is not understood")]
+    [LoggerMessage(6008, LogLevel.Warning, "{Node}: the response from {Peer} could not be parsed")]
     public static partial void AnswerNotUnderstood(ILogger logger, string node, string peer, Exception error);
 
     [LoggerMessage(6009, LogLevel.Warning,
-        "{Node}: the last known cluster state was not read; the peers are looked for where they were when the cluster was formed")]
+        "{Node}: the cluster state cache could not be read; using the peer addresses of the formation record")]
     public static partial void TopologyNotRead(ILogger logger, string node, Exception error);
 
-    [LoggerMessage(6010, LogLevel.Error, "{Node}: a loop of the metadata service ended")]
+    [LoggerMessage(6010, LogLevel.Error, "{Node}: a background task of the metadata service was stopped by an error")]
     public static partial void UpkeepFailed(ILogger logger, string node, Exception error);
 
     [LoggerMessage(6011, LogLevel.Information, "{Node}: placement: {Step} ({Outcome})")]
     public static partial void Placed(ILogger logger, string node, string step, MetadataOutcome outcome);
 
-    [LoggerMessage(6012, LogLevel.Information, "{Node}: leadership of shard {Shard} was handed to its preferred replica {Replica}")]
+    [LoggerMessage(6012, LogLevel.Information, "{Node}: leadership of shard {Shard} was transferred to its preferred replica {Replica}")]
     public static partial void HandedOver(ILogger logger, string node, ShardId shard, ReplicaId replica);
 
     [LoggerMessage(6013, LogLevel.Information,

@@ -1,10 +1,12 @@
 namespace ShardForge.Metadata;
 
-/// <summary>The top of each background loop of the metadata service.</summary>
+/// <summary>Runs the metadata service's background loops, and logs their errors.</summary>
 internal static class MetadataLoop
 {
-    /// <summary>Runs a loop until the node stops. Never fails: an error ends the loop and is logged, and the node goes on with what it
-    /// knows.</summary>
+    /// <summary>
+    /// Runs a loop until the node stops. The task never faults: an error ends the loop and is logged, and the node continues with the state
+    /// that it has.
+    /// </summary>
     public static async Task RunAsync(MetadataOptions options, Func<Task> loop, CancellationToken stop)
     {
         try
@@ -13,7 +15,7 @@ internal static class MetadataLoop
         }
         catch (OperationCanceledException) when (stop.IsCancellationRequested)
         {
-            // Stopped.
+            // The node is stopping.
         }
         catch (Exception error)
         {

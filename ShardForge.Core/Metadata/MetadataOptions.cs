@@ -8,54 +8,58 @@ using ShardForge.Metadata.Messages;
 
 namespace ShardForge.Metadata;
 
-/// <summary>What a <see cref="MetadataService"/> is started with.</summary>
+/// <summary>The options of a <see cref="MetadataService"/>.</summary>
 internal sealed record MetadataOptions
 {
     public required string NodeId { get; init; }
 
     public required string ClusterName { get; init; }
 
-    /// <summary>Random id of the data directory (R38), durable before the service is started.</summary>
+    /// <summary>The random id of the data directory (R38), which must be durable before the service starts.</summary>
     public required Guid InstanceId { get; init; }
 
-    /// <summary>How often the directory was opened, this run included (R38).</summary>
+    /// <summary>How many times the data directory was opened, including this run (R38).</summary>
     public required ulong OpenCounter { get; init; }
 
-    /// <summary>Random id of this run (R38).</summary>
+    /// <summary>The random id of this run (R38).</summary>
     public ulong Run { get; init; }
 
-    /// <summary>How far the node log is durable, counted over the life of the directory (R38); asked at the start, and whenever the log
-    /// tells of a new segment.</summary>
+    /// <summary>
+    /// Returns the durable end of the node log, counted over the life of the directory (R38). It is read at startup and at each segment
+    /// roll.
+    /// </summary>
     public Func<ulong> LogEnd { get; init; } = static () => 0;
 
-    /// <summary>The cluster that the node's identity names; empty: none yet.</summary>
+    /// <summary>The cluster id in the node's identity file, or empty if there is none yet.</summary>
     public Guid KnownClusterId { get; init; }
 
-    /// <summary>Initial members with their addresses, this node included; empty: the node is alone, or joins.</summary>
+    /// <summary>The initial members with their addresses, including this node. This is empty for a single or joining node.</summary>
     public IReadOnlyDictionary<string, EndPoint> Members { get; init; } = new Dictionary<string, EndPoint>(StringComparer.Ordinal);
 
-    /// <summary>Addresses of running members: an empty node joins their cluster; then <see cref="Members"/> is empty.</summary>
+    /// <summary>The addresses of running members, whose cluster an empty node joins. <see cref="Members"/> must then be empty.</summary>
     public IReadOnlyList<EndPoint> Join { get; init; } = [];
 
-    /// <summary>For a node that is a member already: where others may be besides where they were.</summary>
+    /// <summary>Additional addresses at which an existing member looks for peers that have moved.</summary>
     public IReadOnlyList<EndPoint> Seeds { get; init; } = [];
 
-    /// <summary>Where others dial this node, the port resolved. For an initial member <see cref="Members"/> counts.</summary>
+    /// <summary>
+    /// This node's advertised address, with the port resolved. An initial member uses its entry in <see cref="Members"/> instead.
+    /// </summary>
     public OwnEndPoint Own { get; init; } = new(null);
 
-    /// <summary>Initial.</summary>
+    /// <summary>The number of shards, used only when the cluster is formed.</summary>
     public int ShardCount { get; init; } = 8;
 
-    /// <summary>Initial; null: the smaller of 3 and the number of members.</summary>
+    /// <summary>The replication factor at formation. Null means 3, or the number of members if that is less.</summary>
     public int? ReplicationFactor { get; init; }
 
-    /// <summary>Initial.</summary>
+    /// <summary>The partition rule, used only when the cluster is formed.</summary>
     public PartitionRule PartitionRule { get; init; } = PartitionRule.WholeKey;
 
-    /// <summary>Initial.</summary>
+    /// <summary>The history window at formation.</summary>
     public TimeSpan HistoryWindow { get; init; } = TimeSpan.FromMinutes(10);
 
-    /// <summary>Random: the id of the cluster, should this node form it.</summary>
+    /// <summary>The random id that the cluster gets if this node forms it.</summary>
     public required Guid NewClusterId { get; init; }
 
     /// <summary>The node's data directory on <see cref="FileSystem"/>.</summary>
@@ -63,24 +67,26 @@ internal sealed record MetadataOptions
 
     public required IFileSystem FileSystem { get; init; }
 
-    /// <summary>To the other nodes; null: there are none.</summary>
+    /// <summary>The link to the other nodes, or null if there are none.</summary>
     public IMetadataLink? Link { get; init; }
 
-    /// <summary>The oldest snapshot that is open on this node, null: none is (R28). Whoever opens one registers it here first, with the
-    /// last known timestamp, and only then asks the oracle for its own.</summary>
+    /// <summary>
+    /// Returns the oldest snapshot that is open on this node, or null (R28). A new snapshot must be registered with the last known
+    /// timestamp before it asks the oracle for its own.
+    /// </summary>
     public Func<Timestamp?> OldestOpenSnapshot { get; init; } = static () => null;
 
-    /// <summary>The oracle's clock. Pauses between attempts are in real time, so that a frozen test clock stops nothing.</summary>
+    /// <summary>The oracle's clock. Retry delays use real time, so that a frozen test clock blocks nothing.</summary>
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
     public ILogger Logger { get; init; } = NullLogger.Instance;
 
-    /// <summary>Feature level that this build knows; lower in tests of upgrades only.</summary>
+    /// <summary>The feature level that this build supports. Only upgrade tests lower it.</summary>
     public int SupportedFeatureLevel { get; init; } = FeatureLevels.Supported;
 
-    /// <summary>Refuses settings that contradict each other or the node's disk.</summary>
-    /// <param name="record">The formation record on the disk; null: none.</param>
-    /// <exception cref="ConfigurationException">The setting is named.</exception>
+    /// <summary>Throws if the options contradict each other or the node's data directory.</summary>
+    /// <param name="record">The formation record on disk, or null.</param>
+    /// <exception cref="ConfigurationException">An option is invalid. The exception names it.</exception>
     /// <exception cref="CorruptionException">The record is missing, and there is no other member to get it from.</exception>
     public void Check(ClusterState? record)
     {
@@ -88,13 +94,13 @@ internal sealed record MetadataOptions
         {
             if (KnownClusterId != Guid.Empty && KnownClusterId != record.ClusterId)
                 throw new ConfigurationException("DataDirectory",
-                    $"{Directory} is of cluster {KnownClusterId} by its identity and of {record.ClusterId} by its formation record. "
+                    $"{Directory} has cluster {KnownClusterId} in its identity file, but {record.ClusterId} in its formation record. "
                     + "Nothing was changed.");
             if (!string.Equals(record.ClusterName, ClusterName, StringComparison.Ordinal))
                 throw new ConfigurationException("DataDirectory",
-                    $"{Directory} is of cluster '{record.ClusterName}', not of '{ClusterName}'. Nothing was changed.");
+                    $"{Directory} belongs to cluster '{record.ClusterName}', not to '{ClusterName}'. Nothing was changed.");
             if (record.FindNode(NodeId) is null)
-                throw new ConfigurationException("DataDirectory", $"{Directory} is not of node {NodeId}. Nothing was changed.");
+                throw new ConfigurationException("DataDirectory", $"{Directory} does not belong to node {NodeId}. Nothing was changed.");
             return;
         }
 

@@ -15,41 +15,43 @@ using ShardForge.Replication;
 
 namespace ShardForge.Metadata;
 
-/// <summary>A node's part in the metadata of its cluster: it becomes a member, knows the latest state, hosts a replica of the metadata
-/// group where it has one, and gets timestamps.</summary>
+/// <summary>
+/// The entry point of a node's metadata layer. It forms or joins the cluster, tracks the latest cluster state, hosts a metadata replica if
+/// the node has one, and provides timestamps.
+/// </summary>
 /// <remarks>
-/// Each part has its own state; this type wires them, and owns the way into the cluster and the replica's life.
+/// This type wires the components, each of which owns its state, and it manages joining and the replica's lifetime.
 /// <code>
-/// Formation/ClusterFormation, ClusterJoin   a new node forms the cluster with the other initial members, or joins it
-/// MetadataReplica → TimestampOracle         this node's replica of the metadata group ("group 0"), fed by an IRaftGroup
-/// KnownClusterState ← StateFollower         the latest state known here; without a replica, asked of others
-/// MetadataClient ← TimestampClient          the way to the metadata group's leader, for commands and timestamps
-/// MetadataRequestHandler, JoinHandler       what this node answers to others;  ForwardedSnapshots: for whom it asks the leader
-/// OwnMembership                             whether this node may take part (R38)
-/// NodeRegistration, NodeAddresses           what the cluster knows of this node, and where the nodes are
-/// PlacementLoop, GroupStepRunner            plan and carry out moves, splits and hand-overs
-/// ClockOffsetWatch, MetadataFiles           the clock against the cluster's; the two files of the data directory
+/// Formation/ClusterFormation, ClusterJoin   form a cluster with the other initial members, or join one
+/// MetadataReplica → TimestampOracle         this node's replica of the metadata group ("group 0"), driven by an IRaftGroup
+/// KnownClusterState ← StateFollower         the latest known state; a node without a replica polls others for it
+/// MetadataClient ← TimestampClient          route commands and timestamp requests to the metadata group's leader
+/// MetadataRequestHandler, JoinHandler       answer other nodes; ForwardedSnapshots tracks those whose requests are forwarded
+/// OwnMembership                             decides whether this node may take part (R38)
+/// NodeRegistration, NodeAddresses           keep this node's record current, and track the nodes' addresses
+/// PlacementLoop, GroupStepRunner            plan and carry out moves, splits and leadership transfers
+/// ClockOffsetWatch, MetadataFiles           monitor clock skew; store the formation record and the state cache
 /// </code>
-/// How a node is wired:
+/// A node is wired as follows:
 /// <code>
 /// network = PeerNetwork.Open(hello: () =&gt; service?.Hello(log.DurablePosition) ?? ...,
 ///                            policy: new MembershipPolicy(..., () =&gt; service?.Current))
 /// link = new PeerMetadataLink(network)
 /// network.PeerRefused += service.OnPeerRefused; network.PeerStateChanged += service.OnPeerStateChanged
-/// service = await MetadataService.StartAsync(options with link)    // formed when it returns, if it was a member before or is alone
+/// service = await MetadataService.StartAsync(options with link)    // an existing member or a single node is formed on return
 /// link.Serve(service); network.Start()                    // answers others from now on
 /// record = await service.Formed                           // the identity file gets record.ClusterId
 /// foreach (HostedReplica hosted in record.ReplicasOn(node))
-///     if (!log.WasCreated(hosted.Replica))                // the record, never a later state: its members are those of index 0
+///     if (!log.WasCreated(hosted.Replica))                // use the record, never a later state: it has the members at index 0
 ///         await log.CreateReplicaAsync(hosted.Replica, hosted.EncodeDescriptor(), hosted.EncodeConfiguration());
-/// replica = service.OpenReplica(log)                      // of the metadata group, where this node has one: a replica log in the node log
+/// replica = service.OpenReplica(log)                      // the metadata replica, if the node log has one
 /// group = await raftNode.OpenGroupAsync(ShardId.Metadata, its log, replica, ...); service.Attach(group)
 /// ...
-/// await service.StopAsync(); dispose the groups; await service.DisposeAsync()       // a kill leaves StopAsync out
+/// await service.StopAsync(); dispose the groups; await service.DisposeAsync()       // a kill skips StopAsync
 /// </code>
-/// <para>Locks: each part has its own, for memory work only, and takes no other part's under it. So there is no order to keep.</para>
-/// <para>Threads: safe for concurrent use. Events come on whatever thread brought the news, outside of locks; they must be
-/// quick.</para></remarks>
+/// <para>Each component has its own lock, for work in memory only, and never takes another's under it, so there is no lock order.</para>
+/// <para>The class is thread-safe. Events are raised outside locks on whichever thread caused them, and handlers must be quick.</para>
+/// </remarks>
 internal sealed class MetadataService : IAsyncDisposable
 {
     private readonly MetadataOptions _options;
@@ -67,7 +69,7 @@ internal sealed class MetadataService : IAsyncDisposable
     private readonly JoinHandler _joins;
 
     private readonly TaskCompletionSource<ClusterState> _formed = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly ConcurrentDictionary<EndPoint, string> _joinWaits = new();     // why no address let this node in yet
+    private readonly ConcurrentDictionary<EndPoint, string> _joinWaits = new();     // why each address has not admitted this node
     private ClusterFormation _formation;
     private ClusterState? _record;
     private Task _entering = Task.CompletedTask, _upkeep = Task.CompletedTask, _placement = Task.CompletedTask;
@@ -90,7 +92,7 @@ internal sealed class MetadataService : IAsyncDisposable
         _formation = NewFormation(record);
     }
 
-    /// <summary>There is a newer state. May come out of order; the argument's version tells.</summary>
+    /// <summary>Raised for each newer cluster state. Events may arrive out of order, so handlers should compare versions.</summary>
     public event Action<ClusterState>? StateChanged;
 
     /// <inheritdoc cref="OwnMembership.Rejected"/>
@@ -102,8 +104,10 @@ internal sealed class MetadataService : IAsyncDisposable
 
     public string NodeId => _options.NodeId;
 
-    /// <summary>The formation record, or, for a node that joined later, the state with which it did. Fails with
-    /// <see cref="ConfigurationException"/> where the node cannot become a member.</summary>
+    /// <summary>
+    /// Completes with the formation record, or with the state at which this node joined. Fails with <see cref="ConfigurationException"/> if
+    /// the node cannot become a member.
+    /// </summary>
     public Task<ClusterState> Formed => _formed.Task;
 
     /// <inheritdoc cref="KnownClusterState.Current"/>
@@ -112,10 +116,10 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <inheritdoc cref="KnownClusterState.State"/>
     public ClusterState State => _known.State;
 
-    /// <summary>Timestamps for this node.</summary>
+    /// <summary>The source of timestamps for this node.</summary>
     public ITimestampSource Timestamps => _timestamps;
 
-    /// <summary>This node's replica of the metadata group, where it has one.</summary>
+    /// <summary>This node's replica of the metadata group, or null if it has none.</summary>
     public MetadataReplica? Replica => _client.Replica;
 
     /// <inheritdoc cref="OwnMembership.Rejection"/>
@@ -127,8 +131,10 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <inheritdoc cref="NodeRegistration.KnownFeatureLevel"/>
     public int KnownFeatureLevel => _registration.KnownFeatureLevel;
 
-    /// <summary>For which nodes this one waits before it is a member, at which address, and what was last tried, a sentence each; empty for
-    /// a member.</summary>
+    /// <summary>
+    /// One sentence for each node that this node is waiting for to become a member, with its address and the last result. The list is empty
+    /// for a member.
+    /// </summary>
     public IReadOnlyList<string> MembershipWaits
     {
         get
@@ -143,10 +149,10 @@ internal sealed class MetadataService : IAsyncDisposable
     private ClusterState Record =>
         _record ?? throw new InvalidOperationException($"Node {NodeId} has no formation record yet: await Formed first.");
 
-    /// <summary>Reads what the data directory holds and begins to become a member where the node is none.</summary>
-    /// <exception cref="ConfigurationException">A setting cannot be used, or the directory is of another cluster. Nothing was
+    /// <summary>Loads the stored cluster state, and starts forming or joining the cluster if the node is not a member yet.</summary>
+    /// <exception cref="ConfigurationException">A setting is invalid, or the directory belongs to another cluster. Nothing was
     /// changed.</exception>
-    /// <exception cref="CorruptionException">A file is damaged.</exception>
+    /// <exception cref="CorruptionException">A file is corrupt.</exception>
     public static async Task<MetadataService> StartAsync(MetadataOptions options, CancellationToken cancellationToken = default)
     {
         ClusterState? record = MetadataFiles.LoadRecord(options);
@@ -163,14 +169,15 @@ internal sealed class MetadataService : IAsyncDisposable
             service._entering = options.Join.Count > 0 ? service.JoinAsync() : service.FormAsync();
         }
 
-        // Alone there is only a file to write: whoever starts the service finds it formed.
+        // A single node only has to write a file, so return with the cluster formed.
         if (options.Members.Count <= 1 && options.Join.Count == 0)
             await service.Formed.WaitAsync(cancellationToken).ConfigureAwait(false);
         return service;
     }
 
-    /// <summary>Opens this node's replica of the metadata group over its log; null where the node has none. After <see cref="Formed"/>,
-    /// once.</summary>
+    /// <summary>
+    /// Opens this node's metadata replica, or returns null if the node log has none. Call this once, after <see cref="Formed"/>.
+    /// </summary>
     public MetadataReplica? OpenReplica(INodeLog nodeLog)
     {
         ClusterState record = Record;
@@ -183,14 +190,14 @@ internal sealed class MetadataService : IAsyncDisposable
         return null;
     }
 
-    /// <summary>The same, of a replica known by its id.</summary>
+    /// <summary>Opens this node's metadata replica with a known id.</summary>
     public MetadataReplica OpenReplica(ReplicaId replica, long generation, LogIndex compacted) =>
         OpenReplica(Record, replica, generation, compacted);
 
-    /// <summary>Sets the group that feeds the replica of <see cref="OpenReplica(INodeLog)"/>.</summary>
+    /// <summary>Sets the Raft group of the replica that <see cref="OpenReplica(INodeLog)"/> returned.</summary>
     public void Attach(IRaftGroup group) => Replica!.Attach(group);
 
-    /// <summary>This node's replica has left the metadata group. The group that fed it is disposed before.</summary>
+    /// <summary>Closes this node's replica after it has left the metadata group. Dispose its Raft group first.</summary>
     public async ValueTask CloseReplicaAsync()
     {
         if (Replica is not { } replica)
@@ -201,9 +208,9 @@ internal sealed class MetadataService : IAsyncDisposable
         await replica.DisposeAsync().ConfigureAwait(false);
     }
 
-    /// <summary>Begins to plan placement and to carry it out.</summary>
-    /// <param name="findGroup">The open group of a shard on this node.</param>
-    /// <param name="split">Splits a shard that this node leads; true: the split is committed.</param>
+    /// <summary>Starts the loops that plan and carry out placement.</summary>
+    /// <param name="findGroup">Finds a shard's open Raft group on this node.</param>
+    /// <param name="split">Splits a shard that this node leads, and returns true if the split is committed.</param>
     public void StartPlacement(Func<ShardId, IRaftGroup?> findGroup, Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split) =>
         _placement = Task.WhenAll(
             RunAsync(new PlacementLoop(_options, _known, _client, _stop.Token).RunAsync),
@@ -217,8 +224,7 @@ internal sealed class MetadataService : IAsyncDisposable
     public ValueTask<bool> RaiseFeatureLevelAsync(int level, CancellationToken cancellationToken) =>
         _registration.RaiseFeatureLevelAsync(level, cancellationToken);
 
-    /// <summary>Waits until the latest state fulfils a condition. The condition is looked at again when this node is rejected,
-    /// too.</summary>
+    /// <summary>Waits until the latest state satisfies a condition. The condition is also checked when this node is rejected.</summary>
     public ValueTask<ClusterState> WaitForAsync(Func<ClusterState, bool> condition, CancellationToken cancellationToken) =>
         _known.WaitForAsync(condition, cancellationToken);
 
@@ -228,7 +234,9 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <inheritdoc cref="TimestampClient.Learn"/>
     public void Learn(Timestamp timestamp) => _timestamps.Learn(timestamp);
 
-    /// <summary>On the metadata group's leader: as <see cref="TimestampOracle.HistoryNeededFrom"/>; zero on the others (R28).</summary>
+    /// <summary>
+    /// Returns <see cref="TimestampOracle.HistoryNeededFrom"/> on the metadata group's leader, and zero on other nodes (R28).
+    /// </summary>
     public Timestamp HistoryNeededFrom()
     {
         if (Replica is not { } replica)
@@ -238,7 +246,7 @@ internal sealed class MetadataService : IAsyncDisposable
         return replica.Oracle.HistoryNeededFrom(state.Nodes, state.HistoryWindow);
     }
 
-    /// <summary>What this node says of itself in a handshake, once it is started.</summary>
+    /// <summary>Builds this node's handshake message.</summary>
     /// <param name="logEnd">The node log's durable position.</param>
     public HandshakeHello Hello(ulong logEnd) => new()
     {
@@ -254,10 +262,10 @@ internal sealed class MetadataService : IAsyncDisposable
         AdvertisedEndPoint = _addresses.Own,
     };
 
-    /// <summary>A peer refused this node. For <c>IPeerNetwork.PeerRefused</c>.</summary>
+    /// <summary>Handles <c>IPeerNetwork.PeerRefused</c>: a handshake with a peer was refused.</summary>
     public void OnPeerRefused(PeerRefusal refusal) => _membership.OnPeerRefused(refusal);
 
-    /// <summary>A link of this node to a peer was opened or lost. For <c>IPeerNetwork.PeerStateChanged</c>.</summary>
+    /// <summary>Handles <c>IPeerNetwork.PeerStateChanged</c>: a link to a peer was opened or lost.</summary>
     public void OnPeerStateChanged(string peer, bool isConnected)
     {
         if (isConnected)
@@ -279,12 +287,12 @@ internal sealed class MetadataService : IAsyncDisposable
             FormationView question => await Volatile.Read(ref _formation).AnswerAsync(question, cancellationToken).ConfigureAwait(false),
             JoinRequest join =>
                 await _joins.AnswerAsync(join, _formed.Task.IsCompletedSuccessfully, cancellationToken).ConfigureAwait(false),
-            FormationMessage other => throw new InvalidDataException($"{other.GetType().Name} from {from} is no question."),
+            FormationMessage other => throw new InvalidDataException($"{other.GetType().Name} from {from} is not a request."),
         };
         return answer.Encode();
     }
 
-    /// <summary>Ends what runs, and writes the image of this node's replica. The groups are still there; they are disposed next.</summary>
+    /// <summary>Stops the background loops and checkpoints this node's replica. Call this before disposing the Raft groups.</summary>
     public async Task StopAsync()
     {
         await EndLoopsAsync().ConfigureAwait(false);
@@ -308,7 +316,7 @@ internal sealed class MetadataService : IAsyncDisposable
             await replica.DisposeAsync().ConfigureAwait(false);
     }
 
-    // ---- the way into the cluster
+    // ---- forming and joining
 
     private ClusterFormation NewFormation(ClusterState? record) =>
         new(FormationSettings.Of(_options, _addresses.OwnText, hasRecord: record is not null), record, _options.Link,
@@ -337,8 +345,7 @@ internal sealed class MetadataService : IAsyncDisposable
     {
         try
         {
-            // An initial member with an empty directory, which the cluster knows with another one, joins in that one's place. It knows the
-            // others by its settings.
+            // An initial member that lost its data directory rejoins as a replacement, through the other configured members.
             IReadOnlyList<EndPoint> addresses = _options.Join.Count > 0
                 ? _options.Join
                 : [.. _options.Members.Where(member => !string.Equals(member.Key, NodeId, StringComparison.Ordinal))
@@ -385,10 +392,10 @@ internal sealed class MetadataService : IAsyncDisposable
         _formed.TrySetException(error is OperationCanceledException
             ? new ObjectDisposedException(nameof(ShardForge), $"Node {NodeId} was stopped before it was a member.")
             : error);
-        _ = _formed.Task.Exception;         // nobody may be waiting for it
+        _ = _formed.Task.Exception;         // observe it, because nobody may be awaiting the task
     }
 
-    // ---- news
+    // ---- state changes
 
     private MetadataReplica OpenReplica(ClusterState record, ReplicaId replicaId, long generation, LogIndex compacted)
     {
@@ -411,8 +418,10 @@ internal sealed class MetadataService : IAsyncDisposable
         return replica;
     }
 
-    /// <summary>Takes in a state if it is newer than what is known. The links follow first, so that a waiter finds the nodes of the new
-    /// state.</summary>
+    /// <summary>
+    /// Adopts a state if it is newer than the known one. The links are updated before waiters wake, so that they can reach the new state's
+    /// nodes.
+    /// </summary>
     private void Publish(ClusterState state)
     {
         if (_known.TryReplace(state) is not { } waiters)

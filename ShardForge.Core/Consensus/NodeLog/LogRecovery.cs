@@ -175,7 +175,7 @@ internal sealed class LogRecovery : IDisposable
     {
         if (record.Body.Length % 8 != 0)
             throw new CorruptionException(
-                place.Segment.Path, place.Offset, $"the list of removed replica ids has an invalid length of {record.Body.Length:N0} bytes.");
+                place.Segment.Path, place.Offset, $"the list of removed replica ids has an invalid size: {record.Body.Length:N0} bytes.");
         for (int i = 0; i < record.Body.Length / 8; i++)
             RemovedIds[LogBody.ReadRemovedId(record.Body, i)] = place.Segment;
     }

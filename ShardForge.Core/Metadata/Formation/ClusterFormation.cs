@@ -6,12 +6,15 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Formation;
 
-/// <summary>Runs a <see cref="FormationMachine"/>: asks the other initial members, answers them, writes the record.</summary>
+/// <summary>
+/// Bootstraps a cluster by driving a <see cref="FormationMachine"/>: polls the other initial members, answers them, and stores the
+/// formation record.
+/// </summary>
 /// <remarks>
-/// One loop per other member, so that one that is down holds up nobody. Between two questions it waits 10 ms, doubling to 250 ms, or until
-/// the machine wants the member asked at once; real time, so that a frozen test clock does not stop a formation.
-/// <para>Threads: safe for concurrent use. The machine is under the lock; effects are carried out outside of it, the record's by one
-/// task.</para></remarks>
+/// Each other member has its own polling loop, so one that is down delays nobody. A loop backs off from 10 to 250 ms, unless the machine
+/// asks for an immediate poll. The delays use real time, so that a frozen test clock does not stop formation.
+/// <para>The class is thread-safe. The machine runs under the lock, and its effects are carried out outside it.</para>
+/// </remarks>
 internal sealed class ClusterFormation : IAsyncDisposable
 {
     private static readonly TimeSpan s_askTimeout = TimeSpan.FromSeconds(1);
@@ -26,15 +29,15 @@ internal sealed class ClusterFormation : IAsyncDisposable
     private readonly Dictionary<string, SemaphoreSlim> _wanted = new(StringComparer.Ordinal);
     private readonly TaskCompletionSource<ClusterState> _completed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly CancellationTokenSource _stop = new();
-    private readonly Dictionary<string, string?> _lastWords = new(StringComparer.Ordinal);       // under _gate; null: answered as it should
+    private readonly Dictionary<string, string?> _lastWords = new(StringComparer.Ordinal);       // under _gate; null after a normal answer
     private Task _recording = Task.CompletedTask;
     private Task _asking = Task.CompletedTask;
 
-    /// <param name="settings">As the node was configured.</param>
-    /// <param name="record">What its disk holds; null: nothing.</param>
-    /// <param name="link">To the other members; null: there are none.</param>
+    /// <param name="settings">The node's configuration.</param>
+    /// <param name="record">The formation record found on disk, or null.</param>
+    /// <param name="link">The link to the other members, or null if there are none.</param>
     /// <param name="saveRecord">Makes the record durable.</param>
-    /// <param name="logger">For changes of state.</param>
+    /// <param name="logger">Receives the changes of state.</param>
     public ClusterFormation(FormationSettings settings, ClusterState? record, IMetadataLink? link, Func<ClusterState, Task> saveRecord,
         ILogger logger)
     {
@@ -56,11 +59,16 @@ internal sealed class ClusterFormation : IAsyncDisposable
             _completed.SetResult(record);
     }
 
-    /// <summary>The formation record, durable here. Fails with <see cref="ConfigurationException"/> where the node cannot become a
-    /// member.</summary>
+    /// <summary>
+    /// Completes with the formation record once it is durable here. Fails with <see cref="ConfigurationException"/> if the node cannot
+    /// become a member.
+    /// </summary>
     public Task<ClusterState> Completed => _completed.Task;
 
-    /// <summary>The initial members that are missing, at which address, and what was last tried; empty once the record is there.</summary>
+    /// <summary>
+    /// Describes each missing initial member, with its address and the result of the last attempt. The list is empty once there is a
+    /// record.
+    /// </summary>
     public IReadOnlyList<string> Waits
     {
         get
@@ -77,7 +85,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
         }
     }
 
-    /// <summary>Begins to ask. A node that is alone only writes its record.</summary>
+    /// <summary>Starts polling the other members. A single node just writes its record.</summary>
     public void Start()
     {
         Step(static (machine, effects) => machine.Start(effects));
@@ -88,11 +96,11 @@ internal sealed class ClusterFormation : IAsyncDisposable
         }
     }
 
-    /// <summary>Answers a question of another node.</summary>
+    /// <summary>Answers another node's formation request.</summary>
     public async ValueTask<FormationView> AnswerAsync(FormationView question, CancellationToken cancellationToken)
     {
         Step((machine, effects) => machine.OnQuestion(question, effects));
-        // Nothing is said of a record before it is durable.
+        // A record must not be revealed before it is durable.
         Task recording;
         lock (_gate)
             recording = _recording;
@@ -101,7 +109,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
             return _machine.AnswerTo(question);
     }
 
-    /// <summary>Tells what the cluster is like now, for judging who asks.</summary>
+    /// <summary>Supplies the current cluster state, against which requesting nodes are checked.</summary>
     public void SetCurrent(ClusterState state)
     {
         lock (_gate)
@@ -115,7 +123,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
         await _recording.ConfigureAwait(false);
         _completed.TrySetException(
             new ObjectDisposedException(nameof(ShardForge), $"Node {_settings.NodeId} was stopped before its cluster was formed."));
-        // Nobody may have waited for it.
+        // Observe the exception, because nobody may be awaiting the task.
         _ = _completed.Task.Exception;
     }
 
@@ -139,7 +147,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
                     return;
                 if (phase != FormationPhase.Recording)
                     await AskAsync(member, address, question).ConfigureAwait(false);
-                // The founder asks once more when it has formed, so that the others ask it at once; everybody else is done.
+                // The founder polls once more after forming, which prompts the others to fetch the record at once. Other nodes are done.
                 if (phase == FormationPhase.Formed)
                     return;
                 pauses = await wanted.WaitAsync(s_backoff.After(pauses), _stop.Token).ConfigureAwait(false) ? 1 : pauses + 1;
@@ -152,7 +160,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
         }
         catch (OperationCanceledException) when (_stop.IsCancellationRequested)
         {
-            // Stopped.
+            // The node is stopping.
         }
         catch (Exception error)
         {
@@ -172,7 +180,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
             Note(member, view.Standing switch
             {
                 FormationStanding.RecordLost => "it was a member of a cluster, and its formation record is gone.",
-                FormationStanding.Refused => "it was refused itself, and says why.",
+                FormationStanding.Refused => "it was itself refused; see the error on that node.",
                 _ => null,
             });
             Step((machine, effects) => machine.OnAnswer(member, view, effects));
@@ -184,7 +192,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
         }
         catch (ShardForgeException error) when (error is PeerUnavailableException or OverloadedException)
         {
-            // Not there, or not yet: asked again.
+            // The member is not up yet, and is polled again.
             if (!_stop.IsCancellationRequested)
                 Note(member, FormationErrors.WhyNoAnswer(error));
         }
@@ -208,7 +216,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
         lock (_gate)
         {
             input(_machine, effects);
-            // Set before the lock is left: whoever asks from now on is answered after the record is durable.
+            // Set this under the lock, so that every later request is answered only after the record is durable.
             if (effects.Exists(effect => effect is RecordEffect))
             {
                 recorded = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -233,7 +241,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
         }
     }
 
-    /// <summary>Never fails; <see cref="DisposeAsync"/> waits for it by <c>_recording</c>.</summary>
+    /// <summary>Stores the record. The task never faults, and <see cref="DisposeAsync"/> waits for it through <c>_recording</c>.</summary>
     private async Task RecordAsync(ClusterState record, TaskCompletionSource recorded)
     {
         try
@@ -242,7 +250,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
         }
         catch (Exception error)
         {
-            // The node stays as it is for this run, and answers nobody; what is on the disk decides at the next.
+            // The node stays unformed for this run. What is on disk decides at the next start.
             _completed.TrySetException(error);
             recorded.SetResult();
             return;

@@ -7,24 +7,29 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Formation;
 
-/// <summary>Brings an empty node into a formed cluster, as a node without replicas: asks the given addresses in turn until one lets it in.
-/// Placement gives it some later.</summary>
+/// <summary>
+/// Joins an empty node to an existing cluster, by asking the given addresses in turn until one admits it. The node starts without replicas,
+/// and placement assigns some later.
+/// </summary>
 internal static class ClusterJoin
 {
     private static readonly TimeSpan s_askTimeout = TimeSpan.FromSeconds(3);
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(20), TimeSpan.FromMilliseconds(500));
 
-    /// <summary>A node that was just killed may seem connected for a while, so that its replacement is refused at first.</summary>
+    /// <summary>
+    /// How long a refusal for a node id in use is retried. A node that was just killed may still seem connected, which blocks its
+    /// replacement.
+    /// </summary>
     private static readonly TimeSpan s_takenPatience = TimeSpan.FromSeconds(5);
 
-    /// <param name="request">What the node says of itself.</param>
-    /// <param name="addresses">Of members; at least one.</param>
-    /// <param name="link">To them.</param>
-    /// <param name="note">Gets why an address did not let the node in yet.</param>
-    /// <param name="logger">For what is not understood.</param>
+    /// <param name="request">The joining node's identity.</param>
+    /// <param name="addresses">The addresses of one or more members.</param>
+    /// <param name="link">The link to those addresses.</param>
+    /// <param name="note">Receives the reason whenever an address has not admitted the node yet.</param>
+    /// <param name="logger">Receives reports of invalid responses.</param>
     /// <param name="cancellationToken">Ends the attempts.</param>
-    /// <returns>The cluster's state with the node in it.</returns>
-    /// <exception cref="ConfigurationException">Refused: another cluster's name, a node id that is taken, a build that is too
+    /// <returns>A cluster state that includes the node.</returns>
+    /// <exception cref="ConfigurationException">The cluster name differs, the node id is in use, or the node's build is too
     /// old.</exception>
     public static async Task<ClusterState> RunAsync(
         JoinRequest request, IReadOnlyList<EndPoint> addresses, IMetadataLink link, Action<EndPoint, string> note, ILogger logger,
@@ -39,7 +44,7 @@ internal static class ClusterJoin
             if (await AskAsync(request, question, addresses[i], mayBeTaken, link, note, logger,
                     cancellationToken).ConfigureAwait(false) is { } state)
                 return state;
-            // Real time: a frozen test clock must not stop it.
+            // Use real time, so that a frozen test clock does not stop the join.
             if (i == addresses.Count - 1)
                 await s_backoff.WaitAsync(++rounds, TimeProvider.System, cancellationToken).ConfigureAwait(false);
         }
@@ -58,19 +63,19 @@ internal static class ClusterJoin
                 return null;
             if (answer.Refusal == FormationRefusal.OtherInstance && mayBeTaken)
             {
-                note(address, $"a node {nodeId} with another data directory is connected there still.");
+                note(address, $"a node {nodeId} with another data directory is still connected there.");
                 return null;
             }
 
             if (answer.Refusal != FormationRefusal.None)
-                throw FormationErrors.Refused(answer.Refusal, nodeId, $"{address} says so (cluster '{answer.ClusterName}')");
+                throw FormationErrors.Refused(answer.Refusal, nodeId, $"refused by {address} (cluster '{answer.ClusterName}')");
             if (answer.State is { } state)
             {
                 MetadataLog.Joined(logger, nodeId, state.ClusterName, state.ClusterId, address.ToString()!);
                 return state;
             }
 
-            note(address, "a node is there, and is no member itself yet, or its metadata group has no leader.");
+            note(address, "the node there is not a member yet, or its metadata group has no leader.");
         }
         catch (PeerUnavailableException error)
             when (error.InnerException is PeerRefusedException { Code: RefusalCode.WrongCluster } refused)
@@ -79,7 +84,7 @@ internal static class ClusterJoin
         }
         catch (ShardForgeException error) when (error is PeerUnavailableException or OverloadedException)
         {
-            // Not there, or not yet: the next one is asked.
+            // The node is not up, so try the next address.
             note(address, FormationErrors.WhyNoAnswer(error));
         }
         catch (InvalidDataException error)

@@ -2,21 +2,23 @@ using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Metadata.Formation;
 
-/// <summary>Decides how an empty node becomes a member: forms the cluster, or takes the record of one that is formed (R37). No clock, disk,
-/// network or randomness.</summary>
+/// <summary>
+/// The state machine that turns an empty node into a member: it either forms the cluster or adopts the record of a formed one (R37). It has
+/// no clock, disk, network or randomness.
+/// </summary>
 /// <remarks>
-/// <para>Every unformed node asks every other initial member, again and again, and answers their questions. The member with the smallest
-/// id, the <em>founder</em>, makes the record once each of the others has answered "empty" to a question of its present run. The record
-/// lists every member with the instance that answered. It is durable at the founder before anyone is told; whoever takes it from a member
-/// has it durable before it says that it is formed.</para>
-/// <para>Why there are no two clusters. A founder that has made a record has it on its disk, so a second record means that the first
-/// founder's directory is gone. What the first record can have served needs a majority, so another member has it: it took it before the
-/// second founder asked it, and answers "formed", or after it had answered "empty" to the second one. But then the first of those who took
-/// it so late took it from the first founder itself, whose instance it knew to be superseded, and from such a one nothing is taken. If only
-/// the founder had the record, nothing was ever served under it.</para>
-/// <para>A crash before the record is durable leaves an empty node, which starts again; a crash after it leaves a member. There is nothing
-/// between.</para>
-/// <para>Threads: none; the owner's lock.</para></remarks>
+/// <para>Every unformed node repeatedly polls the other initial members, and answers their polls. The member with the smallest id, the
+/// <em>founder</em>, creates the formation record once every other member has answered "empty" to a request of its current run. The record
+/// lists each member with the data directory (instance) that answered. The founder makes the record durable before revealing it, and a node
+/// that adopts it makes it durable before reporting itself as formed.</para>
+/// <para>Two clusters cannot form (no split brain). A founder stores its record, so a second record implies that the first founder's
+/// directory was lost. Serving anything under the first record needs a majority, so another member must have adopted it. If that happened
+/// before the second founder polled that member, it answers "formed", and no second record is created. Otherwise the first such late
+/// adopter got the record from the first founder, whose instance it already knew to be superseded, and a superseded instance is ignored. If
+/// only the first founder had the record, nothing was ever served under it.</para>
+/// <para>A crash before the record is durable leaves an empty node, which starts over. A crash after that leaves a member.</para>
+/// <para>The class is not thread-safe; its owner holds a lock.</para>
+/// </remarks>
 internal sealed class FormationMachine
 {
     private readonly FormationSettings _settings;
@@ -25,8 +27,8 @@ internal sealed class FormationMachine
     private readonly Dictionary<string, Guid> _instances = new(StringComparer.Ordinal);
     private readonly HashSet<Guid> _superseded = [];
 
-    /// <param name="settings">As the node was configured.</param>
-    /// <param name="record">What its disk holds; null: nothing.</param>
+    /// <param name="settings">The node's configuration.</param>
+    /// <param name="record">The formation record found on disk, or null.</param>
     public FormationMachine(FormationSettings settings, ClusterState? record)
     {
         _settings = settings;
@@ -39,17 +41,18 @@ internal sealed class FormationMachine
 
     public FormationPhase Phase { get; private set; }
 
-    /// <summary>The formation record, once it is decided; durable once <see cref="Phase"/> is
-    /// <see cref="FormationPhase.Formed"/>.</summary>
+    /// <summary>
+    /// The formation record, once it is decided. It is durable when <see cref="Phase"/> is <see cref="FormationPhase.Formed"/>.
+    /// </summary>
     public ClusterState? Record { get; private set; }
 
-    /// <summary>The latest state that this node knows, for judging who asks.</summary>
+    /// <summary>The latest known cluster state, against which requesting nodes are checked.</summary>
     public ClusterState? Current { get; set; }
 
-    /// <summary>Whether this node is the one that forms.</summary>
+    /// <summary>Whether this node has the smallest id, and so forms the cluster.</summary>
     private bool IsFounder => string.Equals(_members[0], _settings.NodeId, StringComparison.Ordinal);
 
-    /// <summary>Begins: an unformed node asks everyone; one that is alone forms at once.</summary>
+    /// <summary>Starts formation: an unformed node polls all others, and a single node forms at once.</summary>
     public void Start(List<FormationEffect> effects)
     {
         if (Phase != FormationPhase.Asking)
@@ -58,21 +61,21 @@ internal sealed class FormationMachine
         FormIfComplete(effects);
     }
 
-    /// <summary>A question came in. What is answered is <see cref="AnswerTo"/>, after the effects were carried out.</summary>
+    /// <summary>Handles another node's poll. The owner carries out the effects, and then responds with <see cref="AnswerTo"/>.</summary>
     public void OnQuestion(FormationView view, List<FormationEffect> effects)
     {
         if (Phase != FormationPhase.Asking || !IsOfThisCluster(view) || !IsMember(view.NodeId) || !Observe(view))
             return;
-        // A question proves nothing (it may be old), but it is a reason to ask: a formed member has the record, an empty one may be the
-        // last that is missing.
+        // A poll may be stale and proves nothing, but it is a reason to poll back: a formed member has the record, and an empty one may be
+        // the last one missing.
         if (view.Standing == FormationStanding.Formed || (IsFounder && !_empty.ContainsKey(view.NodeId)))
             effects.Add(new AskEffect(view.NodeId));
     }
 
-    /// <summary>An answer to a question of this run came in.</summary>
-    /// <param name="asked">The member whose address was asked.</param>
-    /// <param name="view">What was answered.</param>
-    /// <param name="effects">Gets what is to be done.</param>
+    /// <summary>Handles the response to a poll of this run.</summary>
+    /// <param name="asked">The member whose address was polled.</param>
+    /// <param name="view">The response.</param>
+    /// <param name="effects">Receives the actions for the owner to carry out.</param>
     public void OnAnswer(string asked, FormationView view, List<FormationEffect> effects)
     {
         if (Phase != FormationPhase.Asking)
@@ -80,14 +83,14 @@ internal sealed class FormationMachine
         if (!IsOfThisCluster(view))
         {
             Refuse(FormationRefusal.OtherCluster,
-                $"the node at the address of {asked} ({_settings.Members[asked]}) is of cluster '{view.ClusterName}', this one of "
+                $"the node at the address of {asked} ({_settings.Members[asked]}) is in cluster '{view.ClusterName}', not in "
                 + $"'{_settings.ClusterName}'", effects);
             return;
         }
 
         if (!string.Equals(asked, view.NodeId, StringComparison.Ordinal))
         {
-            Refuse(FormationRefusal.WrongNode, $"at the address of {asked} ({_settings.Members[asked]}) answers node {view.NodeId}",
+            Refuse(FormationRefusal.WrongNode, $"the node at the address of {asked} ({_settings.Members[asked]}) is {view.NodeId}",
                 effects);
             return;
         }
@@ -96,11 +99,11 @@ internal sealed class FormationMachine
             return;
         if (view.Refusal != FormationRefusal.None)
         {
-            Refuse(view.Refusal, $"{view.NodeId} says so of {_settings.NodeId} with the data directory {_settings.InstanceId}", effects);
+            Refuse(view.Refusal, $"{view.NodeId} refused {_settings.NodeId} with the data directory {_settings.InstanceId}", effects);
             return;
         }
 
-        // It said empty once, perhaps; what counts is what it says now.
+        // Forget any earlier "empty" response, because only the latest one counts.
         _empty.Remove(view.NodeId);
         switch (view.Standing)
         {
@@ -120,25 +123,25 @@ internal sealed class FormationMachine
         }
     }
 
-    /// <summary>The handshake with a member's address failed: another cluster is there.</summary>
+    /// <summary>Handles a handshake that failed because the member's address belongs to another cluster.</summary>
     public void OnWrongCluster(string asked, string reason, List<FormationEffect> effects)
     {
         if (Phase == FormationPhase.Asking)
             Refuse(FormationRefusal.OtherCluster, $"at the address of {asked} ({_settings.Members[asked]}): {reason}", effects);
     }
 
-    /// <summary>The record of <see cref="RecordEffect"/> is durable.</summary>
+    /// <summary>Called when the record of a <see cref="RecordEffect"/> is durable.</summary>
     public void OnRecorded(List<FormationEffect> effects)
     {
         Invariant.Require(Phase == FormationPhase.Recording);
         Phase = FormationPhase.Formed;
         Current ??= Record;
-        // The others ask on their own; being asked by a member they do it at once.
+        // The others poll anyway, but a poll from a formed member makes them do so at once.
         if (IsFounder)
             AskOthers(effects);
     }
 
-    /// <summary>What this node asks with.</summary>
+    /// <summary>Builds this node's poll.</summary>
     public FormationView Question() => new()
     {
         ClusterName = _settings.ClusterName,
@@ -156,7 +159,7 @@ internal sealed class FormationMachine
         },
     };
 
-    /// <summary>What this node answers to a question.</summary>
+    /// <summary>Builds this node's response to a poll.</summary>
     public FormationView AnswerTo(FormationView asker)
     {
         FormationView answer = Question();
@@ -178,8 +181,10 @@ internal sealed class FormationMachine
         _ => FormationRefusal.None,
     };
 
-    /// <summary>The record for a member that it lists. One that joined later has a later state instead, which nobody can start
-    /// with.</summary>
+    /// <summary>
+    /// Returns the formation record if it lists the requester. A node that joined later holds only a later state, from which nobody can
+    /// start.
+    /// </summary>
     private ClusterState? RecordFor(FormationView asker) =>
         Judge(asker) == FormationRefusal.None && Record!.Version == ClusterState.FormationVersion
             && Record.FindNode(asker.NodeId) is not null ? Record : null;
@@ -224,7 +229,7 @@ internal sealed class FormationMachine
                 ClusterId = _settings.NewClusterId,
                 ClusterName = _settings.ClusterName,
                 Version = ClusterState.FormationVersion,
-                FeatureLevel = FeatureLevels.First,      // what is newer is switched on by its first use
+                FeatureLevel = FeatureLevels.First,      // newer levels are enabled on first use
                 Settings = _settings.Cluster,
                 Nodes = nodes,
                 MetadataGroup = plan.MetadataGroup,
@@ -256,7 +261,9 @@ internal sealed class FormationMachine
         }
     }
 
-    /// <summary>Takes down which directory a node runs on. False: one that another has replaced meanwhile; what it says is old.</summary>
+    /// <summary>
+    /// Records which data directory a node runs on. Returns false if that directory was replaced since, so that the message is stale.
+    /// </summary>
     private bool Observe(FormationView view)
     {
         if (_superseded.Contains(view.InstanceId))
@@ -276,29 +283,29 @@ internal sealed class FormationMachine
     private bool IsMember(string nodeId) => _settings.Members.ContainsKey(nodeId);
 }
 
-/// <summary>How far a node is.</summary>
+/// <summary>The progress of a node through formation.</summary>
 internal enum FormationPhase
 {
-    /// <summary>Unformed: asks, and answers.</summary>
+    /// <summary>The node is unformed, and polls and answers the others.</summary>
     Asking,
 
-    /// <summary>The record is decided and on its way to the disk.</summary>
+    /// <summary>The record is decided and is being written to disk.</summary>
     Recording,
 
-    /// <summary>A member: the record is on the disk.</summary>
+    /// <summary>The record is durable, and the node is a member.</summary>
     Formed,
 
-    /// <summary>It cannot become a member as it is configured.</summary>
+    /// <summary>The node cannot become a member with its configuration.</summary>
     Refused,
 }
 
-/// <summary>Something that the machine's owner is to do.</summary>
+/// <summary>An action that the state machine asks its owner to carry out.</summary>
 internal abstract record FormationEffect;
 
-/// <summary>Ask that member now.</summary>
+/// <summary>Poll this member now.</summary>
 internal sealed record AskEffect(string NodeId) : FormationEffect;
 
-/// <summary>Make the record durable, then call <see cref="FormationMachine.OnRecorded"/>; answer nobody before that.</summary>
+/// <summary>Make the record durable, then call <see cref="FormationMachine.OnRecorded"/>. Answer no poll until then.</summary>
 internal sealed record RecordEffect(ClusterState Record) : FormationEffect;
 
 /// <summary>The node cannot become a member.</summary>

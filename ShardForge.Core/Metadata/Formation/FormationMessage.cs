@@ -3,7 +3,9 @@ using ShardForge.Metadata.Group;
 
 namespace ShardForge.Metadata.Formation;
 
-/// <summary>What nodes say to each other before they are members (service <see cref="Network.PeerService.Formation"/>).</summary>
+/// <summary>
+/// The wire format of the messages that nodes exchange before they are members (service <see cref="Network.PeerService.Formation"/>).
+/// </summary>
 /// <remarks><code>
 /// message       | kind 1 | version 1 | fields |
 ///   1 view         | cluster name | node id | instance guid | open counter | feature level | member count | member ids |
@@ -11,9 +13,10 @@ namespace ShardForge.Metadata.Formation;
 ///   2 join         | cluster name | node id | address | instance guid | open counter | feature level |
 ///   3 join answer  | cluster name | refusal 1 | flag | state if flag |
 /// </code>
-/// Names, ids and addresses are strings; what has no size is a varint; pieces as in <see cref="MetadataWriter"/>, states as in
-/// <see cref="ClusterStateCodec"/>; the frame carries the checksum. Versions: 1 of each (this one). An unknown kind or version is an
-/// <see cref="InvalidDataException"/> (R42).</remarks>
+/// Names, ids and addresses are strings, and other fields without a size are varints. <see cref="MetadataWriter"/> defines the field types,
+/// and <see cref="ClusterStateCodec"/> the state. The frame carries the checksum. Every kind has only version 1. An unknown kind or version
+/// throws <see cref="InvalidDataException"/> (R42).
+/// </remarks>
 internal abstract record FormationMessage
 {
     private const byte MessageVersion = 1;
@@ -67,7 +70,7 @@ internal abstract record FormationMessage
                 Node = new RegisterNodeCommand(reader.Text(), reader.Text(), reader.Guid(), reader.Number(), reader.Int32()),
             },
             JoinAnswerKind => ReadJoinAnswer(ref reader),
-            _ => throw new InvalidDataException($"A formation message of kind {kind}."),
+            _ => throw new InvalidDataException($"Unknown formation message kind {kind}."),
         };
         reader.ExpectEnd();
         return message;

@@ -4,7 +4,7 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Formation;
 
-/// <summary>What a node was configured with. Immutable.</summary>
+/// <summary>The parts of a node's configuration that cluster formation needs.</summary>
 internal sealed record FormationSettings
 {
     public required string ClusterName { get; init; }
@@ -17,20 +17,20 @@ internal sealed record FormationSettings
 
     public int SupportedFeatureLevel { get; init; } = FeatureLevels.Supported;
 
-    /// <summary>Initial members and their addresses (text), this node included.</summary>
+    /// <summary>The initial members, including this node, with their addresses as text.</summary>
     public required IReadOnlyDictionary<string, string> Members { get; init; }
 
     public required ClusterSettings Cluster { get; init; }
 
-    /// <summary>The id of the cluster, should this node form it: random.</summary>
+    /// <summary>The random id that the cluster gets if this node forms it.</summary>
     public required Guid NewClusterId { get; init; }
 
-    /// <summary>The cluster that the node was a member of, if its record is gone; empty: none.</summary>
+    /// <summary>The id of the cluster to which the node belonged if its formation record is missing, or empty otherwise.</summary>
     public Guid LostCluster { get; init; }
 
-    /// <param name="options">How the node is started.</param>
-    /// <param name="ownAddress">Where others dial it.</param>
-    /// <param name="hasRecord">Whether its disk holds a formation record.</param>
+    /// <param name="options">The node's options.</param>
+    /// <param name="ownAddress">The node's advertised address.</param>
+    /// <param name="hasRecord">Whether the node's disk holds a formation record.</param>
     public static FormationSettings Of(MetadataOptions options, string ownAddress, bool hasRecord)
     {
         Dictionary<string, string> members = new(StringComparer.Ordinal);

@@ -3,17 +3,18 @@ using ShardForge.Metadata.Messages;
 
 namespace ShardForge.Metadata.Formation;
 
-/// <summary>Lets other nodes into the cluster: has the metadata group register a node that asks to join, or replace the empty data
-/// directory's predecessor (R38).</summary>
-/// <remarks>Threads: safe for concurrent use.</remarks>
+/// <summary>
+/// Handles join requests: has the metadata group register the new node, or replace the node's earlier data directory (R38).
+/// </summary>
+/// <remarks>The class is thread-safe.</remarks>
 internal sealed class JoinHandler(MetadataOptions options, KnownClusterState known, MetadataClient client, CancellationToken stop)
 {
     private static readonly TimeSpan s_timeout = TimeSpan.FromSeconds(2);
 
-    /// <param name="request">What the node says of itself.</param>
+    /// <param name="request">The joining node's identity.</param>
     /// <param name="isMember">Whether this node is a member itself.</param>
     /// <param name="cancellationToken">Ends the wait.</param>
-    /// <returns>The cluster's state with the node in it; or a refusal; or neither: the node is to ask again.</returns>
+    /// <returns>A state that includes the node, a refusal, or neither if the node should retry.</returns>
     public async ValueTask<JoinAnswer> AnswerAsync(JoinRequest request, bool isMember, CancellationToken cancellationToken)
     {
         JoinAnswer notYet = new(null, FormationRefusal.None, options.ClusterName);

@@ -1,5 +1,7 @@
 namespace ShardForge.Metadata.Formation;
 
-/// <summary>An empty node was told that the cluster is formed and knows it with another data directory: it can only come in that one's
-/// place (R38). Never leaves the metadata.</summary>
+/// <summary>
+/// Signals that the cluster knows an empty node's id with another data directory, so that the node can only join as a replacement (R38).
+/// The exception is handled inside the metadata layer.
+/// </summary>
 internal sealed class ReplacementException(string message) : Exception(message);

@@ -5,7 +5,7 @@ using ShardForge.Metadata.Settings;
 
 namespace ShardForge.Metadata.Formats;
 
-/// <summary>The bytes of a <see cref="ClusterState"/>, as entries, frames, snapshots and files carry it. The checksum is theirs.</summary>
+/// <summary>Encodes a <see cref="ClusterState"/> for log entries, messages, snapshots and files, which add their own checksums.</summary>
 /// <remarks><code>
 /// state    | format 1 | cluster id guid | name string | version | feature level | settings | next replica id | nodes | group | shards |
 /// settings | shard count | replication factor | flag: it grows | rule kind 1 | rule argument | history window, ms |
@@ -19,11 +19,12 @@ namespace ShardForge.Metadata.Formats;
 /// replica  | replica id | position of its node in nodes |
 /// holds    | number of the list | count | hold | hold | ...            at the end, in format 4
 /// hold     | name string | kind 1 | at timestamp | owner string | reason string | created timestamp | expires timestamp |
-/// changed  | table of settings | labels string of each node |          behind the holds, in format 5; SettingTable, NodeLabels
+/// changed  | table of settings | labels string of each node |          after the holds, in format 5; SettingTable, NodeLabels
 /// </code>
-/// What has no size is a varint; pieces as in <see cref="MetadataWriter"/>. Format versions: 1 (without changes of members and splits), 2
-/// (without ends of logs), 3 (without holds on history: written as long as there never was one), 4 (without changed
-/// settings and labels: written as long as there is none), 5.</remarks>
+/// A field without a size is a varint, and <see cref="MetadataWriter"/> defines the field types. Format 2 added membership changes and
+/// splits, 3 added log ends, 4 added holds, and 5 added changed settings and labels. The writer uses the lowest format from 3 on that can
+/// represent the state, so that older nodes can read it.
+/// </remarks>
 internal static class ClusterStateCodec
 {
     private const byte FormatVersion = 5, WithoutSettings = 4, WithoutHolds = 3;
@@ -95,7 +96,7 @@ internal static class ClusterStateCodec
             new(reader.Number()));
         return hold.Kind is HoldKind.History or HoldKind.Deletes or HoldKind.Notice
             ? hold
-            : throw new InvalidDataException($"A hold of kind {(byte)hold.Kind}.");
+            : throw new InvalidDataException($"Unknown hold kind {(byte)hold.Kind}.");
     }
 
     private static ClusterState ReadHolds(ref MetadataReader reader, ClusterState state)
@@ -116,11 +117,13 @@ internal static class ClusterStateCodec
         return state with { ChangedSettings = settings, Nodes = nodes };
     }
 
-    /// <summary>Whether a newer build wrote it.</summary>
+    /// <summary>Whether the bytes have a newer format than this build reads.</summary>
     public static bool IsNewer(ReadOnlySpan<byte> bytes) => !bytes.IsEmpty && bytes[0] > FormatVersion;
 
-    /// <summary>Reads what <see cref="Encode"/> wrote; <see cref="InvalidDataException"/> for anything else, also for a state that breaks
-    /// its own invariants.</summary>
+    /// <summary>
+    /// Decodes the output of <see cref="Encode"/>. Throws <see cref="InvalidDataException"/> for anything else, including a state that
+    /// violates its invariants.
+    /// </summary>
     public static ClusterState Decode(ReadOnlySpan<byte> bytes)
     {
         MetadataReader reader = new(bytes);
@@ -224,7 +227,7 @@ internal static class ClusterStateCodec
             NoChange => null,
             AddChange => new(MemberChange.Add, ReadReplica(ref reader, nodes)),
             RemoveChange => new(MemberChange.Remove, ReadReplica(ref reader, nodes)),
-            byte other => throw new InvalidDataException($"A change of members of kind {other}."),
+            byte other => throw new InvalidDataException($"Unknown membership change kind {other}."),
         };
         return new() { Epoch = epoch, PlacementEpoch = placementEpoch, Replicas = replicas, Change = change };
     }
@@ -264,15 +267,15 @@ internal static class ClusterStateCodec
                 PartitionRuleKind.FixedLength when argument >= 1 && argument <= Limits.Default.KeyBytesMax =>
                     PartitionRule.FixedLength(argument),
                 PartitionRuleKind.UpTo when argument <= byte.MaxValue => PartitionRule.UpTo((byte)argument),
-                _ => throw new InvalidDataException($"A partition rule of kind {(byte)kind} with {argument}."),
+                _ => throw new InvalidDataException($"Invalid partition rule: kind {(byte)kind}, argument {argument}."),
             },
             HistoryWindow = historyMilliseconds <= int.MaxValue * 1000L
                 ? TimeSpan.FromMilliseconds(historyMilliseconds)
-                : throw new InvalidDataException($"A history window of {historyMilliseconds:N0} ms."),
+                : throw new InvalidDataException($"Invalid history window: {historyMilliseconds:N0} ms."),
         };
     }
 
-    /// <summary>What breaks the state's invariants; null: nothing.</summary>
+    /// <summary>Describes the first violated invariant of the state, or returns null if it is valid.</summary>
     private static string? Problem(ClusterState state)
     {
         for (int i = 1; i < state.Nodes.Count; i++)
@@ -298,7 +301,7 @@ internal static class ClusterStateCodec
                 continue;
             if (!shard.Slots.Contains(split.At) || split.At.Value == shard.Slots.First || state.FindShard(split.Child) is not null
                     || split.Replicas.Count == 0)
-                return $"shard {shard.Shard} is split at {split.At} into {split.Child}, which cannot be";
+                return $"shard {shard.Shard} is split at {split.At} into {split.Child}, which is invalid";
             foreach (RaftMember replica in split.Replicas)
             {
                 if (ReplicaProblem(state, replica, used) is { } splitProblem)
@@ -326,7 +329,7 @@ internal static class ClusterStateCodec
     private static string? ReplicaProblem(ClusterState state, RaftMember replica, HashSet<ulong> used)
     {
         if (replica.Replica.IsNone || replica.Replica.Value >= state.NextReplicaId || !used.Add(replica.Replica.Value))
-            return $"replica {replica.Replica} is none, not given out yet, or there twice";
-        return state.FindNode(replica.NodeId) is null ? $"replica {replica.Replica} is on {replica.NodeId}, which is no node" : null;
+            return $"replica {replica.Replica} is zero, not assigned yet, or listed twice";
+        return state.FindNode(replica.NodeId) is null ? $"replica {replica.Replica} is on {replica.NodeId}, an unknown node" : null;
     }
 }

@@ -4,27 +4,30 @@ using ShardForge.Metadata.Group;
 
 namespace ShardForge.Metadata.Formats;
 
-/// <summary>A small file that is replaced as a whole: written beside, flushed, renamed, the directory flushed. Before and after any crash
-/// one whole content is there.</summary>
+/// <summary>
+/// A small, checksummed file that is replaced atomically: write a temporary file, fsync, rename, and fsync the directory. A crash leaves
+/// the old or the new content.
+/// </summary>
 /// <remarks><code>
 /// file | magic 8 | format version 4 | content bytes 4 | crc 4 | content |        little-endian
-///   crc   CRC-32C of all before it and of the content
+///   crc   CRC-32C of the preceding fields and the content
 /// </code>
-/// The magic tells the kinds apart: <see cref="FormationMagic"/>, <see cref="TopologyMagic"/> (content of both:
-/// <see cref="ClusterStateCodec"/>) and <see cref="ImageMagic"/> (content: <see cref="MetadataImage"/>).
-/// <para>Threads: a save runs on a thread of its own, since it waits for the disk. One save of a path at a time. Format versions: 1 (this
-/// one).</para></remarks>
+/// The magic number identifies the content: <see cref="FormationMagic"/> and <see cref="TopologyMagic"/> files use
+/// <see cref="ClusterStateCodec"/>, and an <see cref="ImageMagic"/> file holds a <see cref="MetadataImage"/>.
+/// <para>An asynchronous save runs on its own thread, because it blocks on the disk. Saves of one path must not overlap. The only format
+/// version is 1.</para>
+/// </remarks>
 internal static class MetadataFile
 {
-    /// <summary>"SFFORMED": the formation record (R37). That it is there is what makes a node a member; it is never written
-    /// again.</summary>
+    /// <summary>"SFFORMED": the formation record (R37). Its presence makes a node a member, and it is never rewritten.</summary>
     public const ulong FormationMagic = 0x44454D524F464653;
 
-    /// <summary>"SFTOPOLO": the last known cluster state, so that a restarted node finds its peers. A cache: losing it loses
-    /// nothing.</summary>
+    /// <summary>
+    /// "SFTOPOLO": a cache of the last known cluster state, from which a restarted node finds its peers. Losing it is harmless.
+    /// </summary>
     public const ulong TopologyMagic = 0x4F4C4F504F544653;
 
-    /// <summary>"SFMETAIM": the applied state of a replica of group 0.</summary>
+    /// <summary>"SFMETAIM": the applied state of a metadata group replica.</summary>
     public const ulong ImageMagic = 0x4D494154454D4653;
 
     public const string FormationName = "formation", TopologyName = "topology", ImageName = "meta";
@@ -32,8 +35,8 @@ internal static class MetadataFile
     private const uint FormatVersion = 1;
     private const int VersionAt = 8, LengthAt = 12, CrcAt = 16, HeaderBytes = 20;
 
-    /// <summary>The content; null where the file is missing.</summary>
-    /// <exception cref="CorruptionException">The file is not what was written.</exception>
+    /// <summary>Returns the file's content, or null if the file does not exist.</summary>
+    /// <exception cref="CorruptionException">The file is corrupt.</exception>
     /// <exception cref="ConfigurationException">The file has a newer format.</exception>
     public static byte[]? TryLoad(IFileSystem fileSystem, string path, ulong magic)
     {
@@ -42,14 +45,14 @@ internal static class MetadataFile
         using IFile file = fileSystem.Open(path, FileOpenMode.Read);
         long length = file.Length;
         if (length is < HeaderBytes or > int.MaxValue)
-            throw new CorruptionException(path, 0, $"{length:N0} bytes are no file of the metadata.");
+            throw new CorruptionException(path, 0, $"{length:N0} bytes is not a valid size for a metadata file.");
         byte[] bytes = new byte[length];
         if (file.Read(bytes, 0) != bytes.Length)
             throw new CorruptionException(path, 0, $"fewer than its {length:N0} bytes could be read.");
         return Check(path, magic, bytes);
     }
 
-    /// <summary>The content of a whole file, if the file is what was written.</summary>
+    /// <summary>Verifies a file's header and checksum, and returns its content.</summary>
     private static byte[] Check(string path, ulong magic, byte[] bytes)
     {
         ulong storedMagic = BinaryPrimitives.ReadUInt64LittleEndian(bytes);
@@ -66,10 +69,10 @@ internal static class MetadataFile
         return BinaryPrimitives.ReadUInt32LittleEndian(bytes.AsSpan(LengthAt)) == bytes.Length - HeaderBytes
             ? bytes[HeaderBytes..]
             : throw new CorruptionException(path, LengthAt,
-                $"the content has {bytes.Length - HeaderBytes:N0} bytes, not those that the header names.");
+                $"the content has {bytes.Length - HeaderBytes:N0} bytes, but the header says otherwise.");
     }
 
-    /// <summary>Replaces the file by one with this content; durable when the call returns. Blocks.</summary>
+    /// <summary>Replaces the file's content, and blocks until that is durable.</summary>
     public static void Save(IFileSystem fileSystem, string path, ulong magic, ReadOnlySpan<byte> content)
     {
         byte[] bytes = new byte[HeaderBytes + content.Length];
@@ -88,12 +91,13 @@ internal static class MetadataFile
             file.Flush();
         }
 
-        // A crash before the rename leaves the old content and a file that the next save overwrites; after it, one of the two.
+        // A crash before the rename leaves the old content and a temporary file that the next save overwrites. A crash after it leaves
+        // either content.
         fileSystem.Rename(beside, path);
         fileSystem.FlushDirectory(directory);
     }
 
-    /// <summary><see cref="Save"/> on a thread of its own.</summary>
+    /// <summary>Runs <see cref="Save"/> on a new thread.</summary>
     public static Task SaveAsync(IFileSystem fileSystem, string path, ulong magic, byte[] content, string threadName)
     {
         TaskCompletionSource saved = new(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -2,25 +2,28 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge.Metadata.Formats;
 
-/// <summary>The two files of a node's data directory that hold a state of the cluster.</summary>
+/// <summary>Loads and saves the two files in a node's data directory that hold a cluster state.</summary>
 /// <remarks>
 /// <code>
-/// formation   the formation record, or the state with which the node joined; written once: with it the node is a member (R37)
-/// topology    the last known state; a cache, to find the peers after a start
+/// formation   the formation record, or the state with which the node joined; written once, it makes the node a member (R37)
+/// topology    a cache of the last known state, used to find the peers after a restart
 /// </code>
-/// Threads: one loop writes the cache.</remarks>
+/// A single background loop writes the cache.
+/// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
 internal sealed class MetadataFiles(MetadataOptions options, KnownClusterState known, CancellationToken stop)
 {
     private readonly SemaphoreSlim _wake = new(0);
     private ulong _savedVersion;
 
-    /// <summary>Reads the formation record; null: the node is not a member yet.</summary>
-    /// <exception cref="CorruptionException">The file is damaged.</exception>
+    /// <summary>Reads the formation record, or returns null if the node is not a member yet.</summary>
+    /// <exception cref="CorruptionException">The file is corrupt.</exception>
     public static ClusterState? LoadRecord(MetadataOptions options) =>
         Load(options, MetadataFile.FormationName, MetadataFile.FormationMagic);
 
-    /// <summary>Reads the last known state. It counts only if it is whole, of this cluster, and newer than the record.</summary>
+    /// <summary>
+    /// Reads the cached state. Returns null unless it is intact, belongs to this cluster, and is newer than the formation record.
+    /// </summary>
     public ClusterState? LoadTopology(ClusterState record)
     {
         try
@@ -30,7 +33,7 @@ internal sealed class MetadataFiles(MetadataOptions options, KnownClusterState k
         }
         catch (CorruptionException error)
         {
-            // Only a hint where the peers are: the record names most of them, and the metadata group all.
+            // The cache is only a hint: the formation record names most peers, and the metadata group knows all of them.
             MetadataLog.TopologyNotRead(options.Logger, options.NodeId, error);
             return null;
         }
@@ -39,13 +42,13 @@ internal sealed class MetadataFiles(MetadataOptions options, KnownClusterState k
     /// <summary>Makes the formation record durable.</summary>
     public Task SaveRecordAsync(ClusterState record) => SaveAsync(record, MetadataFile.FormationName, MetadataFile.FormationMagic);
 
-    /// <summary>Sets which version the files hold already.</summary>
+    /// <summary>Sets the state version that is already on disk.</summary>
     public void BeginAt(ulong savedVersion) => _savedVersion = savedVersion;
 
-    /// <summary>There may be a newer state to save. Returns at once.</summary>
+    /// <summary>Signals that there may be a newer state to save. Does not block.</summary>
     public void Wake() => _wake.Release();
 
-    /// <summary>A loop: saves each newer state.</summary>
+    /// <summary>The background loop, which saves each newer state.</summary>
     public async Task RunAsync()
     {
         while (true)
@@ -61,7 +64,7 @@ internal sealed class MetadataFiles(MetadataOptions options, KnownClusterState k
             }
             catch (IOException error)
             {
-                // Only a cache; the next change tries again.
+                // The file is only a cache, and the next change retries.
                 MetadataLog.TopologyNotWritten(options.Logger, options.NodeId, error);
             }
         }

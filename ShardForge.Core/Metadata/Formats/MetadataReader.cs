@@ -4,11 +4,13 @@ using ShardForge.Common;
 
 namespace ShardForge.Metadata.Formats;
 
-/// <summary>Reads what <see cref="MetadataWriter"/> wrote. Every length and number is checked before it is believed: what does not fit is
-/// an <see cref="InvalidDataException"/>.</summary>
+/// <summary>
+/// Reads what <see cref="MetadataWriter"/> wrote. Every length and number is validated, and malformed input throws
+/// <see cref="InvalidDataException"/>.
+/// </summary>
 internal ref struct MetadataReader(ReadOnlySpan<byte> bytes)
 {
-    /// <summary>Longest text, in bytes: node ids and addresses are far shorter.</summary>
+    /// <summary>The longest string, in bytes. Node ids and addresses are far shorter.</summary>
     private const int TextBytesMax = 4 * 1024;
 
     private ReadOnlySpan<byte> _rest = bytes;
@@ -19,7 +21,7 @@ internal ref struct MetadataReader(ReadOnlySpan<byte> bytes)
     {
         0 => false,
         1 => true,
-        byte other => throw new InvalidDataException($"A flag of value {other}."),
+        byte other => throw new InvalidDataException($"Invalid flag value {other}."),
     };
 
     public ushort UInt16() => BinaryPrimitives.ReadUInt16LittleEndian(Take(sizeof(ushort)));
@@ -44,12 +46,12 @@ internal ref struct MetadataReader(ReadOnlySpan<byte> bytes)
         return number <= int.MaxValue ? (int)number : throw new InvalidDataException($"The number {number} is too large.");
     }
 
-    /// <summary>A number of things that follow, each of at least a byte.</summary>
+    /// <summary>Reads the length of a list whose items take at least one byte each.</summary>
     public int Count()
     {
         int count = Int32();
         return count <= _rest.Length ? count
-            : throw new InvalidDataException($"{count:N0} things are announced in {_rest.Length:N0} bytes.");
+            : throw new InvalidDataException($"A list of {count:N0} items cannot fit in {_rest.Length:N0} bytes.");
     }
 
     public Guid Guid() => new(Take(16), bigEndian: true);
@@ -75,7 +77,7 @@ internal ref struct MetadataReader(ReadOnlySpan<byte> bytes)
     private ReadOnlySpan<byte> Take(int length)
     {
         if (length > _rest.Length)
-            throw new InvalidDataException($"{length:N0} bytes are wanted, {_rest.Length:N0} are left.");
+            throw new InvalidDataException($"Expected {length:N0} more bytes, but only {_rest.Length:N0} are left.");
         ReadOnlySpan<byte> taken = _rest[..length];
         _rest = _rest[length..];
         return taken;

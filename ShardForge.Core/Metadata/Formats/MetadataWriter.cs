@@ -5,10 +5,10 @@ using ShardForge.Common;
 
 namespace ShardForge.Metadata.Formats;
 
-/// <summary>Writes the pieces that the formats of the metadata are made of.</summary>
+/// <summary>Writes the field types from which all metadata formats are built.</summary>
 /// <remarks><code>
 /// number | varint                                    string | length varint | UTF-8 |
-/// guid   | 16, as RFC 4122 orders it                 bytes  | length varint | bytes |
+/// guid   | 16, in RFC 4122 order                     bytes  | length varint | bytes |
 /// flag   | 1: 0 or 1
 /// </code></remarks>
 internal sealed class MetadataWriter
@@ -41,7 +41,7 @@ internal sealed class MetadataWriter
         return this;
     }
 
-    /// <summary>A number that is never negative.</summary>
+    /// <summary>Writes a varint, which must not be negative.</summary>
     public MetadataWriter Number(long value) => Number(checked((ulong)value));
 
     public MetadataWriter Guid(Guid value)
@@ -59,7 +59,7 @@ internal sealed class MetadataWriter
         return this;
     }
 
-    /// <summary>A flag, and the text where there is one.</summary>
+    /// <summary>Writes a flag, followed by the string unless it is null.</summary>
     public MetadataWriter OptionalText(string? value) => value is null ? Flag(false) : Flag(true).Text(value);
 
     public MetadataWriter Bytes(ReadOnlySpan<byte> value)

@@ -1,12 +1,15 @@
 namespace ShardForge.Metadata.Formats;
 
-/// <summary>The head of a replica's log, which names its shard: enough to open the replica before the metadata group is
-/// reachable.</summary>
+/// <summary>
+/// The descriptor stored with a replica's log. It names the shard, so that the replica can be opened before the metadata group is
+/// reachable.
+/// </summary>
 /// <remarks><code>
 /// descriptor | version 1 | shard id varint | first slot 2 | last slot 2 | epoch varint |        little-endian
 /// </code>
-/// Slots and epoch are those of the replica's creation; later ones are in its own state. The log's record carries the checksum.
-/// <para>Versions of the format: 1 (this one).</para></remarks>
+/// Slots and epoch are those at the replica's creation; the current ones are in the replica's own state. The log record carries the
+/// checksum. The only format version is 1.
+/// </remarks>
 internal readonly record struct ReplicaDescriptor(ShardId Shard, SlotRange Slots, Epoch Epoch)
 {
     private const byte FormatVersion = 1;
@@ -19,7 +22,7 @@ internal readonly record struct ReplicaDescriptor(ShardId Shard, SlotRange Slots
         return bytes;
     }
 
-    /// <summary>Reads what <see cref="Encode"/> wrote; <see cref="InvalidDataException"/> for anything else.</summary>
+    /// <summary>Decodes the output of <see cref="Encode"/>, and throws <see cref="InvalidDataException"/> for anything else.</summary>
     public static ReplicaDescriptor Decode(ReadOnlySpan<byte> bytes)
     {
         MetadataReader reader = new(bytes);

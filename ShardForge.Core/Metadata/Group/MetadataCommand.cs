@@ -4,12 +4,12 @@ using ShardForge.Metadata.Members;
 
 namespace ShardForge.Metadata.Group;
 
-/// <summary>A change of the metadata group's state, as its entries carry it.</summary>
+/// <summary>A command that changes the metadata group's state, and its encoding in log entries.</summary>
 /// <remarks><code>
 /// entry            | proposer | command |
-/// proposer         | replica id | sequence |          who waits for it: a replica that leads, and its count of proposals in this run
+/// proposer         | replica id | sequence |          the proposing leader, and a counter of its proposals in this run
 /// command          | kind 1 | version 1 | fields |
-///   1 oracle window  | upper end timestamp |           timestamps below it may be handed out
+///   1 oracle window  | upper end timestamp |           timestamps below it may be issued
 ///   2 register node  | id string | address string | instance guid | open counter | feature level |
 ///   3 raise level    | feature level |
 ///   4 remove node    | id string |
@@ -24,15 +24,15 @@ namespace ShardForge.Metadata.Group;
 ///  13 end split      | shard | child |
 ///  14 log end        | id string | instance guid | open counter | log end |
 ///  15 end add        | shard | replica |
-///  16 set hold       | hold | now timestamp | flag: it is renewed | name string of another that goes |      see ClusterStateCodec
+///  16 set hold       | hold | now timestamp | renewal flag | name string of a hold to drop |      see ClusterStateCodec
 ///  17 drop hold      | name string |
-///  18 set setting    | name string | optional value | flag | revision that it must have if flag | at timestamp | by string |
+///  18 set setting    | name string | optional value | flag | expected revision if flag | at timestamp | by string |
 ///  19 label node     | id string | labels string |
 /// </code>
-/// What has no size is a varint; pieces as in <see cref="MetadataWriter"/>. The log's record carries the checksum. A kind or version that
-/// this build does not know is refused: the replica stops (R42). Commands may be proposed again after an unknown outcome: applied twice
-/// they change nothing more.
-/// <para>Versions: 1 of each kind (this one).</para></remarks>
+/// A field without a size is a varint, and <see cref="MetadataWriter"/> defines the field types. The log record carries the checksum. An
+/// unknown kind or version stops the replica (R42). Commands are idempotent, so they can be retried after an unknown outcome.
+/// <para>Every kind has only version 1.</para>
+/// </remarks>
 internal abstract record MetadataCommand
 {
     private const byte CommandVersion = 1;
@@ -154,9 +154,9 @@ internal abstract record MetadataCommand
         return read == this;
     }
 
-    /// <summary>Reads what <see cref="Encode"/> wrote.</summary>
-    /// <exception cref="ConfigurationException">A kind or version of a newer build.</exception>
-    /// <exception cref="InvalidDataException">The fields do not fit.</exception>
+    /// <summary>Decodes the output of <see cref="Encode"/>.</summary>
+    /// <exception cref="ConfigurationException">The command has a kind or version from a newer build.</exception>
+    /// <exception cref="InvalidDataException">The fields are malformed.</exception>
     public static MetadataCommand Read(ref MetadataReader reader)
     {
         byte kind = reader.Byte();
@@ -198,114 +198,116 @@ internal abstract record MetadataCommand
     }
 }
 
-/// <summary>Timestamps below <paramref name="UpperEnd"/> may be handed out (R01).</summary>
+/// <summary>Allows the oracle to issue timestamps below <paramref name="UpperEnd"/> (R01).</summary>
 internal sealed record OracleWindowCommand(Timestamp UpperEnd) : MetadataCommand;
 
-/// <summary>A node is in the cluster, at this address; its data directory was opened so many times (R38).</summary>
+/// <summary>Adds a node to the cluster, or updates its address, open counter and feature level (R38).</summary>
 internal sealed record RegisterNodeCommand(string NodeId, string Address, Guid InstanceId, ulong OpenCounter, int SupportedFeatureLevel)
     : MetadataCommand;
 
-/// <summary>Every node knows this level (R42).</summary>
+/// <summary>Raises the cluster's feature level, if every node supports the new one (R42).</summary>
 internal sealed record RaiseFeatureLevelCommand(int FeatureLevel) : MetadataCommand;
 
-/// <summary>A node without replicas leaves.</summary>
+/// <summary>Removes a node that has no replicas.</summary>
 internal sealed record RemoveNodeCommand(string NodeId) : MetadataCommand;
 
-/// <summary>An empty data directory takes the place of a node's earlier one (R38): the replicas of that one are lost.</summary>
+/// <summary>Replaces a node's data directory with an empty one (R38). The replicas in the old directory are lost.</summary>
 internal sealed record ReplaceNodeCommand(string NodeId, string Address, Guid OldInstance, Guid InstanceId, ulong OpenCounter,
     int SupportedFeatureLevel) : MetadataCommand;
 
-/// <summary>A node is to leave: its replicas are moved away, then it is removed.</summary>
+/// <summary>Starts decommissioning a node: its replicas are moved away, and then it is removed.</summary>
 internal sealed record LeaveNodeCommand(string NodeId) : MetadataCommand;
 
-/// <summary>A group gets another replica, on that node: it is given its id, and is added once it is level.</summary>
+/// <summary>Starts adding a replica on a node. The replica gets its id now, and becomes a member once it has caught up.</summary>
 internal sealed record AddReplicaCommand(ShardId Shard, ulong PlacementEpoch, string NodeId) : MetadataCommand;
 
-/// <summary>A group loses a replica.</summary>
+/// <summary>Starts removing a replica from its group.</summary>
 internal sealed record RemoveReplicaCommand(ShardId Shard, ulong PlacementEpoch, ReplicaId Replica) : MetadataCommand;
 
-/// <summary>The group's leader has added the replica: it is committed there. Nothing where the step was cancelled meanwhile: then it is yet
-/// to be taken out.</summary>
+/// <summary>
+/// Records that the group has committed a replica's addition. It does nothing if the addition was cancelled meanwhile, because the replica
+/// must then still be removed.
+/// </summary>
 internal sealed record EndAddCommand(ShardId Shard, ReplicaId Replica) : MetadataCommand;
 
-/// <summary>The group's leader has carried the change out, whichever it was; for removals.</summary>
+/// <summary>Records that the group has committed its pending membership change. This is used for removals.</summary>
 internal sealed record EndChangeCommand(ShardId Shard, ReplicaId Replica) : MetadataCommand;
 
-/// <summary>A replica is not to be added after all: whether it was by now or not, it is taken out.</summary>
+/// <summary>Cancels the addition of a replica by turning it into a removal, whether or not the group has added it yet.</summary>
 internal sealed record CancelAddCommand(ShardId Shard, ReplicaId Replica) : MetadataCommand;
 
-/// <summary>The shard's preferred leader is this replica: it leads whenever it can.</summary>
+/// <summary>Sets a shard's preferred leader.</summary>
 internal sealed record PreferLeaderCommand(ShardId Shard, ReplicaId Replica) : MetadataCommand;
 
-/// <summary>A shard is to be split (R40): the child is given its id, and a replica beside each of the parent's.</summary>
+/// <summary>Starts splitting a shard (R40), by assigning ids to the child and to a replica on each of the parent's nodes.</summary>
 internal sealed record SplitShardCommand(ShardId Shard, Epoch Epoch, Slot At) : MetadataCommand;
 
-/// <summary>The split is committed in the parent: the child serves the slots it got.</summary>
+/// <summary>Records that the parent has committed the split, so that the child now serves its slots.</summary>
 internal sealed record EndSplitCommand(ShardId Shard, ShardId Child) : MetadataCommand;
 
-/// <summary>How far the log of a node is durable in its present run (R38); told at the start, and at each change of segment.</summary>
+/// <summary>Records the durable end of a node's log (R38). A node sends this at startup and at each segment roll.</summary>
 internal sealed record LogEndCommand(string NodeId, Guid InstanceId, ulong OpenCounter, ulong LogEnd) : MetadataCommand;
 
-/// <summary>A hold on history is taken, changed or renewed (R54).</summary>
-/// <param name="Hold">As it is to be.</param>
-/// <param name="Now">By the cluster's clock: what has expired by then goes.</param>
-/// <param name="IsRenewal">Only if it is there still, at the same moment (R56).</param>
-/// <param name="Drops">Another hold, which ends in the same step; empty: none.</param>
+/// <summary>Creates, changes or renews a hold on history (R54).</summary>
+/// <param name="Hold">The hold's new value.</param>
+/// <param name="Now">The cluster time. Holds that have expired by then are dropped.</param>
+/// <param name="IsRenewal">Whether the hold must still exist with the same timestamp (R56).</param>
+/// <param name="Drops">The name of another hold to drop atomically, or empty.</param>
 internal sealed record SetHoldCommand(HistoryHold Hold, Timestamp Now, bool IsRenewal, string Drops) : MetadataCommand;
 
-/// <summary>A hold ends.</summary>
+/// <summary>Drops a hold on history.</summary>
 internal sealed record DropHoldCommand(string Name) : MetadataCommand;
 
-/// <summary>A node says where it is and what it has: see <see cref="NodeLabels"/>.</summary>
+/// <summary>Sets a node's labels; see <see cref="NodeLabels"/>.</summary>
 internal sealed record LabelNodeCommand(string NodeId, string Labels) : MetadataCommand;
 
-/// <summary>A setting of the cluster is changed.</summary>
-/// <param name="Name">Of the setting.</param>
-/// <param name="Value">As <see cref="ClusterSetting.Normalize"/> gives it; null: its default again.</param>
-/// <param name="IfRevision">Only if that was its last change; 0: only if it was never changed. Null: in any case.</param>
-/// <param name="At">By the cluster's clock; no other command has it.</param>
-/// <param name="By">Who.</param>
+/// <summary>Changes a cluster setting.</summary>
+/// <param name="Name">The setting's name.</param>
+/// <param name="Value">The value as returned by <see cref="ClusterSetting.Normalize"/>, or null to restore the default.</param>
+/// <param name="IfRevision">The revision that the setting must have (0 if it was never changed), or null for an unconditional
+/// change.</param>
+/// <param name="At">A cluster timestamp that is unique to this command.</param>
+/// <param name="By">Who made the change.</param>
 internal sealed record SetSettingCommand(string Name, string? Value, ulong? IfRevision, Timestamp At, string By) : MetadataCommand;
 
-/// <summary>How a command ended once it was applied. On the wire: never give a number a second meaning.</summary>
+/// <summary>The result of an applied command. The values are sent on the wire and must never be reused.</summary>
 internal enum MetadataOutcome : byte
 {
     None = 0,
 
-    /// <summary>Applied, or it was so already.</summary>
+    /// <summary>The command took effect, or had already done so.</summary>
     Ok = 1,
 
     /// <summary>The node id belongs to another data directory (R38).</summary>
     OtherInstance = 2,
 
-    /// <summary>The node has a lower open counter, or an earlier end of its log, than before: a restored copy of its directory
-    /// (R38).</summary>
+    /// <summary>The node's open counter or log end is lower than before, so it runs on a restored copy of its directory (R38).</summary>
     RestoredCopy = 3,
 
     /// <summary>The node still hosts replicas.</summary>
     NodeHasReplicas = 4,
 
-    /// <summary>No such node.</summary>
+    /// <summary>The node does not exist.</summary>
     UnknownNode = 5,
 
-    /// <summary>Not every node knows that level.</summary>
+    /// <summary>A node does not support the feature level.</summary>
     LevelNotKnown = 6,
 
-    /// <summary>The node was taken out of the cluster.</summary>
+    /// <summary>The node was removed from the cluster.</summary>
     NodeRemoved = 7,
 
-    /// <summary>It was thought out for another state: nothing was changed. Look at the state as it is now.</summary>
+    /// <summary>The command was planned for an earlier state, so nothing was changed. The caller should read the state again.</summary>
     Outdated = 8,
 
-    /// <summary>No such shard.</summary>
+    /// <summary>The shard does not exist.</summary>
     UnknownShard = 9,
 
-    /// <summary>No other node would be left.</summary>
+    /// <summary>The node is the last active one.</summary>
     LastNode = 10,
 
-    /// <summary>Too many shards, or the shard has too few slots to be split.</summary>
+    /// <summary>There are too many shards, or the split point is not inside the shard.</summary>
     CannotSplit = 11,
 
-    /// <summary>There are as many holds on history as there may be.</summary>
+    /// <summary>The limit on the number of holds is reached.</summary>
     TooManyHolds = 12,
 }

@@ -2,7 +2,7 @@ using ShardForge.Metadata.History;
 
 namespace ShardForge.Metadata.Group;
 
-/// <content>Holds on history (R54, R56).</content>
+/// <summary>The commands for holds on history (R54, R56).</summary>
 internal sealed partial record MetadataImage
 {
     private const int HoldsMax = 1_000;
@@ -13,7 +13,7 @@ internal sealed partial record MetadataImage
         List<HistoryHold> holds = [.. State.Holds.Where(hold => hold.Expires > command.Now && hold.Name != command.Drops)];
         HistoryHold? known = holds.Find(hold => hold.Name == wanted.Name);
 
-        // What has expired may be gone: who comes back to it has to begin anew.
+        // An expired hold cannot be renewed, because its history may already be gone.
         if (command.IsRenewal && (known is null || known.At != wanted.At))
         {
             outcome = MetadataOutcome.Outdated;

@@ -3,20 +3,22 @@ using ShardForge.Consensus.Members;
 
 namespace ShardForge.Metadata.Group;
 
-/// <summary>Steps of placement: nodes that go, replicas that come and go, shards that are split (R38, R40, R41).</summary>
+/// <summary>
+/// The placement commands: replacing and decommissioning nodes, adding and removing replicas, and splitting shards (R38, R40, R41).
+/// </summary>
 /// <remarks>
 /// <code>
-/// replica   none → AddReplica: named, to be created on its node → (level, added by the group's leader) → EndAdd: one of the group's
-///           one of the group's → RemoveReplica: named still → (taken out by the group's leader) → EndChange: gone, its node deletes it
-///           AddReplica → CancelAdd: to be taken out, whether it was in or not → EndChange: gone
-/// shard     → SplitShard: the child and its replicas have their ids → (committed in the parent) → EndSplit: two shards
+/// add      AddReplica: has an id, its node creates it → (catches up, the group's leader adds it) → EndAdd: a member
+/// remove   RemoveReplica: still listed → (the group's leader removes it) → EndChange: gone, its node deletes it
+/// cancel   AddReplica → CancelAdd: to be removed, whether or not it was added → EndChange: gone
+/// split    SplitShard: the child and its replicas have ids → (committed in the parent) → EndSplit: two shards
 /// </code>
-/// Each step is recorded before anybody acts on it, and may be proposed again: what is so already is left, what was thought out for another
-/// placement epoch does nothing. A group has one step under way at most.
+/// Each step is recorded before anybody acts on it. Steps are idempotent, and one that was planned for another placement epoch does
+/// nothing. A group has at most one step in progress.
 /// </remarks>
 internal sealed partial record MetadataImage
 {
-    /// <summary>As many as there may be at formation, and as many again.</summary>
+    /// <summary>The most shards that splits can produce, which is twice the limit at formation.</summary>
     public const int ShardsMax = 8_192;
 
     private ClusterState? Replace(ReplaceNodeCommand command, out MetadataOutcome outcome)
@@ -109,8 +111,8 @@ internal sealed partial record MetadataImage
         return WithGroup(command.Shard, Step(group) with { Change = new(MemberChange.Remove, new RaftMember(command.Replica, nodeId)) });
     }
 
-    // Its leader may have added it while the step was cancelled here: taken for the end of the removal, that would leave a member in the
-    // group that nobody takes out any more.
+    // The group's leader may have added the replica while the step was being cancelled here. Treating that as the end of the removal would
+    // leave a member that nobody removes.
     private ClusterState? End(EndAddCommand command, out MetadataOutcome outcome)
     {
         outcome = MetadataOutcome.Ok;
@@ -206,7 +208,7 @@ internal sealed partial record MetadataImage
         return State with { Shards = shards };
     }
 
-    /// <summary>The group, if nothing is under way there and the step was thought out for how it is.</summary>
+    /// <summary>Returns the group if it has no step in progress and is at the expected placement epoch, or null otherwise.</summary>
     private GroupInfo? Idle(ShardId shard, ulong placementEpoch, out MetadataOutcome outcome)
     {
         GroupInfo? group = State.FindGroup(shard);
@@ -220,7 +222,7 @@ internal sealed partial record MetadataImage
     private static bool IsOn(NodeInfo node, RaftMember replica) =>
         replica.Replica.Value >= node.FirstReplica.Value && string.Equals(replica.NodeId, node.NodeId, StringComparison.Ordinal);
 
-    /// <summary>Ids of shards are never used again either, so that what a router remembers of one cannot be taken for another.</summary>
+    /// <summary>The next shard id. Ids are never reused, so a cached route cannot refer to the wrong shard.</summary>
     private static int NextShard(ClusterState state)
     {
         int last = 0;
@@ -236,7 +238,7 @@ internal sealed partial record MetadataImage
         if (shard == ShardId.Metadata)
             return State with { MetadataGroup = group };
         ShardInfo changed = State.FindShard(shard)! with { Group = group };
-        // A preferred leader that is gone is followed by one that is there.
+        // If the preferred leader was removed, prefer a remaining replica.
         return WithShard(group.NodeOf(changed.PreferredLeader) is null ? changed with { PreferredLeader = group.Replicas[0].Replica }
             : changed);
     }

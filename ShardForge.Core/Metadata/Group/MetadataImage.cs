@@ -2,16 +2,17 @@ using ShardForge.Metadata.Formats;
 
 namespace ShardForge.Metadata.Group;
 
-/// <summary>The whole replicated state of the metadata group as of one entry. Immutable; what is applied makes a new one.</summary>
+/// <summary>The immutable replicated state of the metadata group at one log index. Applying a command creates a new image.</summary>
 /// <remarks><code>
 /// image | format 1 | applied index | applied term | oracle window timestamp | cluster state |        varints; ClusterStateCodec
 /// </code>
-/// The file around it carries the checksum. Format versions: 1 (this one).</remarks>
+/// The enclosing file carries the checksum. The only format version is 1.
+/// </remarks>
 internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term AppliedTerm, Timestamp OracleWindow, ClusterState State)
 {
     private const byte FormatVersion = 1;
 
-    /// <summary>What a replica of the formation starts with: the record, at the beginning of the log.</summary>
+    /// <summary>The initial image of a founding replica: the formation record at log index 0.</summary>
     public static MetadataImage OfFormation(ClusterState record) => new(default, default, Timestamp.Zero, record);
 
     public byte[] Encode()
@@ -22,7 +23,7 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
         return writer.ToArray();
     }
 
-    /// <summary>Reads what <see cref="Encode"/> wrote; <see cref="InvalidDataException"/> for anything else.</summary>
+    /// <summary>Decodes the output of <see cref="Encode"/>, and throws <see cref="InvalidDataException"/> for anything else.</summary>
     public static MetadataImage Decode(ReadOnlySpan<byte> bytes)
     {
         MetadataReader reader = new(bytes);
@@ -35,7 +36,7 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
         return image;
     }
 
-    /// <summary>The image after a command. A pure function: every replica gets the same.</summary>
+    /// <summary>Returns the image after a command. The function is deterministic, so every replica gets the same result.</summary>
     public MetadataImage Apply(MetadataCommand command, out MetadataOutcome outcome)
     {
         switch (command)
@@ -140,12 +141,11 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
         outcome = known is null ? MetadataOutcome.UnknownNode
             : known.IsRemoved ? MetadataOutcome.NodeRemoved
             : known.InstanceId != command.InstanceId ? MetadataOutcome.OtherInstance
-            // Within a run, what was sent first may come last.
+            // Reports of one run may arrive out of order, so only a new run's log end can reveal a restored copy.
             : command.OpenCounter < known.OpenCounter || (command.OpenCounter > known.OpenCounter && command.LogEnd < known.LogEnd)
                 ? MetadataOutcome.RestoredCopy
             : MetadataOutcome.Ok;
-        // Of a run that is not registered yet it is looked at and not noted: what it told of later could come before what it tells of its
-        // start.
+        // The log end of an unregistered run is checked but not stored, because a later report could overtake the one from its start.
         return outcome != MetadataOutcome.Ok || command.OpenCounter != known!.OpenCounter || command.LogEnd <= known.LogEnd ? null
             : State with { Nodes = With(State.Nodes, known with { LogEnd = command.LogEnd }) };
     }
@@ -192,7 +192,7 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
             : State with { Nodes = With(State.Nodes, node with { Labels = command.Labels }) };
     }
 
-    /// <summary>The nodes with one put in its place, new or changed.</summary>
+    /// <summary>Returns the sorted node list with <paramref name="node"/> inserted or replaced.</summary>
     private static List<NodeInfo> With(IReadOnlyList<NodeInfo> nodes, NodeInfo node)
     {
         List<NodeInfo> changed = new(nodes.Count + 1);

@@ -5,25 +5,27 @@ using ShardForge.Metadata.Formats;
 
 namespace ShardForge.Metadata.Group;
 
-/// <summary>The image on the disk.</summary>
+/// <summary>Checkpoints: saving the image to disk.</summary>
 internal sealed partial class MetadataReplica
 {
-    /// <summary>An image is written at the latest after so many entries: bounds the replay and the log that it holds back.</summary>
+    /// <summary>The most entries between two checkpoints, which bounds the replay time and the log that is retained.</summary>
     private const int EntriesPerImageMax = 1_024;
 
     private LogIndex _savedIndex;
     private LogIndex _triedIndex;
     private Task _lastSave = Task.CompletedTask;
 
-    /// <summary>Writes the image as of now and lets the log go up to it. Called when the log wants to be cut
-    /// (<c>INodeLog.CompactionWanted</c>) and before a clean close.</summary>
+    /// <summary>
+    /// Saves the current image and releases the log up to it. Called when the log asks for compaction (<c>INodeLog.CompactionWanted</c>)
+    /// and before a clean close.
+    /// </summary>
     public Task FlushAsync()
     {
         lock (_gate)
         {
             if (_image.AppliedIndex == _savedIndex || _closed)
                 return _lastSave;
-            // One after the other: a later image is never overwritten by an earlier one.
+            // Saves are serialized, so that an older image never overwrites a newer one.
             return _lastSave = SaveAfterAsync(_lastSave);
         }
     }
@@ -39,7 +41,7 @@ internal sealed partial class MetadataReplica
         }
         catch (IOException error)
         {
-            // A full disk, say. What is applied stays applied (R34): the log keeps the entries, and the next round tries a new file.
+            // The disk may be full. Nothing is lost (R34): the log keeps the entries, and the next checkpoint tries a new file.
             MetadataLog.ImageNotWritten(_options.Logger, _options.NodeId, Image.AppliedIndex.Value, error);
         }
     }
@@ -52,7 +54,7 @@ internal sealed partial class MetadataReplica
 
     private async Task SaveAfterAsync(Task before)
     {
-        // A failed save fails its own waiters; the next one writes a whole new file.
+        // A failed save affects only its own waiters, because this one writes a complete new file.
         await before.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         MetadataImage image;
         long generation;

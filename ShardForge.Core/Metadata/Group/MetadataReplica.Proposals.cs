@@ -3,20 +3,20 @@ using ShardForge.Metadata.Formats;
 
 namespace ShardForge.Metadata.Group;
 
-/// <summary>How a proposal ended.</summary>
+/// <summary>Whether a proposal was applied.</summary>
 internal enum ProposalStatus
 {
-    /// <summary>Applied; the outcome says with what.</summary>
+    /// <summary>The command was applied, and the outcome holds its result.</summary>
     Applied,
 
-    /// <summary>Not applied, and it never will be: this replica does not lead, or lost the entry's place.</summary>
+    /// <summary>The command will never be applied: this replica is not the leader, or another entry replaced it.</summary>
     NotApplied,
 
-    /// <summary>It may be applied later. Commands of the metadata group can be proposed again safely.</summary>
+    /// <summary>The command may still be applied. Metadata commands are safe to retry.</summary>
     Unknown,
 }
 
-/// <summary>How a proposal ended.</summary>
+/// <summary>The status of a proposal and, if it was applied, the command's outcome.</summary>
 internal readonly record struct ProposalResult(ProposalStatus Status, MetadataOutcome Outcome)
 {
     public static ProposalResult NotApplied => new(ProposalStatus.NotApplied, MetadataOutcome.None);
@@ -24,11 +24,11 @@ internal readonly record struct ProposalResult(ProposalStatus Status, MetadataOu
     public static ProposalResult Unknown => new(ProposalStatus.Unknown, MetadataOutcome.None);
 }
 
-/// <summary>Proposals of this replica and who waits for them.</summary>
+/// <summary>This replica's proposals and their waiters.</summary>
 /// <remarks>
-/// An entry carries replica id and a sequence number, and a replica leads a term in one run only, so (replica, term, sequence) names one
-/// proposal for ever. A waiter is registered before the entry can be applied, and ends in one of three ways: its entry is applied; another
-/// entry is applied at its index, so it is lost; this replica stops to lead, so nobody here can say.
+/// Each entry carries the replica id and a sequence number. A replica leads a term in only one run, so (replica, term, sequence) is unique.
+/// A waiter is registered before its entry can be applied, and ends in one of three ways: the entry is applied; another entry is applied at
+/// its index, so it is lost; or this replica stops leading, so the outcome is unknown.
 /// </remarks>
 internal sealed partial class MetadataReplica
 {
@@ -36,7 +36,7 @@ internal sealed partial class MetadataReplica
     private ulong _sequence;
     private bool _closed;
 
-    /// <summary>Proposes a command if this replica serves; completes when it is applied here, or cannot be any more.</summary>
+    /// <summary>Proposes a command if this replica is the serving leader, and waits for the result.</summary>
     public async ValueTask<ProposalResult> ProposeAsync(MetadataCommand command, CancellationToken cancellationToken) =>
         TryGetServingTerm(out Term term) ? await ProposeAsync(term, command).WaitAsync(cancellationToken).ConfigureAwait(false)
             : ProposalResult.NotApplied;
@@ -66,14 +66,14 @@ internal sealed partial class MetadataReplica
             }
 
             proposal.Index = index;
-            // A group that applies inside of the call, or a conflicting entry that was quicker.
+            // The index was already applied, inside the call, and held a different entry.
             if (_image.AppliedIndex >= index && _proposals.Remove(sequence))
                 return Task.FromResult(ProposalResult.NotApplied);
             return proposal.Ended.Task;
         }
     }
 
-    /// <summary>What waits for an entry at or below an applied index, and was not it, is lost.</summary>
+    /// <summary>Fails the proposals whose index was applied with a different entry.</summary>
     private void LoseProposalsLocked(LogIndex applied, ref List<(Proposal Proposal, ProposalResult Result)>? ended)
     {
         if (_proposals.Count == 0)
@@ -112,7 +112,7 @@ internal sealed partial class MetadataReplica
     {
         public Term Term { get; } = term;
 
-        /// <summary>Zero until the group has given the entry its place.</summary>
+        /// <summary>The entry's log index, or 0 until the group has assigned it.</summary>
         public LogIndex Index { get; set; }
 
         public TaskCompletionSource<ProposalResult> Ended { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -8,19 +8,22 @@ using ShardForge.Metadata.Timestamps;
 
 namespace ShardForge.Metadata.Group;
 
-/// <summary>This node's replica of the metadata group: applies its commands, keeps its state on disk, proposes on the leader, and feeds the
-/// oracle.</summary>
+/// <summary>
+/// This node's replica of the metadata group. It applies commands, checkpoints its state, proposes commands as the leader, and hosts the
+/// timestamp oracle.
+/// </summary>
 /// <remarks>
 /// <code>
-/// shards/&lt;replica&gt;/&lt;generation&gt;/meta   the image (MetadataImage) as of some applied index;
-///                                      missing: the formation record, as of index 0
+/// shards/&lt;replica&gt;/&lt;generation&gt;/meta   the MetadataImage at some applied index;
+///                                      if the file is missing, the state is the formation record at index 0
 /// </code>
-/// The state is a few KiB, so it is written as a whole: now and then, when the log wants to be cut, and at a clean close. The node log is
-/// its durability; the log is released only up to an image that is on the disk (R32).
-/// <para>Order of use: open, open a group with it, <see cref="Attach"/> that group. The group is the caller's to dispose, before this
-/// one.</para>
-/// <para>Threads: safe for concurrent use. The lock is held for memory work and for <see cref="IRaftGroup.TryPropose"/>, which does not
-/// block; waiters and events are completed outside of it.</para></remarks>
+/// The state is a few KiB, so each checkpoint writes all of it: periodically, when the log asks for compaction, and at a clean close.
+/// Durability comes from the node log, which is released only up to an image that is on disk (R32).
+/// <para>Open the replica, open a Raft group with it, and then <see cref="Attach"/> that group. The caller disposes the group before the
+/// replica.</para>
+/// <para>The class is thread-safe. The lock covers only work in memory and the non-blocking <see cref="IRaftGroup.TryPropose"/>. Waiters
+/// and events are completed outside it.</para>
+/// </remarks>
 internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup, IAsyncDisposable
 {
     private readonly MetadataReplicaOptions _options;
@@ -30,7 +33,7 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
     private MetadataImage _image;
     private long _generation;
 
-    /// <summary>Term in which this replica serves; 0: it does not. Volatile: read without the lock.</summary>
+    /// <summary>The term in which this replica is the serving leader, or 0. It is read without the lock.</summary>
     private long _servingTerm;
 
     private MetadataReplica(MetadataReplicaOptions options, MetadataImage image)
@@ -42,10 +45,10 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
         Oracle = new(this, options.TimeProvider);
     }
 
-    /// <summary>The state has changed. Comes in order, on the group's apply path: must be quick.</summary>
+    /// <summary>Raised for each new state, in order, on the group's apply path. Handlers must be quick.</summary>
     public event Action<ClusterState>? StateChanged;
 
-    /// <summary>This replica began or stopped to serve, or learned of another leader. Must be quick.</summary>
+    /// <summary>Raised when this replica starts or stops serving, or learns of a new leader. Handlers must be quick.</summary>
     public event Action? LeadershipChanged;
 
     public TimestampOracle Oracle { get; }
@@ -60,7 +63,7 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
 
     public Timestamp PersistedWindow => Image.OracleWindow;
 
-    /// <summary>The node that leads the group, as far as this replica knows.</summary>
+    /// <summary>The node of the group's leader, or null if this replica knows none.</summary>
     public string? LeaderNode
     {
         get
@@ -79,11 +82,11 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
         }
     }
 
-    /// <summary>Whether it is a member of its group, as far as it knows: neither on its way in nor taken out.</summary>
+    /// <summary>Whether this replica is in its group's current configuration, rather than a learner or removed.</summary>
     public bool IsMember => Volatile.Read(ref _status)?.Members.Any(member => member.Replica == Replica) == true;
 
-    /// <summary>Reads the newest image of the generation, and removes the other generations (R33).</summary>
-    /// <exception cref="CorruptionException">The image is damaged, or missing although the log before it is gone.</exception>
+    /// <summary>Loads the image of the current generation, and deletes the other generations (R33).</summary>
+    /// <exception cref="CorruptionException">The image is corrupt, or is missing although the log was compacted.</exception>
     public static MetadataReplica Open(MetadataReplicaOptions options)
     {
         string path = ImagePath(options.Directory, options.Generation);
@@ -97,7 +100,7 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
             if (options.CompactedIndex != default || options.Generation != 1)
             {
                 throw new CorruptionException(path, 0,
-                    $"the image of replica {options.Replica} is missing, and its log begins behind entry {options.CompactedIndex}. The "
+                    $"the image of replica {options.Replica} is missing, and its log begins after entry {options.CompactedIndex}. The "
                     + "other replicas of the group have its data.");
             }
 
@@ -109,7 +112,9 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
         return replica;
     }
 
-    /// <summary>Sets the group that feeds this replica. It may feed already; this replica serves from here on.</summary>
+    /// <summary>
+    /// Sets this replica's Raft group. The group may already be applying entries, but the replica serves only after this call.
+    /// </summary>
     public void Attach(IRaftGroup group)
     {
         bool servingChanged;
@@ -187,7 +192,7 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
         string path = ImagePath(_options.Directory, generation);
         MetadataImage image = LoadImage(_options.FileSystem, path) ?? throw new CorruptionException(path, 0, "the snapshot has no image.");
         if (image.AppliedIndex != index)
-            throw new CorruptionException(path, 0, $"the snapshot's image is of entry {image.AppliedIndex}, not of {index}.");
+            throw new CorruptionException(path, 0, $"the snapshot's image is at entry {image.AppliedIndex}, not at {index}.");
 
         List<(Proposal Proposal, ProposalResult Result)>? ended = null;
         bool servingChanged;
@@ -198,21 +203,23 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
             _generation = generation;
             _savedIndex = index;
             servingChanged = UpdateServingLocked();
-            // Which of the skipped entries were this replica's proposals cannot be told any more.
+            // The snapshot does not show which of this replica's proposals it includes.
             foreach (Proposal proposal in _proposals.Values)
                 (ended ??= []).Add((proposal, ProposalResult.Unknown));
             _proposals.Clear();
         }
 
         EndProposals(ended);
-        // Only those before it: the next one may have come in meanwhile, and be the one that the log names.
+        // Delete only older generations, because a newer one may have arrived meanwhile and be the one that the log names.
         RemoveGenerations(other => other < generation);
         StateChanged?.Invoke(image.State);
         AfterServingChange(servingChanged);
     }
 
-    /// <summary>Gives up what waits, and ends once no save runs any more. For a short replay at the next start: <see cref="FlushAsync"/>
-    /// before.</summary>
+    /// <summary>
+    /// Ends the pending proposals as unknown, and waits for running saves. Call <see cref="FlushAsync"/> first to shorten the next start's
+    /// replay.
+    /// </summary>
     public async ValueTask DisposeAsync()
     {
         List<(Proposal Proposal, ProposalResult Result)>? ended = null;
@@ -281,7 +288,9 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
         return image with { AppliedIndex = entry.Index, AppliedTerm = entry.Term };
     }
 
-    /// <summary>R10: leads, and an entry of its own term is applied.</summary>
+    /// <summary>
+    /// Updates the serving term, and returns whether it changed. A leader serves once an entry of its own term is applied (R10).
+    /// </summary>
     private bool UpdateServingLocked()
     {
         long serving = !_closed && _group is not null && _status is { IsLeader: true, Fault: null } status
@@ -301,12 +310,12 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
     }
 }
 
-/// <summary>What a replica of the metadata group is opened with.</summary>
+/// <summary>The options with which a replica of the metadata group is opened.</summary>
 internal sealed record MetadataReplicaOptions
 {
     public required ReplicaId Replica { get; init; }
 
-    /// <summary>The formation record: the state before the first entry.</summary>
+    /// <summary>The formation record, which is the state before the first entry.</summary>
     public required ClusterState Formation { get; init; }
 
     public required IFileSystem FileSystem { get; init; }
@@ -314,13 +323,13 @@ internal sealed record MetadataReplicaOptions
     /// <summary>The replica's own directory, <c>shards/&lt;replica&gt;</c>.</summary>
     public required string Directory { get; init; }
 
-    /// <summary>As the replica's log says (R33).</summary>
+    /// <summary>The current generation, from the replica's log (R33).</summary>
     public long Generation { get; init; } = 1;
 
-    /// <summary>As the replica's log says: entries up to here are gone.</summary>
+    /// <summary>The compacted index of the replica's log.</summary>
     public LogIndex CompactedIndex { get; init; }
 
-    /// <summary>Node name, for threads and log lines.</summary>
+    /// <summary>The node's id, for thread names and log messages.</summary>
     public string NodeId { get; init; } = "node";
 
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;

@@ -1,21 +1,23 @@
 namespace ShardForge.Metadata.History;
 
-/// <summary>The oldest open snapshots of nodes that reach the timestamp oracle only through this one (R28).</summary>
-/// <remarks>The oracle knows which node has asked it, and not for whom. So this node reports, for a while, the oldest snapshot of all nodes
-/// whose requests it has passed on as if it were its own.
-/// <para>Threads: safe for concurrent use.</para></remarks>
+/// <summary>Tracks the oldest open snapshots of nodes that reach the timestamp oracle only through this node (R28).</summary>
+/// <remarks>
+/// The oracle knows only which node sent a request. So for a while, this node reports the oldest snapshot of the nodes whose requests it
+/// forwarded as if it were its own.
+/// <para>The class is thread-safe.</para>
+/// </remarks>
 internal sealed class ForwardedSnapshots(TimeProvider timeProvider)
 {
     private readonly SnapshotReports _reports = new(timeProvider, SnapshotReports.PassedOnMax);     // also the lock
 
-    /// <summary>A node whose request was passed on has said what its oldest open snapshot is.</summary>
+    /// <summary>Records the oldest open snapshot of a node whose request was forwarded.</summary>
     public void Note(string nodeId, Timestamp oldest)
     {
         lock (_reports)
             _reports.Report(nodeId, oldest);
     }
 
-    /// <summary>What to report to the oracle: the earliest of this node's own oldest snapshot and those of the others.</summary>
+    /// <summary>The timestamp to report to the oracle: the earliest of this node's oldest snapshot and the forwarded ones.</summary>
     public Timestamp With(Timestamp own)
     {
         lock (_reports)

@@ -2,29 +2,26 @@ using ShardForge.Metadata.Timestamps;
 
 namespace ShardForge.Metadata.History;
 
-/// <summary>Finds the timestamp below which old versions may be removed. The history window counts only the time in which the cluster
-/// ran.</summary>
-/// <remarks><code>
-/// timestamps  ... evening | (off for the night: nobody took one) | morning ... now
-///                     ▲                                            └ 4 minutes ┘
-///                     └ 10 minutes of history reach to 6 minutes before the evening's last
-/// </code>
-/// So a consumer of the change feed that stopped in the evening has as long to read on as without the night. A gap shows in the persisted
-/// windows of the oracle, since each running node asks for a timestamp every ten seconds, and the window follows. Every replica of the
-/// metadata group knows the gaps as far back as it replays the group's log.
-/// <para>Threads: one at a time (the oracle's lock).</para></remarks>
+/// <summary>Computes the start of the history window, counting only the time in which the cluster was running.</summary>
+/// <remarks>
+/// Suppose that the cluster stops at 18:00 and restarts at 08:00. At 08:04, a 10-minute window reaches back to 17:54, so a change feed
+/// consumer loses none of its time to the outage. Downtime shows as a gap between the oracle's persisted windows, because a running node
+/// requests a timestamp every ten seconds. Each metadata replica knows the gaps in the part of the log that it has replayed.
+/// <para>The oracle's lock guards this class.</para>
+/// </remarks>
 internal sealed class HistoryAge
 {
-    /// <summary>A shorter gap counts as time in which the cluster ran: a change of leaders, say.</summary>
+    /// <summary>The shortest gap that counts as downtime. A shorter one, such as a failover, counts as running time.</summary>
     private const long GapMillisecondsMin = 60_000;
 
-    /// <summary>Far above how often a cluster is stopped within a history window. Over it the oldest gap is forgotten, and counts as time
-    /// in which the cluster ran.</summary>
+    /// <summary>
+    /// The most gaps remembered, far more than the restarts in a normal history window. A forgotten gap counts as running time.
+    /// </summary>
     private const int GapsMax = 64;
 
     private readonly Queue<(long Begin, long End)> _gaps = new();
 
-    /// <summary>The oracle has persisted a window after another one.</summary>
+    /// <summary>Records a gap if the oracle's newly persisted window is far after the previous one.</summary>
     public void NoteWindow(Timestamp before, Timestamp after)
     {
         if (before.IsZero || after.Milliseconds - before.Milliseconds < GapMillisecondsMin)
@@ -34,7 +31,7 @@ internal sealed class HistoryAge
         _gaps.Enqueue((before.Milliseconds, after.Milliseconds - TimestampOracle.WindowMilliseconds));
     }
 
-    /// <summary>The timestamp that lies <paramref name="span"/> before <paramref name="now"/>, gaps not counted.</summary>
+    /// <summary>The timestamp that lies <paramref name="span"/> of running time before <paramref name="now"/>.</summary>
     public Timestamp Before(Timestamp now, TimeSpan span)
     {
         long at = now.Milliseconds, left = (long)span.TotalMilliseconds;

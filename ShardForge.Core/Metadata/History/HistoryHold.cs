@@ -1,32 +1,32 @@
 namespace ShardForge.Metadata.History;
 
-/// <summary>What a hold keeps.</summary>
+/// <summary>What a hold protects from garbage collection.</summary>
 internal enum HoldKind : byte
 {
     None = 0,
 
-    /// <summary>Every version that can be seen at its moment or later.</summary>
+    /// <summary>Every version that is visible at the hold's timestamp or later.</summary>
     History = 1,
 
     /// <summary>
-    /// Only what says that a key was deleted since. Costs next to nothing, and is all that an increment of a backup needs.
+    /// Only the tombstones written since the hold's timestamp. This is cheap, and is all that an incremental backup needs.
     /// </summary>
     Deletes = 2,
 
-    /// <summary>Nothing: its reason stands among the problems of every node, until it is dropped.</summary>
+    /// <summary>No data. The hold's reason is listed among every node's problems until the hold is dropped.</summary>
     Notice = 3,
 }
 
 /// <summary>
-/// Keeps history from a moment on, for somebody who reads it over hours or comes back tomorrow (R54). It lies in the metadata group, and
-/// outlives the node that took it.
+/// A durable request to keep old versions from a timestamp on, for a long-running or intermittent reader such as a backup (R54). The
+/// metadata group stores it, so it outlives the node that created it.
 /// </summary>
-/// <param name="Name">One hold has it.</param>
+/// <param name="Name">The hold's unique name.</param>
 /// <param name="Kind">What is kept.</param>
-/// <param name="At">From when on.</param>
-/// <param name="Owner">The node that took it.</param>
-/// <param name="Reason">For whom it is, in words.</param>
-/// <param name="Created">When, by the cluster's clock.</param>
-/// <param name="Expires">From then on it keeps nothing, by the cluster's clock, and cannot be renewed (R56).</param>
+/// <param name="At">The timestamp from which history is kept.</param>
+/// <param name="Owner">The node that created the hold.</param>
+/// <param name="Reason">A description of the hold's purpose.</param>
+/// <param name="Created">The creation time, on the cluster's clock.</param>
+/// <param name="Expires">The cluster time from which the hold keeps nothing and cannot be renewed (R56).</param>
 internal sealed record HistoryHold(
     string Name, HoldKind Kind, Timestamp At, string Owner, string Reason, Timestamp Created, Timestamp Expires);

@@ -1,35 +1,39 @@
 namespace ShardForge.Metadata.History;
 
-/// <summary>The oldest open snapshot of each node, as the nodes have reported it: versions that such a snapshot can see are not removed
-/// (R28). Not thread-safe: its owner's lock.</summary>
+/// <summary>
+/// Tracks the oldest open MVCC snapshot that each node has reported, so that the versions it can see are not garbage collected (R28). The
+/// owner's lock guards this class.
+/// </summary>
 /// <remarks>
-/// A node reports, with each request, a timestamp below which none of its snapshots is open or will be: its oldest open one, or with none
-/// open the highest it was ever given. What a request is answered with is above that report, so it is counted as open until the next report
-/// by the report alone, in whatever order delayed requests arrive.
-/// <para>A node that does not reach the leader is heard through another, which counts it among its own (<see cref="ForwardedSnapshots"/>):
-/// for as long as that one would be counted here.</para>
-/// <para>Every node asks at least each ten seconds. One that is silent for far longer is down or cut off, and holds back nobody's history:
-/// else the disks of the others would fill up until it is back. Should it have a snapshot that is older than the history window, that one's
-/// reads fail with a typed error, as all below the limit do.</para>
+/// With each timestamp request, a node reports a lower bound of its current and future snapshots: its oldest open one or, if none is open,
+/// the highest timestamp it has received. The response is above that bound, so the report also protects a snapshot at the new timestamp, in
+/// whatever order delayed requests arrive.
+/// <para>A node that cannot reach the leader reports through another node, which includes it in its own reports for a while
+/// (<see cref="ForwardedSnapshots"/>).</para>
+/// <para>Every node sends a request at least every ten seconds. One that is silent for much longer is down or partitioned, and is ignored
+/// so that it cannot fill the others' disks. If it has a snapshot older than the history window, that snapshot's reads fail with a typed
+/// error, like all reads below the history limit.</para>
 /// </remarks>
 /// <param name="timeProvider">Measures how long a node has been silent.</param>
-/// <param name="silenceMax">After so long without a report a node is not counted.</param>
+/// <param name="silenceMax">The time without a report after which a node is ignored.</param>
 internal sealed class SnapshotReports(TimeProvider timeProvider, TimeSpan silenceMax)
 {
-    /// <summary>At the oracle's leader.</summary>
+    /// <summary>How long a report stays valid on the oracle's leader.</summary>
     internal static readonly TimeSpan SilenceMax = TimeSpan.FromMinutes(1);
 
-    /// <summary>At a node that passes requests on: until the next of one that still needs it. One that found the leader by itself holds
-    /// back nobody's history through another.</summary>
+    /// <summary>
+    /// How long a report stays valid on a forwarding node. This covers the interval between requests, but lets the report expire once its
+    /// sender reaches the leader directly.
+    /// </summary>
     internal static readonly TimeSpan PassedOnMax = TimeSpan.FromSeconds(20);
 
     private readonly Dictionary<string, (Timestamp Oldest, long Moment)> _reports = new(StringComparer.Ordinal);
     private long _begun = timeProvider.GetTimestamp();
 
-    /// <param name="nodeId">Who says so.</param>
-    /// <param name="oldest">Its oldest one.</param>
-    /// <param name="isForwarded">It passes on another node's request. One of the first release tells that node's snapshot and not its own,
-    /// so this takes nothing back.</param>
+    /// <param name="nodeId">The reporting node.</param>
+    /// <param name="oldest">The lower bound of its snapshots.</param>
+    /// <param name="isForwarded">Whether the node forwarded another node's request. The first release then reports only that node's
+    /// snapshot, so such a report never raises the bound.</param>
     public void Report(string nodeId, Timestamp oldest, bool isForwarded = false)
     {
         if (isForwarded && _reports.TryGetValue(nodeId, out (Timestamp Oldest, long Moment) known)
@@ -38,14 +42,14 @@ internal sealed class SnapshotReports(TimeProvider timeProvider, TimeSpan silenc
         _reports[nodeId] = (oldest, timeProvider.GetTimestamp());
     }
 
-    /// <summary>A new leader knows nothing until each node has reported, or has had the time to.</summary>
+    /// <summary>Forgets all reports. A new leader knows no bound until each node has reported or timed out.</summary>
     public void Clear()
     {
         _reports.Clear();
         _begun = timeProvider.GetTimestamp();
     }
 
-    /// <summary>No snapshot below this one is open on any of the nodes that are there; zero while one has not reported.</summary>
+    /// <summary>A lower bound of the snapshots on all live nodes, or zero while one of them has not reported.</summary>
     public Timestamp Oldest(IReadOnlyList<NodeInfo> nodes)
     {
         Timestamp oldest = Timestamp.Max;
@@ -59,7 +63,7 @@ internal sealed class SnapshotReports(TimeProvider timeProvider, TimeSpan silenc
         return oldest;
     }
 
-    /// <summary>The oldest of all that were reported and still count; <see cref="Timestamp.Max"/>: there is none.</summary>
+    /// <summary>The oldest of the unexpired reports, or <see cref="Timestamp.Max"/> if there is none.</summary>
     public Timestamp Oldest()
     {
         Timestamp oldest = Timestamp.Max;

@@ -5,21 +5,24 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Members;
 
-/// <summary>Decides which peers this node links with: members of its cluster whose data directory is the known one and no restored copy
-/// (R38, R42).</summary>
+/// <summary>
+/// Decides which peers may connect: members of this cluster that run on their registered data directory, and not on a restored copy of it
+/// (R38, R42).
+/// </summary>
 /// <remarks>
-/// Strangers may ask questions (formation, joining) if they name the same cluster; a lasting link is for members. Of every instance the
-/// latest run and the end of its log are remembered, in memory; a run that begins with less is of a restored copy, and is told so. Nodes
-/// tell the end with each message between their replicas: who counts an acknowledgement knows how far the log came that holds it. Group 0
-/// remembers the counters for good, and the ends at each change of segment.
-/// <para>The policy exists before the metadata service, since the network needs it first: <paramref name="current"/> is null until the node
-/// is a member.</para>
-/// <para>Not noticed: a restored copy of a whole machine that matches in all of this. Threads: safe for concurrent use; an end is noted
-/// without a lock.</para></remarks>
-/// <param name="nodeId">This node.</param>
-/// <param name="clusterName">As configured.</param>
-/// <param name="initialMembers">As configured; empty: the node is alone, or joins.</param>
-/// <param name="current">The latest state that this node knows; null: it is no member yet.</param>
+/// A non-member that names the same cluster may send formation and join requests, but only members get a lasting link. For each data
+/// directory, the latest run and the end of its log are remembered in memory. A run that starts with a shorter log is a restored copy, and
+/// is refused. Acknowledgements carry the sender's log end, so a node that counts one knows how long that log must be. The metadata group
+/// durably stores the open counters, and the log ends at each segment roll.
+/// <para>The network needs the policy before the metadata service exists, so <paramref name="current"/> returns null until the node is a
+/// member.</para>
+/// <para>A restored copy of a whole machine that matches in all of these values is not detected. The class is thread-safe, and log ends are
+/// recorded without a lock.</para>
+/// </remarks>
+/// <param name="nodeId">This node's id.</param>
+/// <param name="clusterName">The configured cluster name.</param>
+/// <param name="initialMembers">The configured initial members, which are empty for a single or joining node.</param>
+/// <param name="current">Returns the latest cluster state, or null if the node is not a member yet.</param>
 internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadOnlyCollection<string> initialMembers,
     Func<ClusterState?> current) : IHandshakePolicy
 {
@@ -41,7 +44,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
             return HandshakeVerdict.Accept;
         if (state is null)
         {
-            // Not a member yet: whoever is one already may dial ahead, if this node was told of it.
+            // This node is not a member yet, but a configured peer that has already formed may connect early.
             return initialMembers.Count == 0 || initialMembers.Contains(remote.NodeId)
                 ? HandshakeVerdict.Accept
                 : HandshakeVerdict.Refuse(RefusalCode.UnknownNode, $"{remote.NodeId} is no initial member as node {nodeId} is configured");
@@ -51,8 +54,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         return verdict.IsAccepted ? Remember(remote) : verdict;
     }
 
-    /// <summary>A run says how far its log is durable. Of one that no link was opened for, or that a later one has followed, nothing is
-    /// noted.</summary>
+    /// <summary>Records the durable log end that a peer's run reports. Runs that never connected or were superseded are ignored.</summary>
     public void NoteLogEnd(LogReach reach)
     {
         if (_runs.TryGetValue(reach.Run, out Seen? seen))
@@ -71,7 +73,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         NodeInfo node when node.OpenCounter > remote.OpenCounter =>
             HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
                 $"{remote.NodeId} was open {node.OpenCounter} times, its directory says {remote.OpenCounter}"),
-        // Also within a run: a genuine node whose hello was overtaken by its own report is let in at its next attempt.
+        // This also applies within a run. A genuine node whose handshake was overtaken by its own report is accepted at its next attempt.
         NodeInfo node when node.LogEnd > (remote.OpenCounter > node.OpenCounter ? remote.LogEndAtStart : remote.LogEnd) =>
             HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
                 $"the log of {remote.NodeId} is known to reach {node.LogEnd:N0}, now it ends at {remote.LogEnd:N0}, and began this run "
@@ -91,7 +93,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
                 if (remote.OpenCounter < seen.OpenCounter)
                     return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
                         $"{remote.NodeId} was seen in its run {seen.OpenCounter}, now it is in run {remote.OpenCounter}");
-                // Not how far it is now: it may have written more than it lacks.
+                // Compare the log end at the start of the run, because the node may since have written more than it lost.
                 if (remote.OpenCounter > seen.OpenCounter && remote.LogEndAtStart < seen.LogEnd)
                     return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
                         $"the log of {remote.NodeId} was seen with its end at {seen.LogEnd:N0}, now it began with "
@@ -116,7 +118,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         }
     }
 
-    /// <summary>The latest run of an instance.</summary>
+    /// <summary>The latest known run of a data directory.</summary>
     private sealed class Seen(HandshakeHello hello)
     {
         private ulong _logEnd = hello.LogEnd;       // only rises

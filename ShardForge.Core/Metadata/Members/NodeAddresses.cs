@@ -4,30 +4,35 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Members;
 
-/// <summary>Where this node is and where the others are, also when the cluster's state is wrong about it: all nodes may have moved at
-/// once.</summary>
+/// <summary>
+/// Finds this node's address and those of its peers, even if the cluster state is outdated because all nodes moved at once.
+/// </summary>
 /// <remarks><code>
-/// source of a peer's address                                              dialled
-/// the cluster's state: where the node was when it last registered         first
-/// Members: where it is by this node's settings                            in turn with that, while nobody answers
-/// Join: a node that answers there is asked who it is                      while no member at all is connected
-/// the peer's handshake: where it says that it is now                      before all of them, once it is linked
+/// source of a peer's address                                              when it is dialled
+/// the cluster state: the address that the node last registered            first
+/// Members: the address in this node's configuration                       alternately with that, while neither answers
+/// Join: whichever node answers there is asked for its id                  while no member is connected
+/// the peer's handshake: its current advertised address                    in preference to all others, once connected
 /// </code>
-/// Threads: safe for concurrent use.</remarks>
+/// The class is thread-safe.
+/// </remarks>
 internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState known, CancellationToken stop)
 {
     private static readonly TimeSpan s_ownAddressLimit = TimeSpan.FromSeconds(2), s_probeLimit = TimeSpan.FromSeconds(1);
     private static readonly Backoff s_joinBackoff = new(TimeSpan.FromMilliseconds(250), TimeSpan.FromSeconds(10));
 
-    /// <summary>Where others dial this node; a wildcard (every address of this machine) while the right one is not known; null: the node
-    /// has no listener.</summary>
+    /// <summary>
+    /// This node's advertised address. It is a wildcard address while the right one is unknown, and null if the node has no listener.
+    /// </summary>
     public EndPoint? Own =>
         options.Members.GetValueOrDefault(options.NodeId) is { } member && !WildcardAddress.Is(member) ? member : options.Own.Value;
 
     public string OwnText => EndPointText.Format(Own);
 
-    /// <summary>For a member that listens on all its addresses: finds the one by which it reaches the others. In a bounded time, since
-    /// names may have to be looked up.</summary>
+    /// <summary>
+    /// For a member that listens on a wildcard address, finds the local address from which it reaches the others. The time is limited,
+    /// because DNS lookups may hang.
+    /// </summary>
     public async ValueTask FindOwnAsync(ClusterState state, CancellationToken cancellationToken)
     {
         if (!options.Own.IsWildcard || options.Link is not { } link)
@@ -43,16 +48,16 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
         {
-            // Names that nobody knows at the moment: the others see by the link where this node is.
+            // DNS did not answer in time. Peers will use the address from which this node connects.
         }
     }
 
-    /// <summary>For a node that joins: finds its own address, without which nobody would reach the new member.</summary>
-    /// <param name="members">Addresses of the cluster's members.</param>
-    /// <param name="note">Gets why a member's address does not help.</param>
-    /// <returns>False: not known yet, since no member can be reached, or no member's name is known.</returns>
-    /// <exception cref="ConfigurationException">The node reaches the cluster by an address that other machines would take for
-    /// themselves.</exception>
+    /// <summary>Finds a joining node's own address, without which nobody could reach the new member.</summary>
+    /// <param name="members">The addresses of the cluster's members.</param>
+    /// <param name="note">Receives the reason why a member's address did not help.</param>
+    /// <returns>False if there is no route to any member, or no member's name resolves.</returns>
+    /// <exception cref="ConfigurationException">The node reaches the cluster through a loopback address, which other machines cannot
+    /// dial.</exception>
     public async ValueTask<bool> TryFindOwnToJoinAsync(IReadOnlyList<EndPoint> members, Action<EndPoint, string> note)
     {
         if (!WildcardAddress.Is(Own))
@@ -60,7 +65,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
         if (await options.Own.FindAsync(members, options.Link!, stop).ConfigureAwait(false) is not { } found)
         {
             foreach (EndPoint member in members)
-                note(member, "this machine knows no way there.");
+                note(member, "this machine has no route to that address.");
             return false;
         }
 
@@ -68,7 +73,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
         {
             throw new ConfigurationException("AdvertisedEndPoint",
                 $"Node {options.NodeId} listens on all addresses ({Own}) and reaches the cluster by {found.Address}, "
-                + "which other machines would take for themselves. Set AdvertisedEndPoint to what the others are to dial. The node has "
+                + "a loopback address that other machines cannot use. Set AdvertisedEndPoint to an address that they can. The node has "
                 + "not joined.");
         }
 
@@ -77,11 +82,11 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
     }
 
     /// <summary>
-    /// For a node that formed its cluster alone, listening on all addresses: waits until there are others, and finds the address by which
-    /// it reaches them. The node registers that one; in its handshakes it goes on as it began, since peers take two addresses in one run
-    /// for two copies of a directory.
+    /// For a node that formed its cluster alone on a wildcard address, waits for other nodes and finds the local address from which it
+    /// reaches them. The node registers that address but keeps its handshake unchanged, because peers treat two addresses in one run as two
+    /// copies of a directory.
     /// </summary>
-    /// <returns>Null: the address is known already, or was not found.</returns>
+    /// <returns>The address, or null if it was already known or was not found.</returns>
     public async ValueTask<IPEndPoint?> FindOwnAmongOthersAsync()
     {
         if (!WildcardAddress.Is(Own) || options.Link is not { } link)
@@ -91,7 +96,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
         return found is not null && !IPAddress.IsLoopback(found.Address) ? found : null;
     }
 
-    /// <summary>Has the links follow a new state: where each node is, and which are gone.</summary>
+    /// <summary>Updates the peers' addresses from a new state, and drops the links to removed nodes.</summary>
     public void UpdateLinks(ClusterState state)
     {
         if (options.Link is not { } link)
@@ -114,8 +119,10 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
         }
     }
 
-    /// <summary>A loop: while no member is connected, asks which node is at each address of <c>ShardForgeConfig.Join</c>. The others
-    /// may be there by now.</summary>
+    /// <summary>
+    /// A background loop that finds peers that have moved. While no member is connected, it probes each address in
+    /// <c>ShardForgeConfig.Join</c>.
+    /// </summary>
     public async Task LookForMovedAsync()
     {
         if (options.Seeds.Count == 0 || options.Link is not { } link)

@@ -1,9 +1,9 @@
 namespace ShardForge.Metadata.Members;
 
-/// <summary>Labels of a node as the cluster keeps them: <c>disk=ssd,zone=a</c>, ordered by name; empty: none.</summary>
+/// <summary>A node's labels in the form that the cluster stores: <c>disk=ssd,zone=a</c>, sorted by name, or an empty string.</summary>
 internal static class NodeLabels
 {
-    /// <summary>Nodes that fail together have the same one.</summary>
+    /// <summary>The label that names a failure domain. Nodes that may fail together have the same value.</summary>
     public const string Zone = "zone";
 
     public static string Write(IReadOnlyDictionary<string, string> labels) =>
@@ -13,9 +13,9 @@ internal static class NodeLabels
     public static IReadOnlyDictionary<string, string> Read(string labels) => labels.Split(',', StringSplitOptions.RemoveEmptyEntries)
         .Select(static label => label.Split('=', 2)).ToDictionary(static part => part[0], static part => part[^1], StringComparer.Ordinal);
 
-    /// <summary>The value of a label; empty: the node has none of that name.</summary>
+    /// <summary>Returns the value of a label, or an empty string if it is not set.</summary>
     public static string Get(string labels, string name) => Read(labels).GetValueOrDefault(name, "");
 
-    /// <summary>Whether a label is among them, as in <c>zone=a</c>.</summary>
+    /// <summary>Whether the labels include a name and value such as <c>zone=a</c>.</summary>
     public static bool Has(string labels, string label) => labels.Split(',').Contains(label, StringComparer.Ordinal);
 }

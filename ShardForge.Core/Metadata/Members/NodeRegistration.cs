@@ -6,13 +6,14 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Members;
 
-/// <summary>What this node has the metadata group know of itself: its address, data directory, how far its log has come (R38), and its
-/// feature level (R42).</summary>
+/// <summary>
+/// Keeps this node's record in the metadata group current: its address, data directory, log end (R38) and supported feature level (R42).
+/// </summary>
 /// <remarks>
-/// A node that is alone tells the first feature level, not its own, until something needs a higher one. The first release raises the
-/// cluster's level by itself to what all nodes have told: opened on this directory after a downgrade, it would raise the level that this
-/// build told, and then find itself too old for it.
-/// <para>Threads: safe for concurrent use.</para></remarks>
+/// A single node reports the first feature level until something needs a higher one, so that it can be downgraded. The first release
+/// automatically raises the cluster's level to what all nodes have reported, and would then find itself too old for that level.
+/// <para>The class is thread-safe.</para>
+/// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
 internal sealed class NodeRegistration(
     MetadataOptions options, KnownClusterState known, MetadataClient client, NodeAddresses addresses, OwnMembership membership,
@@ -21,7 +22,7 @@ internal sealed class NodeRegistration(
     private readonly SemaphoreSlim _segmentBegan = new(0);
     private volatile bool _tellsFeatureLevel;
 
-    /// <summary>The highest feature level that the builds of all nodes know, by what the others told.</summary>
+    /// <summary>The highest feature level that all nodes support, according to their registrations.</summary>
     public int KnownFeatureLevel
     {
         get
@@ -39,29 +40,29 @@ internal sealed class NodeRegistration(
             ? options.SupportedFeatureLevel
             : FeatureLevels.First;
 
-    /// <summary>The node log went on into another segment: the metadata group is told how far it reached. Returns at once.</summary>
+    /// <summary>Schedules a report of the log's end, after the node log has rolled to a new segment. Does not block.</summary>
     public void OnSegmentBegan() => _segmentBegan.Release();
 
-    /// <summary>What the node says of itself now.</summary>
+    /// <summary>Builds this node's current registration.</summary>
     public RegisterNodeCommand Describe()
     {
-        // An address that was known is better than none.
+        // Keep a previously registered address rather than replace it with a wildcard.
         string? earlier = WildcardAddress.Is(addresses.Own) ? known.Current?.FindNode(options.NodeId)?.Address : null;
         string address = string.IsNullOrEmpty(earlier) ? addresses.OwnText : earlier;
         return new(options.NodeId, address, options.InstanceId, options.OpenCounter, ToldFeatureLevel);
     }
 
-    /// <summary>A loop: registers this run first, and then what it does to the log. For a run that is not registered no log end is
-    /// noted.</summary>
+    /// <summary>
+    /// The background loop. It registers this run first, because log ends are stored only for a registered run, and then reports changes.
+    /// </summary>
     public async Task RunAsync()
     {
         await RegisterRunAsync().ConfigureAwait(false);
         await Task.WhenAll(TellOthersAsync(), ReportLogEndsAsync()).ConfigureAwait(false);
     }
 
-    /// <summary>Raises the cluster's feature level, and with it refuses builds that do not know it. Asks again until the token
-    /// ends.</summary>
-    /// <returns>False: a node does not know it.</returns>
+    /// <summary>Raises the cluster's feature level, after which older builds are refused. Retries until the token is cancelled.</summary>
+    /// <returns>False if a node does not support the level.</returns>
     public async ValueTask<bool> RaiseFeatureLevelAsync(int level, CancellationToken cancellationToken)
     {
         _tellsFeatureLevel = true;
@@ -73,7 +74,7 @@ internal sealed class NodeRegistration(
         return true;
     }
 
-    /// <summary>In the cluster's first run the formation record names this run already.</summary>
+    /// <summary>Registers this run, unless the state already names it, as the formation record does for the first run.</summary>
     private async Task RegisterRunAsync()
     {
         RegisterNodeCommand own = Describe();
@@ -86,7 +87,7 @@ internal sealed class NodeRegistration(
             return;
         }
 
-        // Before the open counter rises: with an earlier counter, a log that ends too early is known to be a copy.
+        // Report the log end before the open counter rises, while a log that is too short can still be recognized as a restored copy.
         if (known.State.FindNode(options.NodeId) is { IsRemoved: false, LogEnd: > 0 } earlier && earlier.InstanceId == options.InstanceId
             && !await TryProposeAsync(LogEnd(membership.LogEndAtStart)).ConfigureAwait(false))
         {
@@ -96,8 +97,10 @@ internal sealed class NodeRegistration(
         await TryProposeAsync(own).ConfigureAwait(false);
     }
 
-    /// <summary>Once there are other nodes, tells them the feature level and the address. One after the other: each registration has both,
-    /// and the older of two at once could take the address back.</summary>
+    /// <summary>
+    /// Registers the real feature level and address once there are other nodes. The two proposals are sequential: each carries both values,
+    /// so concurrent ones could restore the old address.
+    /// </summary>
     private async Task TellOthersAsync()
     {
         await known.WaitForAsync(state => state.NodesBut(options.NodeId).Any(), stop).ConfigureAwait(false);
@@ -115,7 +118,7 @@ internal sealed class NodeRegistration(
             ulong end = options.LogEnd();
             if (end <= membership.ReportedLogEnd)
                 continue;
-            // Set before it is told: the state may come back, and be checked against it, before the answer does.
+            // Set this before proposing, because the new state may arrive and be checked against it before the response does.
             membership.ReportedLogEnd = end;
             if (!await TryProposeAsync(LogEnd(end)).ConfigureAwait(false))
                 return;
@@ -124,14 +127,14 @@ internal sealed class NodeRegistration(
 
     private LogEndCommand LogEnd(ulong end) => new(options.NodeId, options.InstanceId, options.OpenCounter, end);
 
-    /// <returns>False: the metadata group refuses this node, which takes part no more.</returns>
+    /// <returns>False if the metadata group refused this node, which then takes no further part.</returns>
     private async ValueTask<bool> TryProposeAsync(MetadataCommand command)
     {
         MetadataOutcome outcome = await client.ProposeAsync(command, stop).ConfigureAwait(false);
         if (outcome == MetadataOutcome.LevelNotKnown && command is RegisterNodeCommand told
             && told.SupportedFeatureLevel < options.SupportedFeatureLevel)
         {
-            // The state that this node had saved is from before the level rose, as after a kill: it told less than it knows.
+            // The saved state predates the rise of the cluster's level, as after a crash, so this node reported less than it supports.
             _tellsFeatureLevel = true;
             outcome = await client.ProposeAsync(told with { SupportedFeatureLevel = options.SupportedFeatureLevel },
                 stop).ConfigureAwait(false);
@@ -140,7 +143,7 @@ internal sealed class NodeRegistration(
         if (outcome == MetadataOutcome.Ok)
             return true;
         MetadataLog.RegistrationRefused(options.Logger, options.NodeId, outcome);
-        membership.Reject(FormationErrors.Refused(FormationErrors.RefusalOf(outcome), options.NodeId, "the metadata group says so"));
+        membership.Reject(FormationErrors.Refused(FormationErrors.RefusalOf(outcome), options.NodeId, "refused by the metadata group"));
         return false;
     }
 }

@@ -5,24 +5,29 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Members;
 
-/// <summary>The address that others dial to reach this node: the configured one, or, where the node listens on all its addresses, the one
-/// by which it reaches the others.</summary>
-/// <remarks>The address is found before the first link to another member is opened, and then stays for the run: members take a node that
-/// says two addresses in one run for two copies of its directory. Where nothing is found the node says that it listens everywhere, and
-/// whoever it is linked to takes the address at which it was met. Threads: any.</remarks>
+/// <summary>
+/// This node's advertised address: the configured one or, for a wildcard listener, the local address from which it reaches its peers.
+/// </summary>
+/// <remarks>
+/// The address is found before the first link to a member opens, and is then fixed for the run, because peers treat two addresses in one
+/// run as two copies of a directory. If none is found, the node advertises the wildcard, and peers use the address from which it connected.
+/// The class is thread-safe.
+/// </remarks>
 internal sealed class OwnEndPoint(EndPoint? given)
 {
     private volatile EndPoint? _value = given;
 
-    /// <summary>Null: the node has no listener.</summary>
+    /// <summary>The address, or null if the node has no listener.</summary>
     public EndPoint? Value => _value;
 
-    /// <summary>Whether it is an address of every machine, which nobody else can dial.</summary>
+    /// <summary>Whether the address is a wildcard such as 0.0.0.0, which peers cannot dial.</summary>
     public bool IsWildcard => WildcardAddress.Is(_value);
 
-    /// <summary>The address of this machine by which it reaches one of those; one that only this machine itself can dial where there is
-    /// no other.</summary>
-    /// <returns>Null: none of them can be reached, or their names are not known.</returns>
+    /// <summary>
+    /// Finds the local address from which this machine reaches one of <paramref name="others"/>. A loopback address is returned only as a
+    /// last resort.
+    /// </summary>
+    /// <returns>The address, or null if none of them has a route or resolves.</returns>
     public async ValueTask<IPEndPoint?> FindAsync(IEnumerable<EndPoint> others, IMetadataLink link, CancellationToken cancellationToken)
     {
         if (_value is not IPEndPoint listening)
@@ -43,6 +48,6 @@ internal sealed class OwnEndPoint(EndPoint? given)
         return local;
     }
 
-    /// <summary>Sets what was found.</summary>
+    /// <summary>Replaces the wildcard with the address that was found.</summary>
     public void Set(IPEndPoint found) => _value = found;
 }

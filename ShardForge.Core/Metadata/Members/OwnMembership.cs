@@ -4,12 +4,15 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Members;
 
-/// <summary>Whether this node may take part in its cluster with this data directory (R38). Once it may not, its replicas neither vote nor
-/// serve, for the rest of the run.</summary>
+/// <summary>
+/// Decides whether this node may take part in its cluster with this data directory (R38). Once it is rejected, its replicas neither vote
+/// nor serve for the rest of the run.
+/// </summary>
 /// <remarks>
-/// Two sources speak against a node: the cluster's state (removed, known with another directory, or further than this directory is, which
-/// is then an old copy), and peers that refuse its links.
-/// <para>Threads: safe for concurrent use. Subscribers are called outside of the lock.</para></remarks>
+/// The node is rejected if the cluster state shows it as removed, registered with another directory, or ahead of this directory, which is
+/// then an old copy. It is also rejected if peers refuse its links for those reasons.
+/// <para>The class is thread-safe. Subscribers are called outside the lock.</para>
+/// </remarks>
 internal sealed class OwnMembership(MetadataOptions options, KnownClusterState known)
 {
     private readonly Lock _gate = new();
@@ -18,7 +21,7 @@ internal sealed class OwnMembership(MetadataOptions options, KnownClusterState k
     private Action<ConfigurationException>? _rejected;
     private ulong _reportedLogEnd;
 
-    /// <summary>The node may not take part. Comes once, also to a late subscriber.</summary>
+    /// <summary>Raised once when the node is rejected. A subscriber that is added later is called at once.</summary>
     public event Action<ConfigurationException> Rejected
     {
         add
@@ -40,20 +43,20 @@ internal sealed class OwnMembership(MetadataOptions options, KnownClusterState k
         }
     }
 
-    /// <summary>Why the node does not take part; null while it does.</summary>
+    /// <summary>The reason why the node was rejected, or null.</summary>
     public ConfigurationException? Rejection { get; private set; }
 
-    /// <summary>How far the node log reached when the node was opened.</summary>
+    /// <summary>The end of the node log when the node was opened.</summary>
     public ulong LogEndAtStart => _logEndAtStart;
 
-    /// <summary>How far the log has come, as this run has told the metadata group; zero: nothing was told yet.</summary>
+    /// <summary>The last log end that this run has reported to the metadata group, or 0.</summary>
     public ulong ReportedLogEnd
     {
         get => Volatile.Read(ref _reportedLogEnd);
         set => Volatile.Write(ref _reportedLogEnd, value);
     }
 
-    /// <summary>Rejects the node where the cluster's state says that it must not take part.</summary>
+    /// <summary>Rejects the node if the cluster state shows that it must not take part.</summary>
     public void Check(ClusterState state)
     {
         FormationRefusal? refusal = state.FindNode(options.NodeId) switch
@@ -68,7 +71,7 @@ internal sealed class OwnMembership(MetadataOptions options, KnownClusterState k
             Reject(FormationErrors.Refused(reason, options.NodeId, $"as of version {state.Version} of the cluster's state"));
     }
 
-    /// <summary>A peer refused a link of this node.</summary>
+    /// <summary>Handles a peer's refusal of a link from this node.</summary>
     public void OnPeerRefused(PeerRefusal refusal)
     {
         if (refusal.Error.RefusedBy != RefusedBy.Peer)
@@ -80,8 +83,8 @@ internal sealed class OwnMembership(MetadataOptions options, KnownClusterState k
             RefusalCode.NodeRemoved => FormationRefusal.NodeRemoved,
             _ => FormationRefusal.None,
         };
-        // A peer may not have heard yet that this node replaces another, or came back; and a handshake may be overtaken by this run's own
-        // report of its log. Such a refusal passes.
+        // These refusals may be transient: the peer may not know yet that this node is a replacement or has returned, or this run's own log
+        // report may have overtaken the handshake.
         bool mayPass = reason is FormationRefusal.OtherInstance or FormationRefusal.NodeRemoved
             || (reason == FormationRefusal.RestoredCopy && ReportedLogEnd > 0);
         if (mayPass && !IsRefusedForGood(refusal.NodeId))
@@ -90,14 +93,14 @@ internal sealed class OwnMembership(MetadataOptions options, KnownClusterState k
             Reject(FormationErrors.Refused(reason, options.NodeId, $"{refusal.NodeId} says: {refusal.Error.Text}"));
     }
 
-    /// <summary>A peer let this node in.</summary>
+    /// <summary>Forgets a peer's earlier refusals, now that it has accepted this node.</summary>
     public void OnPeerConnected(string peer)
     {
         lock (_gate)
             _refusals.Remove(peer);
     }
 
-    /// <summary>Takes the node out for the rest of the run. Only the first reason counts.</summary>
+    /// <summary>Rejects the node for the rest of the run. Only the first reason is kept.</summary>
     public void Reject(ConfigurationException rejection)
     {
         Action<ConfigurationException>? rejected;
@@ -109,7 +112,7 @@ internal sealed class OwnMembership(MetadataOptions options, KnownClusterState k
             rejected = _rejected;
         }
 
-        // Conditions on the state also look at the rejection.
+        // Waiters on the state also check for a rejection.
         known.WakeWaiters();
         rejected?.Invoke(rejection);
     }

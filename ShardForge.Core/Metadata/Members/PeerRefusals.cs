@@ -2,24 +2,26 @@ using System.Diagnostics;
 
 namespace ShardForge.Metadata.Members;
 
-/// <summary>Remembers which peers refuse this node's links and for how long without a break, to tell a refusal that passes from one that
-/// stays.</summary>
-/// <remarks>A peer that was just started may judge by a hello that is older than what it has since learned of this node: it refuses that
-/// one, and takes the next. However often that happens over the life of a node, it says nothing about its directory. Threads: one at a
-/// time, which the caller sees to.</remarks>
+/// <summary>Tracks how long each peer has continuously refused this node's links, to tell transient refusals from permanent ones.</summary>
+/// <remarks>
+/// A peer that has just started may refuse a handshake that is older than what it has since learned about this node, and accept the next.
+/// Such isolated refusals say nothing about the node's directory, however often they occur. The caller serializes the calls.
+/// </remarks>
 internal sealed class PeerRefusals
 {
-    /// <summary>A link that is refused is tried again after half a second at most
-    /// (<see cref="Network.PeerNetworkOptions.ReconnectDelayMax"/>).</summary>
+    /// <summary>
+    /// How long refusals must last. A refused link is retried within half a second
+    /// (<see cref="Network.PeerNetworkOptions.ReconnectDelayMax"/>).
+    /// </summary>
     private static readonly TimeSpan s_patience = TimeSpan.FromSeconds(3);
 
     private readonly Dictionary<string, (long Since, long Last)> _byPeer = new(StringComparer.Ordinal);
 
-    /// <summary>A peer has refused this node.</summary>
-    /// <param name="peer">Its id, as far as it is known.</param>
-    /// <param name="now">On the stopwatch.</param>
-    /// <param name="otherCount">How many other nodes there are.</param>
-    /// <returns>Whether so many of them refuse it, and have for so long, that they are not just behind.</returns>
+    /// <summary>Records that a peer refused this node.</summary>
+    /// <param name="peer">The peer's id, if it is known.</param>
+    /// <param name="now">The current stopwatch timestamp.</param>
+    /// <param name="otherCount">The number of other nodes.</param>
+    /// <returns>Whether at least half of them have been refusing for too long to be merely out of date.</returns>
     public bool Add(string peer, long now, int otherCount)
     {
         bool goesOn = _byPeer.TryGetValue(peer, out (long Since, long Last) known)
@@ -31,6 +33,6 @@ internal sealed class PeerRefusals
         return lastingCount * 2 >= otherCount;
     }
 
-    /// <summary>A peer has let this node in.</summary>
+    /// <summary>Forgets the refusals of a peer that has accepted this node.</summary>
     public void Remove(string peer) => _byPeer.Remove(peer);
 }

@@ -4,29 +4,33 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Messages;
 
-/// <summary>How this node's metadata asks others. Safe for concurrent use.</summary>
+/// <summary>The transport that the metadata layer uses to reach other nodes. Implementations are thread-safe.</summary>
 internal interface IMetadataLink
 {
-    /// <summary>Asks a node whose address was set.</summary>
-    /// <exception cref="PeerUnavailableException">No answer.</exception>
+    /// <summary>Sends a request to a node whose address was set, and returns the response.</summary>
+    /// <exception cref="PeerUnavailableException">No response arrived.</exception>
     /// <exception cref="OverloadedException">A queue is full.</exception>
     ValueTask<byte[]> AskAsync(string nodeId, ReadOnlyMemory<byte> request, TimeSpan timeout, CancellationToken cancellationToken);
 
-    /// <summary>Asks whoever listens at an address, about forming or joining a cluster. Errors as of <see cref="AskAsync"/>.</summary>
+    /// <summary>Sends a formation or join request to whichever node listens at an address. Throws like <see cref="AskAsync"/>.</summary>
     ValueTask<byte[]> AskAddressAsync(EndPoint address, ReadOnlyMemory<byte> request, TimeSpan timeout,
         CancellationToken cancellationToken);
 
-    /// <summary>Sets where a node is, as far as the cluster knows; the same again does nothing.</summary>
+    /// <summary>Sets a node's address from the cluster state. Setting the same address again does nothing.</summary>
     void SetAddress(NodeInfo node, EndPoint address);
 
-    /// <summary>Where a node may be as well: tried while it is not found where the cluster knows it.</summary>
+    /// <summary>Adds an alternative address for a node, which is tried while the node cannot be reached at its recorded one.</summary>
     void Suggest(string nodeId, EndPoint address) { }
 
-    /// <summary>The member of a cluster that listens at an address; null: nobody there, or of another cluster.</summary>
+    /// <summary>
+    /// Returns the id of the cluster's member that listens at an address, or null if there is none or it belongs to another cluster.
+    /// </summary>
     ValueTask<string?> FindNodeAsync(EndPoint address, Guid clusterId, TimeSpan timeout, CancellationToken cancellationToken) =>
         new((string?)null);
 
-    /// <summary>The address of this machine by which it reaches another one; null: not known.</summary>
+    /// <summary>
+    /// Returns the local IP address from which this machine reaches <paramref name="other"/>, or null if that is unknown.
+    /// </summary>
     ValueTask<IPAddress?> FindLocalAddressAsync(EndPoint other, AddressFamily family, CancellationToken cancellationToken) =>
         new((IPAddress?)null);
 
@@ -36,6 +40,6 @@ internal interface IMetadataLink
     /// <summary>Whether a link to a node is open.</summary>
     bool IsConnected(string nodeId);
 
-    /// <summary>Whether a node is connected with that data directory (R38).</summary>
+    /// <summary>Whether a node is connected and runs on the data directory <paramref name="instanceId"/> (R38).</summary>
     bool IsConnected(string nodeId, Guid instanceId);
 }

@@ -8,23 +8,23 @@ using ShardForge.Metadata.Timestamps;
 
 namespace ShardForge.Metadata.Messages;
 
-/// <summary>This node's way to the metadata group's leader, for commands and timestamps: its own replica where that leads, else a request
-/// to another node.</summary>
+/// <summary>
+/// Routes commands and timestamp requests to the metadata group's leader: the local replica if it leads, or another node.
+/// </summary>
 /// <remarks>
-/// <code>
-/// whom to ask:  a relay, for 3 s → the leader as the own replica knows it → the leader as the last answer named it → the members in turn
-///               a node that did not answer is left out once
-/// </code>
-/// A relay is a member that answered for a leader which this node does not reach: a link can be broken in one direction only.
-/// <para>Threads: safe for concurrent use. Nothing is completed or awaited under the lock.</para></remarks>
+/// Targets are tried in this order: the relay, for 3 seconds; the leader known to the local replica; the leader named by the last response;
+/// then each member in turn. A node that did not answer is skipped once. A <em>relay</em> is a member that forwarded a request to a leader
+/// that this node cannot reach, as happens in an asymmetric network partition.
+/// <para>The class is thread-safe. Nothing is completed or awaited under the lock.</para>
+/// </remarks>
 [SuppressMessage(
     "Design", "CA1001", Justification = "The source has no timer and no wait handle; late callers may still look at its token.")]
 internal sealed class MetadataClient(MetadataOptions options, KnownClusterState known, ForwardedSnapshots forwarded) : ITimestampSender
 {
-    /// <summary>Bound of one attempt: then the next node is asked.</summary>
+    /// <summary>The timeout of one attempt, after which the next node is tried.</summary>
     public static readonly TimeSpan AttemptTimeout = TimeSpan.FromMilliseconds(750);
 
-    /// <summary>Between attempts to reach the leader.</summary>
+    /// <summary>The delays between attempts to reach the leader.</summary>
     public static readonly Backoff Backoff = new(TimeSpan.FromMilliseconds(10), TimeSpan.FromMilliseconds(250));
 
     private static readonly TimeSpan s_relayTime = TimeSpan.FromSeconds(3);
@@ -32,10 +32,10 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
     private readonly Lock _gate = new();
     private MetadataReplica? _replica;          // read without the lock
 
-    /// <summary>Completed when the own replica begins or stops to serve, or learns of another leader; then there is a new one.</summary>
+    /// <summary>Completed and replaced when the local replica starts or stops serving, or learns of a new leader.</summary>
     private TaskCompletionSource _leaderNews = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>Cancelled when the own replica learns of another leader than the last; then there is a new one.</summary>
+    /// <summary>Cancelled and replaced when the local replica learns of a new leader.</summary>
     private CancellationTokenSource _leadership = new();
     private string? _lastLeader;
 
@@ -43,15 +43,14 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
     private long _relaySince;
     private int _rotation;
 
-    /// <summary>This node's replica of the metadata group; null: it has none.</summary>
+    /// <summary>This node's replica of the metadata group, or null if it has none.</summary>
     public MetadataReplica? Replica
     {
         get => Volatile.Read(ref _replica);
         set => Volatile.Write(ref _replica, value);
     }
 
-    /// <summary>Has a command applied by the metadata group, and asks again until the token ends. Commands can be repeated without
-    /// harm.</summary>
+    /// <summary>Has the metadata group apply a command, retrying until the token is cancelled. Commands are idempotent.</summary>
     public async ValueTask<MetadataOutcome> ProposeAsync(MetadataCommand command, CancellationToken cancellationToken)
     {
         for (int failures = 1; ; failures++)
@@ -93,8 +92,8 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
             : null;
     }
 
-    /// <summary>Asks the oracle of this node's replica for a row of timestamps, once.</summary>
-    /// <returns>The first of them; null: this replica does not lead, or no majority answers it.</returns>
+    /// <summary>Makes one attempt to get consecutive timestamps from the local replica's oracle.</summary>
+    /// <returns>The first timestamp, or null if this replica is not the leader or cannot reach a majority.</returns>
     public static async ValueTask<Timestamp?> AskOracleHereAsync(
         MetadataReplica replica, string nodeId, int count, Timestamp oldestOpenSnapshot, bool isForwarded,
         CancellationToken cancellationToken)
@@ -114,7 +113,7 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
         }
     }
 
-    /// <summary>Proposes a command to this node's replica, once.</summary>
+    /// <summary>Makes one attempt to propose a command on the local replica.</summary>
     public static async ValueTask<ProposalResult> ProposeHereAsync(MetadataReplica replica, MetadataCommand command,
         CancellationToken cancellationToken)
     {
@@ -130,8 +129,8 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
         }
     }
 
-    /// <summary>Asks one node, once.</summary>
-    /// <returns>Null: no answer, or none that this build understands.</returns>
+    /// <summary>Sends one request to one node.</summary>
+    /// <returns>The response, or null if none arrived or this build cannot parse it.</returns>
     public async ValueTask<MetadataMessage?> AskAsync(string target, MetadataMessage request, TimeSpan timeout,
         CancellationToken cancellationToken)
     {
@@ -151,7 +150,7 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
         }
     }
 
-    /// <summary>This node's replica began or stopped to serve, or learned of another leader: whoever waits for that tries again.</summary>
+    /// <summary>Wakes the waiting requests after the local replica started or stopped serving, or learned of a new leader.</summary>
     public void OnLeadershipChanged()
     {
         TaskCompletionSource news;
@@ -167,15 +166,15 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
             }
         }
 
-        // Not on this thread, which brings the group's news: the continuations of cancelled requests would run on it.
+        // Cancel asynchronously, so that the requests' continuations do not run on the thread that delivers Raft status changes.
         _ = over?.CancelAsync();
         news.SetResult();
     }
 
-    /// <summary>Whether a node is this one, or linked to it.</summary>
+    /// <summary>Whether a node is this node or is connected to it.</summary>
     public bool IsReachable(string nodeId) => IsThisNode(nodeId) || options.Link?.IsConnected(nodeId) == true;
 
-    /// <summary>Whether the data directory that a command would replace is in use: then two nodes have one id.</summary>
+    /// <summary>Whether the data directory that a command would replace is still in use, which means that two nodes share an id.</summary>
     public bool IsInUse(ReplaceNodeCommand replace) =>
         IsThisNode(replace.NodeId) || options.Link?.IsConnected(replace.NodeId, replace.OldInstance) == true;
 
@@ -191,9 +190,11 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
             ? answer.Outcome : null;
     }
 
-    /// <summary>Asks the leader, once. Given up as soon as the own replica learns that another node leads: a leader that was cut off need
-    /// not be waited for.</summary>
-    /// <returns>Null: no answer; the next attempt goes to another node.</returns>
+    /// <summary>
+    /// Makes one attempt to ask the leader. The attempt is abandoned as soon as the local replica learns of a new leader, so a partitioned
+    /// leader is not waited for.
+    /// </summary>
+    /// <returns>The response, or null if there was none, in which case the next attempt goes to another node.</returns>
     private async ValueTask<MetadataMessage?> AskLeaderAsync(MetadataMessage request, CancellationToken cancellationToken)
     {
         CancellationToken isOver;

@@ -3,23 +3,26 @@ using ShardForge.Metadata.Group;
 
 namespace ShardForge.Metadata.Messages;
 
-/// <summary>What nodes ask each other about metadata, once they are members (service <see cref="Network.PeerService.Metadata"/>).</summary>
+/// <summary>
+/// The wire format of the metadata requests and responses between members (service <see cref="Network.PeerService.Metadata"/>).
+/// </summary>
 /// <remarks><code>
 /// request          | kind 1 | version 1 | fields |
 ///   1 timestamps   | count | oldest open snapshot | forwarded flag | answered by the metadata group's leader
 ///   2 state        | known version | longest wait, ms |             answered when there is a higher version, or the wait is over
 ///   3 propose      | command |                                      answered by the metadata group's leader
-///   4 passed on    | command |                                      the same, from a member that was asked and does not lead
+///   4 forwarded    | command |                                      a proposal forwarded by a member that is not the leader
 /// answer           | status 1 | version 1 | fields |
 ///   1 timestamps   | first timestamp |
 ///   2 state        | flag | state bytes if there is a higher version |
 ///   3 applied      | outcome 1 |
 ///   4 not leader   | node id string, empty: not known |             nothing was done
-///   5 unknown      |                                                it may be applied, or not
+///   5 unknown      |                                                the command may or may not be applied
 ///   6 not known    |                                                a kind or version of a newer build (R42)
 /// </code>
-/// What has no size is a varint; pieces as in <see cref="MetadataWriter"/>; the frame carries the checksum. Versions: 1 of each (this
-/// one).</remarks>
+/// A field without a size is a varint, and <see cref="MetadataWriter"/> defines the field types. The frame carries the checksum. Every kind
+/// has only version 1.
+/// </remarks>
 internal abstract record MetadataMessage
 {
     private const byte MessageVersion = 1;
@@ -86,7 +89,9 @@ internal abstract record MetadataMessage
         MetadataWriter Answer(AnswerKind kind) => writer.Byte((byte)kind).Byte(MessageVersion);
     }
 
-    /// <summary>Null: a kind or version that this build does not know. <see cref="InvalidDataException"/>: the fields do not fit.</summary>
+    /// <summary>
+    /// Decodes a request. Returns null for an unknown kind or version, and throws <see cref="InvalidDataException"/> for malformed fields.
+    /// </summary>
     public static MetadataMessage? DecodeRequest(ReadOnlySpan<byte> bytes)
     {
         MetadataReader reader = new(bytes);
@@ -114,7 +119,9 @@ internal abstract record MetadataMessage
         return request;
     }
 
-    /// <summary>Null: a kind or version that this build does not know. <see cref="InvalidDataException"/>: the fields do not fit.</summary>
+    /// <summary>
+    /// Decodes a response. Returns null for an unknown kind or version, and throws <see cref="InvalidDataException"/> for malformed fields.
+    /// </summary>
     public static MetadataMessage? DecodeAnswer(ReadOnlySpan<byte> bytes)
     {
         MetadataReader reader = new(bytes);
@@ -137,16 +144,18 @@ internal abstract record MetadataMessage
     }
 }
 
-/// <param name="Count">How many are wanted, at least 1.</param>
-/// <param name="OldestOpenSnapshot">No snapshot below it is open on the asking node, or will be (R28).</param>
-/// <param name="IsForwarded">A member that does not lead passed it on, since the asking node may not reach the leader itself; it is passed
-/// on once.</param>
+/// <summary>Asks the oracle for consecutive timestamps.</summary>
+/// <param name="Count">The number of timestamps, at least 1.</param>
+/// <param name="OldestOpenSnapshot">A lower bound of all current and future snapshots on the requesting node (R28).</param>
+/// <param name="IsForwarded">Whether a non-leader forwarded the request for a node that may not reach the leader. A request is forwarded
+/// only once.</param>
 internal sealed record TimestampsRequest(int Count, Timestamp OldestOpenSnapshot, bool IsForwarded) : MetadataMessage;
 
 internal sealed record StateRequest(ulong KnownVersion, TimeSpan WaitMax) : MetadataMessage;
 
-/// <param name="Command">May be applied more than once without harm.</param>
-/// <param name="IsForwarded">As of <see cref="TimestampsRequest"/>.</param>
+/// <summary>Asks the metadata group's leader to apply a command.</summary>
+/// <param name="Command">The command, which is idempotent.</param>
+/// <param name="IsForwarded">Whether the request was forwarded, as in <see cref="TimestampsRequest"/>.</param>
 internal sealed record ProposeRequest(MetadataCommand Command, bool IsForwarded = false) : MetadataMessage;
 
 internal sealed record TimestampsAnswer(Timestamp First) : MetadataMessage;

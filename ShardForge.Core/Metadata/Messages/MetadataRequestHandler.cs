@@ -4,22 +4,23 @@ using ShardForge.Metadata.Timestamps;
 
 namespace ShardForge.Metadata.Messages;
 
-/// <summary>Answers what other nodes ask of the metadata group: timestamps, the cluster's state, and commands.</summary>
+/// <summary>Handles other nodes' requests for timestamps, the cluster state, and metadata commands.</summary>
 /// <remarks>
-/// A link can be broken in one direction only: a node that asks here may not reach the leader while this one does. So a request for which
-/// this node does not lead is passed on to the leader, once; a request that was passed on is not passed on again.
-/// <para>Threads: safe for concurrent use.</para></remarks>
+/// In an asymmetric network partition, the requesting node may not reach the leader although this node does. A non-leader therefore
+/// forwards a request to the leader, unless it was forwarded already.
+/// <para>The class is thread-safe.</para>
+/// </remarks>
 internal sealed class MetadataRequestHandler(
     MetadataOptions options, KnownClusterState known, MetadataClient client, ForwardedSnapshots forwarded, TimestampClient timestamps,
     CancellationToken stop)
 {
-    /// <summary>Longest time that a question for the state is held until there is a newer one.</summary>
+    /// <summary>The longest time for which a state request (a long poll) waits for a newer state.</summary>
     private static readonly TimeSpan s_stateWaitMax = TimeSpan.FromSeconds(5);
 
     private const int TimestampsPerRequestMax = 65_536;
 
-    /// <summary>Answers a request of <see cref="Network.PeerService.Metadata"/>.</summary>
-    /// <exception cref="InvalidDataException">The request cannot be understood.</exception>
+    /// <summary>Handles a request of <see cref="Network.PeerService.Metadata"/>.</summary>
+    /// <exception cref="InvalidDataException">The request is malformed.</exception>
     public async ValueTask<byte[]> HandleAsync(string from, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         MetadataMessage answer = MetadataMessage.DecodeRequest(request.Span) switch
@@ -52,7 +53,7 @@ internal sealed class MetadataRequestHandler(
             if (await client.AskAsync(leader, passedOn, MetadataClient.AttemptTimeout / 2,
                 cancellationToken).ConfigureAwait(false) is TimestampsAnswer answer)
             {
-                // A node that knew no timestamp yet has no snapshot below its first one.
+                // A node that had no timestamp yet can have no snapshot below its first one.
                 if (request.OldestOpenSnapshot.IsZero)
                     forwarded.Note(from, answer.First);
                 return answer;
@@ -81,7 +82,7 @@ internal sealed class MetadataRequestHandler(
     {
         if (client.Replica is not { } replica)
             return new NotLeaderAnswer(null);
-        // The leader looks as well: the node that let the other one in may not be linked to the one that would be replaced (R38).
+        // The leader checks this too, because the node that admitted the newcomer may not be connected to the node being replaced (R38).
         if (request.Command is ReplaceNodeCommand replace && client.IsInUse(replace))
             return new AppliedAnswer(MetadataOutcome.OtherInstance);
         ProposalResult result = await MetadataClient.ProposeHereAsync(replica, request.Command, cancellationToken).ConfigureAwait(false);

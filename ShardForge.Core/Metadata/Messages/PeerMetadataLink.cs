@@ -4,14 +4,15 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Messages;
 
-/// <summary>The link over the node's peer network, and the way back: it answers its two services from a
-/// <see cref="MetadataService"/>.</summary>
-/// <remarks>A network that speaks before the service is there answers nothing: register by <see cref="Serve"/> first.</remarks>
+/// <summary>
+/// Carries metadata and formation requests over the node's peer network, and passes incoming ones to a <see cref="MetadataService"/>.
+/// </summary>
+/// <remarks>Call <see cref="Serve"/> before starting the network, or early requests go unanswered.</remarks>
 internal sealed class PeerMetadataLink(IPeerNetwork network) : IMetadataLink
 {
     private readonly IPeerNetwork _network = network;
 
-    /// <summary>Answers the requests of others from now on.</summary>
+    /// <summary>Registers the handlers of incoming requests.</summary>
     public void Serve(MetadataService service)
     {
         _network.Register(PeerService.Metadata, new Handler(service.HandleAsync));
@@ -37,8 +38,8 @@ internal sealed class PeerMetadataLink(IPeerNetwork network) : IMetadataLink
 
     public void SetAddress(NodeInfo node, EndPoint address)
     {
-        // One that moved says so itself before the cluster knows it, which may need that node to know anything new. Looked at again, since
-        // it may say so in this moment.
+        // Prefer the address from the node's handshake. A node that moved announces it before the cluster state has it, and updating the
+        // state may need that node. Repeat, because a handshake may arrive concurrently.
         EndPoint? set = null;
         while (Latest() is var latest && !latest.Equals(set))
             _network.SetAddress(node.NodeId, set = latest);

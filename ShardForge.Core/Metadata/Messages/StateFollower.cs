@@ -1,21 +1,21 @@
 namespace ShardForge.Metadata.Messages;
 
-/// <summary>Follows the cluster's state on a node that has no replica of the metadata group, or one that is cut off: asks the group's
-/// members for news.</summary>
-/// <remarks>Each question is held by the other side until there is a newer state (a long poll), so news come at once and cost little while
-/// there is none.</remarks>
-/// <param name="options">The node's.</param>
-/// <param name="known">Where the state stands.</param>
-/// <param name="client">Asks others.</param>
-/// <param name="publish">Takes in a newer state.</param>
-/// <param name="stop">The end of the node.</param>
+/// <summary>
+/// Polls the metadata group's members for newer cluster states, on a node that has no metadata replica or whose replica knows no leader.
+/// </summary>
+/// <remarks>Each request is a long poll, so changes arrive at once and an idle cluster costs little.</remarks>
+/// <param name="options">The node's options.</param>
+/// <param name="known">The latest known state.</param>
+/// <param name="client">Sends the requests.</param>
+/// <param name="publish">Adopts a newer state.</param>
+/// <param name="stop">Cancelled when the node stops.</param>
 internal sealed class StateFollower(MetadataOptions options, KnownClusterState known, MetadataClient client, Action<ClusterState> publish,
     CancellationToken stop)
 {
     private static readonly TimeSpan s_waitMax = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan s_timeout = TimeSpan.FromSeconds(4);
 
-    /// <summary>Whether this node's own replica brings the news: it is a member, and knows its leader.</summary>
+    /// <summary>Whether the local replica receives the changes itself, because it is a member and knows its leader.</summary>
     private bool IsFed => client.Replica is { LeaderNode: not null, IsMember: true };
 
     public async Task RunAsync()

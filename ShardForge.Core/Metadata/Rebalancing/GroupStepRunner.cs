@@ -6,29 +6,33 @@ using ShardForge.Metadata.Messages;
 
 namespace ShardForge.Metadata.Rebalancing;
 
-/// <summary>Carries out the recorded steps of placement for the groups that this node leads: changes of members, splits, hand-overs of
-/// leadership.</summary>
-/// <remarks><see cref="GroupSteps"/> decides what is next for a group; <see cref="PlacementLoop"/> shows who does what. One step of a group
-/// runs at a time; a step that takes long keeps no other group waiting.
-/// <para>Threads: one loop looks, and starts the steps.</para></remarks>
-/// <param name="options">The node's.</param>
-/// <param name="known">The cluster's state, with the steps in it.</param>
-/// <param name="client">Has the end of a step recorded.</param>
-/// <param name="findGroup">The open group of a shard on this node.</param>
-/// <param name="split">Splits a shard that this node leads; true: the split is committed.</param>
-/// <param name="stop">The end of the node.</param>
+/// <summary>
+/// Carries out the recorded placement steps of the groups that this node leads: membership changes, splits and leadership transfers.
+/// </summary>
+/// <remarks>
+/// <see cref="GroupSteps"/> decides a group's next step, and <see cref="PlacementLoop"/> gives the overview. A single loop starts the
+/// steps. Each group runs one at a time, and a slow step does not delay other groups.
+/// </remarks>
+/// <param name="options">The node's options.</param>
+/// <param name="known">The latest cluster state, which holds the steps.</param>
+/// <param name="client">Records a step's completion in the metadata group.</param>
+/// <param name="findGroup">Finds a shard's open Raft group on this node.</param>
+/// <param name="split">Splits a shard that this node leads, and returns true if the split is committed.</param>
+/// <param name="stop">Cancelled when the node stops.</param>
 internal sealed class GroupStepRunner(
     MetadataOptions options, KnownClusterState known, MetadataClient client, Func<ShardId, IRaftGroup?> findGroup,
     Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split, CancellationToken stop)
 {
-    /// <summary>How long a group's leader tries one step before it begins it anew. Far above what the largest shard takes to be copied:
-    /// each try copies from the start.</summary>
+    /// <summary>
+    /// The timeout after which a step is restarted. It far exceeds the time to copy the largest shard, because each attempt copies from the
+    /// start.
+    /// </summary>
     private static readonly TimeSpan s_stepLimit = TimeSpan.FromHours(12);
 
-    /// <summary>The same for a step that copies nothing: a member that should not be there is taken out.</summary>
+    /// <summary>The timeout of a step that copies no data, such as removing a stray member.</summary>
     private static readonly TimeSpan s_takeOutLimit = TimeSpan.FromSeconds(15);
 
-    /// <summary>Between two tries to give leadership to the preferred replica.</summary>
+    /// <summary>The interval between attempts to transfer leadership to the preferred replica.</summary>
     private static readonly TimeSpan s_preferenceInterval = TimeSpan.FromSeconds(2);
 
     private static readonly TimeSpan s_lookInterval = TimeSpan.FromMilliseconds(250), s_recheckInterval = TimeSpan.FromMilliseconds(500);
@@ -76,8 +80,7 @@ internal sealed class GroupStepRunner(
             _running.Add(shard, MetadataLoop.RunAsync(options, () => HandOverAsync(info, raft), stop));
     }
 
-    /// <summary>A step that does not end in its time, or whose replica is closed, is left: the next look finds what there is to do
-    /// then.</summary>
+    /// <summary>Runs a step, and abandons it if it times out or its replica is closed. The next pass decides again what to do.</summary>
     private Task RunStepAsync(TimeSpan stepLimit, Func<CancellationToken, Task> run) => MetadataLoop.RunAsync(options, async () =>
     {
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(stop);
@@ -121,7 +124,7 @@ internal sealed class GroupStepRunner(
     private async Task ChangeMemberAsync(ShardId shard, ReplicaChange change, IRaftGroup raft, RaftStatus status,
         CancellationToken cancellationToken)
     {
-        // Ends the try when the step is cancelled meanwhile, or a newer state names another.
+        // Cancelled if a newer state has cancelled or replaced this step.
         using CancellationTokenSource outdated = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         Task<bool> changing = raft.ChangeMemberAsync(status.Term, change.Replica, change.Kind, outdated.Token).AsTask();
         while (!changing.IsCompleted)
@@ -141,8 +144,10 @@ internal sealed class GroupStepRunner(
         }
     }
 
-    /// <summary>Whether another replica should lead, is there, and this one has led long enough that leadership does not go round and
-    /// round.</summary>
+    /// <summary>
+    /// Whether to transfer leadership now: another replica is preferred and reachable, and enough time has passed that leadership does not
+    /// flap.
+    /// </summary>
     private bool IsToHandOver(ShardInfo shard, IRaftGroup raft, RaftStatus status)
     {
         if (shard.PreferredLeader == raft.LocalReplica || !status.Members.Any(member => member.Replica == shard.PreferredLeader))

@@ -4,23 +4,26 @@ using ShardForge.Metadata.Group;
 
 namespace ShardForge.Metadata.Rebalancing;
 
-/// <summary>Decides how a group's leader brings its members to what the metadata group has recorded, without ever losing a majority that
-/// answers. A pure function.</summary>
+/// <summary>
+/// A pure function that decides how a group's leader reconciles its members with the metadata group's record, while always keeping a
+/// responsive majority.
+/// </summary>
 /// <remarks>
-/// <para>A removal may have been recorded before other members went down, and has to wait then. Where one of those is to go as well (its
-/// node is being removed, or came back empty), that one is taken out first, out of turn: it costs no majority, and the recorded step can
-/// end. Group 0 still names it, so the leader has its removal recorded afterwards.</para>
-/// <para>The other way round, a member may have come in by a leader that still saw the step which added it when that was cancelled and
-/// over: its node deletes it, and the group would count it in every majority for good.</para></remarks>
+/// <para>A recorded removal must wait if other members have gone down since. If one of those is itself doomed (its node is being removed,
+/// or came back empty), it is removed first, ahead of the plan. That endangers no majority and unblocks the recorded step. The leader has
+/// the metadata group record that removal afterwards.</para>
+/// <para>Conversely, a leader with an outdated state may add a member after that step was cancelled. The member's node deletes the replica,
+/// so it must be removed here, or it would count in every majority forever.</para>
+/// </remarks>
 internal static class GroupSteps
 {
-    /// <param name="state">As this node knows it; it may be behind.</param>
-    /// <param name="shard">The shard that this node leads.</param>
-    /// <param name="group">Its group in that state.</param>
-    /// <param name="members">The members by the configuration that counts in the group.</param>
+    /// <param name="state">The latest cluster state known to this node, which may be outdated.</param>
+    /// <param name="shard">A shard that this node leads.</param>
+    /// <param name="group">The shard's group in that state.</param>
+    /// <param name="members">The members in the group's current Raft configuration.</param>
     /// <param name="local">This node's replica.</param>
-    /// <param name="isReachable">Whether a node is up.</param>
-    /// <returns>Null: there is nothing to do, or it has to wait for others.</returns>
+    /// <param name="isReachable">Tells whether a node is up.</param>
+    /// <returns>The next step, or null if there is nothing to do or the group must wait.</returns>
     public static GroupStep? Next(
         ClusterState state, ShardId shard, GroupInfo group, IReadOnlyList<RaftMember> members, ReplicaId local,
         Func<string, bool> isReachable)
@@ -43,7 +46,7 @@ internal static class GroupSteps
 
         foreach (RaftMember named in group.Replicas)
         {
-            // Where this node's state is behind, the step is outdated and changes nothing.
+            // If this node's state is outdated, the command's placement epoch makes it a no-op.
             if (!members.Contains(named) && PlacementPlanner.IsDead(state, named, isReachable))
                 return new RecordStep(new RemoveReplicaCommand(shard, group.PlacementEpoch, named.Replica));
         }
@@ -52,14 +55,14 @@ internal static class GroupSteps
     }
 }
 
-/// <summary>What a group's leader is to do.</summary>
+/// <summary>An action for a group's leader.</summary>
 internal abstract record GroupStep;
 
-/// <summary>Change the members as it is recorded, and have the end recorded.</summary>
+/// <summary>Make the recorded membership change, then record its completion.</summary>
 internal sealed record CarryOutStep(ReplicaChange Change) : GroupStep;
 
-/// <summary>Take a member out that is not recorded, or not yet.</summary>
+/// <summary>Remove a member whose removal the metadata group has not recorded.</summary>
 internal sealed record TakeOutStep(RaftMember Member) : GroupStep;
 
-/// <summary>Have the metadata group record what is the case already.</summary>
+/// <summary>Have the metadata group record a change that has already happened.</summary>
 internal sealed record RecordStep(MetadataCommand Command) : GroupStep;

@@ -2,32 +2,32 @@ using ShardForge.Consensus;
 
 namespace ShardForge.Metadata.Rebalancing;
 
-/// <summary>Which nodes host which replicas when a cluster is formed. A pure function of node ids and settings.</summary>
+/// <summary>Computes the initial placement of replicas when a cluster is formed, as a pure function of node ids and settings.</summary>
 /// <remarks>
-/// Replicas are dealt out like cards: the positions of all replicas of all shards, one after the other, go round the nodes. So no node has
-/// two of one shard (there are at least as many nodes as replicas of one), and counts differ by at most one. Each shard's preferred leader
-/// is the replica whose node leads least so far. Group 0 has min(5, nodes) replicas, made odd (R41), on the first nodes by id.
+/// Replicas are assigned to nodes round-robin, shard after shard. No node gets two replicas of one shard, and the nodes' counts differ by
+/// at most one. A shard's preferred leader is the replica whose node leads the fewest shards so far. The metadata group has min(5, nodes)
+/// replicas, rounded down to an odd number (R41), on the nodes with the lowest ids.
 /// </remarks>
 internal static class Placement
 {
-    /// <summary>Group 0 has at most so many replicas (R41).</summary>
+    /// <summary>The most replicas of the metadata group (R41).</summary>
     private const int MetadataReplicasMax = 5;
 
     public const int DefaultReplicationFactor = 3;
 
-    /// <summary>Epoch of every group at formation.</summary>
+    /// <summary>The epoch of every group at formation.</summary>
     public static Epoch FirstEpoch { get; } = new(1);
 
-    /// <summary>How many replicas group 0 has in a cluster of so many nodes: odd, since an even one more survives no more losses.</summary>
+    /// <summary>The number of metadata replicas for a cluster size. It is odd, because one more would tolerate no more failures.</summary>
     public static int MetadataReplicaCount(int nodeCount)
     {
         int count = Math.Min(MetadataReplicasMax, nodeCount);
         return count % 2 == 0 ? count - 1 : count;
     }
 
-    /// <param name="nodeIds">Each once, ordered (ordinal).</param>
-    /// <param name="shardCount">At least 1.</param>
-    /// <param name="replicationFactor">1 to the number of nodes.</param>
+    /// <param name="nodeIds">The distinct node ids, in ordinal order.</param>
+    /// <param name="shardCount">The number of shards, at least 1.</param>
+    /// <param name="replicationFactor">The replicas of each shard, from 1 to the number of nodes.</param>
     public static PlacementPlan Place(IReadOnlyList<string> nodeIds, int shardCount, int replicationFactor)
     {
         Invariant.Require(shardCount is >= 1 and <= Slot.Count);

@@ -6,27 +6,28 @@ using ShardForge.Metadata.Messages;
 
 namespace ShardForge.Metadata.Rebalancing;
 
-/// <summary>Plans placement while this node's replica leads the metadata group: has the steps recorded that <see cref="PlacementPlanner"/>
-/// decides on. <see cref="GroupStepRunner"/> carries them out.</summary>
+/// <summary>
+/// The rebalancer's loop. While this node leads the metadata group, it records the steps that <see cref="PlacementPlanner"/> chooses, and
+/// <see cref="GroupStepRunner"/> carries them out.
+/// </summary>
 /// <remarks>
 /// <code>
-/// metadata group's leader   plan → AddReplica, RemoveReplica, PreferLeader, RemoveNode          a bounded number of steps under way
-/// the node named            creates the replica's log and opens it
-/// the shard's leader        brings the replica level, adds it / takes it out / hands leadership over → EndAdd, EndChange
+/// metadata group's leader   plans → AddReplica, RemoveReplica, PreferLeader, RemoveNode         a bounded number of steps at a time
+/// the target node           creates the replica's log and opens it
+/// the shard's leader        catches the replica up and adds it, removes it, or transfers leadership → EndAdd, EndChange
 ///                           splits the shard → EndSplit
-///                           takes out a member that the metadata group does not name, or a dead one that keeps a step from its end
-/// the node named            deletes a replica that the metadata group names no more (R41)
+///                           removes a member that the metadata group does not list, or a dead one that blocks a step
+/// the former host           deletes a replica that the metadata group no longer lists (R41)
 /// </code>
-/// All of it is remembered in the metadata group alone: after a crash or a change of leaders, the next leader finds the step in the state
-/// and goes on.
-/// <para>Threads: one loop.</para></remarks>
+/// All progress is stored in the metadata group, so after a crash or failover the next leader finds each step in the state and continues
+/// it.
+/// </remarks>
 internal sealed class PlacementLoop(MetadataOptions options, KnownClusterState known, MetadataClient client, CancellationToken stop)
 {
-    /// <summary>Steps under way at a time, over the whole cluster: what a move costs is read, sent and written beside the callers'
-    /// work.</summary>
+    /// <summary>The most steps in progress in the whole cluster, because moves compete with clients for disk and network.</summary>
     private const int ChangesMax = 4;
 
-    /// <summary>How long a node on which a replica is to be added may be out of reach before the step is given up.</summary>
+    /// <summary>How long the target node of a new replica may be unreachable before the step is cancelled.</summary>
     private static readonly TimeSpan s_addPatience = TimeSpan.FromSeconds(15);
 
     private static readonly TimeSpan s_planInterval = TimeSpan.FromMilliseconds(500);
@@ -59,7 +60,7 @@ internal sealed class PlacementLoop(MetadataOptions options, KnownClusterState k
         }
     }
 
-    /// <summary>Logs which steps wait for nodes that are down: once, and again when there are others.</summary>
+    /// <summary>Logs the steps that are waiting for unreachable nodes, whenever that list changes.</summary>
     private void LogWaits(ClusterState state)
     {
         if (Stopwatch.GetElapsedTime(_waitsLookedAt) < s_waitsInterval)
@@ -71,7 +72,7 @@ internal sealed class PlacementLoop(MetadataOptions options, KnownClusterState k
         _lastWaits = waits;
     }
 
-    /// <summary>Additions that are given up: their node is gone for good, or has been out of reach for too long.</summary>
+    /// <summary>Builds the commands that cancel additions whose node is gone, or has been unreachable for too long.</summary>
     private List<MetadataCommand> Cancellations(ClusterState state)
     {
         List<MetadataCommand> steps = [];

@@ -5,25 +5,29 @@ using ShardForge.Metadata.Members;
 
 namespace ShardForge.Metadata.Rebalancing;
 
-/// <summary>Decides which replicas are added, removed and moved next, and which lead. A pure function of the cluster's state, so a new
-/// leader of the metadata group goes on where the last one was.</summary>
+/// <summary>
+/// Decides which replicas to add, remove or move next, and which should lead (rebalancing). It is a pure function of the cluster state, so
+/// a new metadata leader continues where the last one stopped.
+/// </summary>
 /// <remarks>
-/// <para>For each group, the first that applies: a member that is lost, or unreachable on a node that leaves, goes (it can only cost
-/// majorities); one is added while there are too few; one that leaves goes, once its place is taken or nobody can take it; one too many
-/// goes, first of all one that is unreachable; one is moved from the fullest node to the emptiest where they differ by two or more. Groups
-/// with an unreachable member come first: whoever joins takes the place of a dead node before that of living ones.</para>
-/// <para>Zones: nodes with the same label <c>zone</c> fail together. So a new replica goes to a zone that has the fewest of its group, one
-/// too many goes from one that has the most, and one is moved where two zones differ by two or more. No other move makes that worse. Nodes
-/// without the label are one zone.</para>
-/// <para>Too few: fewer than the replication factor, or than there are nodes; group 0: than min(5, nodes) made odd (R41).</para>
-/// <para><em>No step without a majority</em>: a step is planned only where a majority of the members after it is reachable. Where a group
-/// has a majority now, an addition of a reachable member and the removal of an unreachable one always leave it one; the removal of a
-/// living member may not, and then waits until others are back, or are removed themselves.</para></remarks>
+/// <para>For each group, the first rule that applies gives the step. (1) Remove a dead member, whose data is lost or whose node is leaving
+/// and unreachable, because it only makes majorities harder. (2) Add a replica if there are too few. (3) Remove a leaving member once it is
+/// replaced, or if no node can replace it. (4) Remove a surplus member, preferably an unreachable one. (5) Move a replica to a node that
+/// has at least two fewer. Groups with an unreachable member are planned first, so a new node replaces a dead one before it relieves living
+/// ones.</para>
+/// <para>Nodes with the same <c>zone</c> label form a failure domain, as do all nodes without one. A new replica goes to a zone with the
+/// fewest of its group, a surplus one is removed from a zone with the most, and one is moved if two zones differ by two or more. No other
+/// move makes the zones less even.</para>
+/// <para>A shard's target is the replication factor, limited by the number of nodes. The metadata group's is min(5, nodes), rounded down to
+/// an odd number (R41).</para>
+/// <para>A step is planned only if a majority is reachable both before and after it. Adding a reachable member or removing an unreachable
+/// one always preserves a majority. Removing a reachable member may not, and then waits until the others return or are removed.</para>
+/// </remarks>
 internal static class PlacementPlanner
 {
-    /// <param name="state">The state to start from.</param>
-    /// <param name="isReachable">Whether a node is up, as the planning node sees it.</param>
-    /// <param name="changesMax">How many steps may be under way at a time, those in the state included.</param>
+    /// <param name="state">The current cluster state.</param>
+    /// <param name="isReachable">Tells whether the planning node can reach a node.</param>
+    /// <param name="changesMax">The most steps in progress, including those already in the state.</param>
     public static IReadOnlyList<MetadataCommand> Plan(ClusterState state, Func<string, bool> isReachable, int changesMax)
     {
         List<MetadataCommand> steps = [];
@@ -52,23 +56,24 @@ internal static class PlacementPlanner
         }
     }
 
-    /// <summary>The next step of one group that has none under way; null: it is as it should be, or waits.</summary>
+    /// <summary>The next step for a group that has none in progress, or null if the group is balanced or must wait.</summary>
     public static MetadataCommand? NextOf(ClusterState state, ShardId shard, Func<string, bool> isReachable) =>
         Next(state, shard, state.FindGroup(shard)!, new Loads(state, isReachable));
 
-    /// <summary>Whether what is under way in a group cannot come to an end as things are: its node is gone for good.</summary>
+    /// <summary>
+    /// Returns the command that cancels a group's pending addition if the target node has left or lost its data, or null.
+    /// </summary>
     public static CancelAddCommand? CancelHopeless(ClusterState state, ShardId shard, GroupInfo group) =>
         group.Change is { Kind: MemberChange.Add, Replica: RaftMember added }
             && (state.FindNode(added.NodeId) is not { IsActive: true } node || added.Replica.Value < node.FirstReplica.Value)
             ? new CancelAddCommand(shard, added.Replica)
             : null;
 
-    /// <summary>A member that can only cost its group majorities, and that is to go whatever comes: its data is lost, or its node leaves
-    /// and is down. Null: there is none.</summary>
-    /// <param name="state">The state that names the group.</param>
-    /// <param name="group">The group.</param>
-    /// <param name="isReachable">Whether a node is up.</param>
-    /// <param name="besides">One that is not looked for.</param>
+    /// <summary>Finds a dead member, whose data is lost or whose node is leaving and unreachable. Returns null if there is none.</summary>
+    /// <param name="state">The cluster state.</param>
+    /// <param name="group">The group to search.</param>
+    /// <param name="isReachable">Tells whether a node is up.</param>
+    /// <param name="besides">A replica to skip.</param>
     public static RaftMember? FindDead(ClusterState state, GroupInfo group, Func<string, bool> isReachable, ReplicaId besides)
     {
         foreach (RaftMember replica in group.Replicas)
@@ -80,13 +85,12 @@ internal static class PlacementPlanner
         return null;
     }
 
-    /// <summary>Whether a replica's data is lost, or its node leaves and is down.</summary>
+    /// <summary>Whether a replica's data is lost, or its node is leaving and unreachable.</summary>
     public static bool IsDead(ClusterState state, RaftMember replica, Func<string, bool> isReachable) =>
         state.FindNode(replica.NodeId) is not { IsRemoved: false } node || replica.Replica.Value < node.FirstReplica.Value
             || (node.IsLeaving && !isReachable(node.NodeId));
 
-    /// <summary>Whether a majority of a group's members is reachable now, which has to decide on a change, and of those after it, which
-    /// have to go on.</summary>
+    /// <summary>Whether a majority of the group is reachable both before a change, to commit it, and after it, to keep serving.</summary>
     public static bool HasMajorityThroughout(ClusterState state, GroupInfo group, ReplicaChange change, Func<string, bool> isReachable)
     {
         IEnumerable<RaftMember> after = group.Replicas.Where(replica => replica.Replica != change.Replica.Replica);
@@ -95,7 +99,7 @@ internal static class PlacementPlanner
         return HasMajority(state, group.Replicas, isReachable) && HasMajority(state, after, isReachable);
     }
 
-    /// <summary>Whether a majority of those replicas has its data and is reachable.</summary>
+    /// <summary>Whether a majority of these replicas is reachable and has its data.</summary>
     public static bool HasMajority(ClusterState state, IEnumerable<RaftMember> replicas, Func<string, bool> isReachable)
     {
         int count = 0, reachable = 0;
@@ -108,7 +112,9 @@ internal static class PlacementPlanner
         return reachable > count / 2;
     }
 
-    /// <summary>Steps that wait for others to come back do not count: they must not keep groups that can go on from it.</summary>
+    /// <summary>
+    /// Counts the steps in progress. Steps that wait for a majority are left out, so that they do not block other groups.
+    /// </summary>
     private static int CountUnderWay(ClusterState state, Func<string, bool> isReachable)
     {
         int count = IsUnderWay(state.MetadataGroup) ? 1 : 0;
@@ -177,8 +183,10 @@ internal static class PlacementPlanner
         }
     }
 
-    /// <summary>One shard whose leader should be on another node: its preferred one is on none that stays, or on one that should lead less
-    /// than another replica's by the cluster's settings, or leads two more than an equal one.</summary>
+    /// <summary>
+    /// Finds one shard whose preferred leader should change, because its node is leaving, ranks below another replica's node, or leads at
+    /// least two more shards than an equally ranked one.
+    /// </summary>
     private static PreferLeaderCommand? PlanLeader(ClusterState state, Loads loads)
     {
         foreach (ShardInfo shard in state.Shards)
@@ -189,7 +197,7 @@ internal static class PlacementPlanner
             NodeLoad? bestNode = null;
             foreach (RaftMember replica in shard.Group.Replicas)
             {
-                // One that is about to be taken out is no choice.
+                // Skip a replica that is being removed.
                 if (IsToGo(shard, replica) || loads.Find(replica.NodeId) is not { IsActive: true } candidate
                         || candidate.IsLost(replica.Replica))
                     continue;
@@ -213,7 +221,7 @@ internal static class PlacementPlanner
     {
         public string Zone { get; } = NodeLabels.Get(node.Labels, NodeLabels.Zone);
 
-        /// <summary>The lower, the rather it leads.</summary>
+        /// <summary>The node's rank for leadership. A lower rank is preferred.</summary>
         public int LeaderRank => leaderRank;
 
         public string NodeId => node.NodeId;
@@ -222,7 +230,7 @@ internal static class PlacementPlanner
 
         public bool IsReachable => isReachable;
 
-        /// <summary>Replicas of shards, those on their way in included.</summary>
+        /// <summary>The number of shard replicas on the node, including those being added.</summary>
         public int Replicas { get; set; }
 
         public int Leads { get; set; }
@@ -258,12 +266,14 @@ internal static class PlacementPlanner
 
         public NodeLoad? Find(string nodeId) => _nodes.GetValueOrDefault(nodeId);
 
-        /// <summary>How many of those replicas share the zone of a node.</summary>
+        /// <summary>Counts the replicas that are in the same zone as <paramref name="node"/>.</summary>
         public int CountInZone(List<RaftMember> replicas, NodeLoad node) =>
             replicas.Count(replica => _nodes[replica.NodeId].Zone == node.Zone);
 
-        /// <summary>Who is to take a replica: of the zones with the fewest, the emptiest node. For group 0 the first by id, so that it
-        /// lies as at formation.</summary>
+        /// <summary>
+        /// Chooses the node for a new replica: the least loaded one in the zones with the fewest. The metadata group takes the lowest id
+        /// instead, as at formation.
+        /// </summary>
         public NodeLoad? BestFor(List<RaftMember> replicas, bool byId)
         {
             NodeLoad? best = null;
@@ -278,7 +288,7 @@ internal static class PlacementPlanner
             return best;
         }
 
-        /// <summary>Which one can be spared: of the zones with the most, the one on the fullest node.</summary>
+        /// <summary>Chooses the replica to remove: the one on the most loaded node in the zones with the most.</summary>
         public RaftMember? WorstOf(List<RaftMember> replicas)
         {
             RaftMember? worst = null;
@@ -294,8 +304,10 @@ internal static class PlacementPlanner
             return worst;
         }
 
-        /// <summary>A node with at least two replicas less than one that has one of these, to which it can go without making two zones more
-        /// uneven. Null: the load is even.</summary>
+        /// <summary>
+        /// Finds a node to which one of the replicas should move, because it has at least two fewer and the zones get no less even. Returns
+        /// null if the load is balanced.
+        /// </summary>
         public NodeLoad? FindEmptier(List<RaftMember> replicas)
         {
             NodeLoad? emptier = null;

@@ -2,10 +2,10 @@ using ShardForge.Consensus.Members;
 
 namespace ShardForge.Metadata.Rebalancing;
 
-/// <summary>Describes for people why steps of placement wait, and why a node cannot be removed now. Pure functions.</summary>
+/// <summary>Builds the messages that explain why placement steps are waiting, and why a node cannot be removed now.</summary>
 internal static class PlacementWaits
 {
-    /// <summary>What waits for nodes that are not reachable, a sentence each; empty while none of them is in the way.</summary>
+    /// <summary>One sentence for each step that is blocked by an unreachable node.</summary>
     public static IReadOnlyList<string> Describe(ClusterState state, Func<string, bool> isReachable)
     {
         List<string> waits = [];
@@ -30,11 +30,11 @@ internal static class PlacementWaits
         }
     }
 
-    /// <summary>Why a living node is not removed.</summary>
-    /// <param name="state">The state by which it was judged.</param>
+    /// <summary>Explains why a running node cannot be removed.</summary>
+    /// <param name="state">The state in which the removal was checked.</param>
     /// <param name="nodeId">The node.</param>
-    /// <param name="stuck">As <see cref="RemovalCheck"/> found them; at least one.</param>
-    /// <param name="isReachable">Whether a node is up.</param>
+    /// <param name="stuck">The blocked groups that <see cref="RemovalCheck"/> found, at least one.</param>
+    /// <param name="isReachable">Tells whether a node is up.</param>
     public static string DescribeRefusal(ClusterState state, string nodeId, IReadOnlyList<StuckGroup> stuck,
         Func<string, bool> isReachable) =>
         $"Node {nodeId} cannot be removed now: it has a replica of {Groups(stuck)}. {Reason(state, stuck[0], isReachable)} "

@@ -3,20 +3,23 @@ using ShardForge.Metadata.Group;
 
 namespace ShardForge.Metadata.Rebalancing;
 
-/// <summary>Finds out whether a node can be removed now: simulates the placement planner's steps for each group that has a replica on the
-/// node. A pure function.</summary>
-/// <remarks>etcd refuses a removal after which fewer members answer than a majority; CockroachDB tries, before it takes a node out,
-/// whether each of its ranges has a place elsewhere. This is both: where another node can take the replica, a removal goes on although
-/// one is down.</remarks>
+/// <summary>
+/// Checks whether a node can be removed now, by simulating the placement planner's steps for each group with a replica on it.
+/// </summary>
+/// <remarks>
+/// etcd refuses a removal that would leave less than a responsive majority, and CockroachDB checks before decommissioning that each range
+/// has somewhere to go. This check combines both: a removal proceeds although a node is down, provided that another node can take the
+/// replica.
+/// </remarks>
 internal static class RemovalCheck
 {
-    /// <summary>More steps than one group ever needs: the dead go, others come, the leaving one goes.</summary>
+    /// <summary>A bound above the steps that any group needs: remove the dead members, add new ones, and remove the leaving one.</summary>
     private const int StepsMax = 64;
 
-    /// <param name="state">The state as it is; whether the node leaves already makes no difference.</param>
-    /// <param name="nodeId">The node that is to go.</param>
-    /// <param name="isReachable">Whether a node is up.</param>
-    /// <returns>The groups that would keep their replica there; none: the node can go.</returns>
+    /// <param name="state">The current state, in which the node may already be leaving.</param>
+    /// <param name="nodeId">The node to remove.</param>
+    /// <param name="isReachable">Tells whether a node is up.</param>
+    /// <returns>The groups whose replica could not leave the node. The node can be removed if there are none.</returns>
     public static IReadOnlyList<StuckGroup> Find(ClusterState state, string nodeId, Func<string, bool> isReachable)
     {
         ClusterState leaving = MetadataImage.OfFormation(state).Apply(new LeaveNodeCommand(nodeId), out MetadataOutcome outcome).State;
@@ -24,7 +27,7 @@ internal static class RemovalCheck
             return [];
         List<StuckGroup> stuck = [];
         Look(ShardId.Metadata, leaving.MetadataGroup, leaving with { Shards = [] });
-        // One shard at a time: which of the free nodes takes a replica may differ then, and whether one can does not.
+        // Simulating each shard separately may change which node takes a replica, but not whether one can.
         foreach (ShardInfo shard in leaving.Shards)
             Look(shard.Shard, shard.Group, leaving with { Shards = [shard with { Split = null }] });
         return stuck;
@@ -60,7 +63,7 @@ internal static class RemovalCheck
             else if (group.Change is { } waiting
                 && PlacementPlanner.FindDead(state, group, isReachable, waiting.Replica.Replica) is { } dead)
             {
-                // As the group's leader does.
+                // Remove the dead member first, as the group's leader would.
                 GroupInfo without = group with { Replicas = [.. group.Replicas.Where(replica => replica != dead)] };
                 state = shard == ShardId.Metadata
                     ? state with { MetadataGroup = without }
@@ -79,6 +82,6 @@ internal static class RemovalCheck
 }
 
 /// <summary>A group whose replica cannot leave a node now.</summary>
-/// <param name="Shard">The group.</param>
-/// <param name="Others">Where its other members would be.</param>
+/// <param name="Shard">The group's shard.</param>
+/// <param name="Others">The nodes of its other members at the end of the simulation.</param>
 internal readonly record struct StuckGroup(ShardId Shard, IReadOnlyList<string> Others);

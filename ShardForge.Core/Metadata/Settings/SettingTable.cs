@@ -3,24 +3,27 @@ using ShardForge.Metadata.Group;
 
 namespace ShardForge.Metadata.Settings;
 
-/// <summary>The settings that were changed since the cluster was formed, and the last changes. Immutable; a part of
-/// <see cref="ClusterState"/>.</summary>
+/// <summary>
+/// The cluster settings that were changed after formation, with a history of recent changes. This is an immutable part of
+/// <see cref="ClusterState"/>.
+/// </summary>
 /// <remarks><code>
-/// table   | revision | value count | value | ... | change count | change | ... |
-/// value   | name string | optional value | revision of its last change |
-/// change  | revision | name string | at timestamp | by string | optional old value | optional new value |
-/// optional | flag | string if flag |                                   none: the default counts
+/// table    | revision | value count | value | ... | change count | change | ... |
+/// value    | name string | optional value | revision of its last change |
+/// change   | revision | name string | at timestamp | by string | optional old value | optional new value |
+/// optional | flag | string if flag |                                   absent: the default applies
 /// </code>
-/// What has no size is a varint; pieces as in <see cref="MetadataWriter"/>. Names and values are text: a build keeps those that it does not
-/// know. Values are in the order of their first change, changes oldest first.</remarks>
+/// A field without a size is a varint, and <see cref="MetadataWriter"/> defines the field types. Names and values are text, so a build
+/// preserves settings that it does not know. Values are in the order of their first change, and changes are oldest first.
+/// </remarks>
 internal sealed record SettingTable(ulong Revision, IReadOnlyList<StoredSetting> Values, IReadOnlyList<StoredChange> Changes)
 {
-    /// <summary>Older changes are forgotten.</summary>
+    /// <summary>The number of changes kept in the history.</summary>
     public const int ChangesMax = 1_000;
 
     public static SettingTable Empty { get; } = new(0, [], []);
 
-    /// <summary>What was set; null: it never was, or has its default again.</summary>
+    /// <summary>Returns a setting's entry, or null if it was never changed. After a reset, the entry's value is null.</summary>
     public StoredSetting? Find(string name)
     {
         foreach (StoredSetting stored in Values)
@@ -32,7 +35,7 @@ internal sealed record SettingTable(ulong Revision, IReadOnlyList<StoredSetting>
         return null;
     }
 
-    /// <summary>The value that was set, else the other one.</summary>
+    /// <summary>Returns a setting's changed value, or <paramref name="otherwise"/> if it has none.</summary>
     public T Get<T>(ClusterSetting<T> setting, T otherwise)
     {
         if (Find(setting.Name)?.Value is not { } text)
@@ -43,18 +46,18 @@ internal sealed record SettingTable(ulong Revision, IReadOnlyList<StoredSetting>
         }
         catch (ConfigurationException)
         {
-            // Of a newer build, which allows more: the node goes on with what it understands.
+            // A newer build that allows more values set this one, so use the fallback.
             return otherwise;
         }
     }
 
-    /// <summary>The table after a change; null: it stays as it is.</summary>
+    /// <summary>Returns the table after a change, or null if nothing changes.</summary>
     public SettingTable? With(SetSettingCommand command, out MetadataOutcome outcome)
     {
         StoredSetting? known = Find(command.Name);
         outcome = MetadataOutcome.Ok;
 
-        // Proposed again after an unknown outcome: others may have changed it since. No two commands have one timestamp.
+        // Ignore a retry of an applied command, because others may have changed the setting since. Each command has a unique timestamp.
         if (Changes.Any(change => change.At == command.At))
             return null;
         if (command.IfRevision is { } expected && expected != (known?.Revision ?? 0))
@@ -73,7 +76,7 @@ internal sealed record SettingTable(ulong Revision, IReadOnlyList<StoredSetting>
             [.. Changes.Skip(Changes.Count - ChangesMax + 1), change]);
     }
 
-    /// <summary>Whether a change is in it, or what it asked for.</summary>
+    /// <summary>Whether the command was applied, or the setting already has its value.</summary>
     public bool Has(SetSettingCommand command) =>
         Find(command.Name)?.Value == command.Value || Changes.Any(change => change.At == command.At);
 
@@ -107,10 +110,11 @@ internal sealed record SettingTable(ulong Revision, IReadOnlyList<StoredSetting>
     }
 }
 
-/// <param name="Name">Of the setting.</param>
-/// <param name="Value">Null: it has its default again.</param>
-/// <param name="Revision">Of its last change.</param>
+/// <summary>The current value of a changed setting.</summary>
+/// <param name="Name">The setting's name.</param>
+/// <param name="Value">The value, or null if it was reset to the default.</param>
+/// <param name="Revision">The revision of the setting's last change.</param>
 internal sealed record StoredSetting(string Name, string? Value, ulong Revision);
 
-/// <summary>Who changed what, and when.</summary>
+/// <summary>An entry in the history of setting changes.</summary>
 internal sealed record StoredChange(ulong Revision, string Name, Timestamp At, string By, string? Old, string? New);

@@ -1,11 +1,11 @@
 namespace ShardForge.Metadata.Settings;
 
-/// <summary>The settings as people are shown them. Pure functions of the cluster's state.</summary>
+/// <summary>Converts the stored cluster settings into the public types that users see.</summary>
 internal static class SettingValues
 {
-    /// <param name="state">The state.</param>
-    /// <param name="setting">Which one.</param>
-    /// <param name="byDefault">Its value while nobody has changed it.</param>
+    /// <param name="state">The cluster state.</param>
+    /// <param name="setting">The setting to describe.</param>
+    /// <param name="byDefault">The setting's value while it is unchanged.</param>
     public static SettingValue Of(ClusterState state, ClusterSetting setting, string byDefault)
     {
         StoredSetting? stored = state.ChangedSettings.Find(setting.Name);
@@ -21,9 +21,9 @@ internal static class SettingValues
         };
     }
 
-    /// <summary>The last changes, the newest first.</summary>
-    /// <param name="state">The state.</param>
-    /// <param name="name">Of one setting; null: of all.</param>
+    /// <summary>Returns the recent changes, newest first.</summary>
+    /// <param name="state">The cluster state.</param>
+    /// <param name="name">The name of one setting, or null for all.</param>
     public static IReadOnlyList<SettingChange> History(ClusterState state, string? name) =>
     [
         .. state.ChangedSettings.Changes.Where(change => name is null || change.Name == name).Reverse().Select(static change =>

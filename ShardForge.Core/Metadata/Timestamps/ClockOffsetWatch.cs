@@ -1,14 +1,19 @@
 namespace ShardForge.Metadata.Timestamps;
 
-/// <summary>Watches how far the cluster's time is from this node's clock, and logs when they begin or cease to differ too much.</summary>
-/// <remarks>Threads: one loop; <see cref="Offset"/> may be read by any.</remarks>
+/// <summary>
+/// Monitors the offset (clock skew) between the cluster's time and this node's clock, and logs when it exceeds the limit and when it
+/// recovers.
+/// </summary>
+/// <remarks>A single loop measures the offset. Any thread may read <see cref="Offset"/>.</remarks>
 internal sealed class ClockOffsetWatch(MetadataOptions options, TimestampClient timestamps, CancellationToken stop)
 {
     private static readonly TimeSpan s_interval = TimeSpan.FromSeconds(5);
 
     private long _offsetTicks;
 
-    /// <summary>The cluster's time minus this node's wall clock, a few seconds ago; positive: the cluster is ahead.</summary>
+    /// <summary>
+    /// The cluster's time minus this node's wall clock, as measured a few seconds ago. It is positive if the cluster is ahead.
+    /// </summary>
     public TimeSpan Offset => TimeSpan.FromTicks(Volatile.Read(ref _offsetTicks));
 
     public async Task RunAsync()
@@ -24,7 +29,7 @@ internal sealed class ClockOffsetWatch(MetadataOptions options, TimestampClient 
             catch (Exception error)
                 when (error is ShardForgeException || (error is ObjectDisposedException && stop.IsCancellationRequested))
             {
-                // No answer this time: the last known offset counts until the next.
+                // The oracle did not answer, so keep the last known offset.
             }
 
             bool isOff = ClockOffsetException.IsExcessive(Offset);

@@ -3,23 +3,26 @@ using ShardForge.Replication;
 
 namespace ShardForge.Metadata.Timestamps;
 
-/// <summary>Gets timestamps for all callers on this node (R02): at once from the oracle where that runs here, else with one request for all
-/// who wait.</summary>
+/// <summary>
+/// Provides timestamps to all callers on this node (R02): directly if the oracle is local, and otherwise with one batched request for all
+/// waiting callers.
+/// </summary>
 /// <remarks>
-/// <code>
-/// callers → waiting → [one request in flight] → each its own timestamp, in the order in which they came
-/// </code>
-/// Who comes while a request is in flight waits for the next: only a request that is not sent yet may be joined, since an answer in flight
-/// may be lower than a commit that was acknowledged before the caller asked. A request that failed is not sent again: all who wait by then
-/// go into a new one.
-/// <para>A caller waits until its token ends; there is no bound here, since every caller has a deadline.</para>
-/// <para>Threads: safe for concurrent use. One loop at a time, which runs while somebody waits.</para></remarks>
+/// One request is in flight at a time, and each caller gets its own timestamp in arrival order. A caller must not join a request that was
+/// already sent, because that request's timestamps may be lower than a commit that was acknowledged before the caller asked. After a
+/// failure, all waiting callers go into a new request.
+/// <para>There is no timeout here, because every caller's token has a deadline.</para>
+/// <para>The class is thread-safe. A single loop runs while there are waiters.</para>
+/// </remarks>
 internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> oldestOpenSnapshot) : ITimestampSource, IAsyncDisposable
 {
-    /// <summary>Waiters of one request up to which the next one leaves at once, for the sake of its latency.</summary>
+    /// <summary>
+    /// After a batch of up to this size, the next request is sent at once for low latency. After a larger one, the loop yields to collect
+    /// callers.
+    /// </summary>
     private const int LoneWaitersMax = 1;
 
-    /// <summary>Timestamps of one request, at most.</summary>
+    /// <summary>The most timestamps in one request.</summary>
     private const int BatchMax = 4_096;
 
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(100));
@@ -30,7 +33,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
     private readonly Lock _gate = new();
     private readonly Queue<Waiter> _waiting = new();
 
-    /// <summary>Not null while the loop runs; completed when it ends.</summary>
+    /// <summary>Exists while the loop runs, and is completed when it ends.</summary>
     private TaskCompletionSource? _running;
     private bool _stopped;
     private ulong _lastKnown;
@@ -52,10 +55,10 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
         return timestamp;
     }
 
-    /// <summary>Below it no snapshot of this node is open, or will be (R28).</summary>
+    /// <summary>A lower bound of all current and future snapshots on this node (R28).</summary>
     public Timestamp OldestOpenSnapshot()
     {
-        // Known before the look at the snapshots: one that is opened behind it begins at or above this.
+        // Read this before the open snapshots, so that a snapshot opened in between starts at or above it.
         Timestamp known = LastKnown;
         return _oldestOpenSnapshot() ?? known;
     }
@@ -91,7 +94,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
         return waiter.Answered.WaitAsync(cancellationToken);
     }
 
-    /// <summary>Never fails; <see cref="DisposeAsync"/> waits for it by <c>_running</c>.</summary>
+    /// <summary>The request loop. It never faults, and <see cref="DisposeAsync"/> waits for it through <c>_running</c>.</summary>
     private async Task RunAsync()
     {
         int failures = 0;
@@ -147,14 +150,16 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
                     batch[i].Answered.TrySetResult(new(timestamp.Value + (ulong)i));
                 batch.Clear();
 
-                // Those who are about to ask are in the pool's queue: behind them, one request serves them all.
+                // Yield to the callers queued in the thread pool, so that the next request serves them all.
                 if (isBusy)
                     await ThreadPoolYield.Wait();
             }
         }
     }
 
-    /// <summary>Fills the batch, which may hold those of a failed request, with who waits; leaves out who has given up.</summary>
+    /// <summary>
+    /// Adds the queued waiters to the batch, which may still hold those of a failed request, and drops the cancelled ones.
+    /// </summary>
     private void TakeBatchLocked(List<Waiter> batch)
     {
         batch.RemoveAll(static waiter => waiter.CancellationToken.IsCancellationRequested);
@@ -182,7 +187,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
         ended.SetResult();
     }
 
-    /// <summary>Notes that the oracle has given out a timestamp, to this node or another.</summary>
+    /// <summary>Records that the oracle has issued a timestamp, to this node or to another.</summary>
     public void Learn(Timestamp timestamp)
     {
         ulong known = Volatile.Read(ref _lastKnown);
@@ -206,14 +211,16 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
 /// <summary>How a <see cref="TimestampClient"/> reaches the timestamp oracle.</summary>
 internal interface ITimestampSender
 {
-    /// <summary>A fresh timestamp, where the oracle is on this node and can give one at once.</summary>
+    /// <summary>Gets a fresh timestamp if the oracle is on this node and can issue one without waiting.</summary>
     bool TryNext(out Timestamp timestamp);
 
-    /// <summary>Asks the leader for a row of fresh timestamps, once.</summary>
-    /// <returns>The first of them; null: no answer, or it was not the leader. Ask again, later or elsewhere.</returns>
+    /// <summary>Makes one attempt to get consecutive fresh timestamps from the leader.</summary>
+    /// <returns>The first timestamp, or null if the node did not answer or is not the leader, in which case the caller retries.</returns>
     ValueTask<Timestamp?> RequestAsync(int count, Timestamp oldestOpenSnapshot, CancellationToken cancellationToken);
 
-    /// <summary>Waits before the next attempt: so long in real time (a frozen test clock must not stop it), or until more is known of the
-    /// leader.</summary>
+    /// <summary>
+    /// Waits before the next attempt, for <paramref name="pause"/> or until the leader changes. It uses real time, so that a frozen test
+    /// clock does not block it.
+    /// </summary>
     Task PauseAsync(TimeSpan pause, CancellationToken cancellationToken);
 }

@@ -3,23 +3,23 @@ using ShardForge.Metadata.History;
 
 namespace ShardForge.Metadata.Timestamps;
 
-/// <summary>The timestamp oracle: hands out the cluster's timestamps, each above all before it, on the metadata group's leader (R01,
-/// R02).</summary>
+/// <summary>
+/// The timestamp oracle (TSO), which issues strictly increasing timestamps for the whole cluster on the metadata group's leader (R01, R02).
+/// </summary>
 /// <remarks>
 /// <code>
-/// already handed out ... _last | free to hand out ... | _windowEnd | only after the metadata group has applied a higher window
+/// already issued ... _last | available ... | _windowEnd | available only after the metadata group has applied a higher window
 /// </code>
-/// A window is proposed and applied before a timestamp of it is handed out, and a new leader starts at the persisted end: so what it hands
-/// out is above everything any leader before it did. It is extended ahead, when half of it is used; while the clock goes on without
-/// requests nothing is proposed.
-/// <para>An answer is taken first and the lease looked at afterwards: both after the request arrived. With the lease valid, no other leader
-/// had been elected by then, so every answer that was complete before the request arrived was given by this one, or by one before
-/// it.</para>
-/// <para>Invariants: <c>_last</c> &lt; <c>_windowEnd</c> wherever something was handed out; neither goes back within a term.</para>
-/// <para>Threads: safe for concurrent use. The lock is held for memory work only.</para></remarks>
+/// A window's end is replicated before any timestamp in it is issued, and a new leader starts at the persisted end, above everything that
+/// earlier leaders issued. The window is extended when half of it is used. Without requests, nothing is proposed.
+/// <para>A timestamp is taken first and the lease is checked afterwards, both after the request arrived. If the lease is valid, no later
+/// leader existed then, so every timestamp issued before the request came from this leader or an earlier one.</para>
+/// <para>Invariants: <c>_last</c> &lt; <c>_windowEnd</c> once a timestamp was issued, and neither decreases within a term.</para>
+/// <para>The class is thread-safe. The lock covers only work in memory.</para>
+/// </remarks>
 internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvider)
 {
-    /// <summary>How far ahead a window reaches: a new leader starts that much late at most.</summary>
+    /// <summary>How far ahead a window reaches, which is also the most that timestamps jump at a failover.</summary>
     internal const int WindowMilliseconds = 2_000;
 
     private readonly IOracleGroup _group = group;
@@ -32,7 +32,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     private ulong _windowEnd;
     private Task<bool>? _extension;
 
-    /// <summary>Highest timestamp handed out by this leader in its term; zero before the first.</summary>
+    /// <summary>The highest timestamp that this oracle has issued or skipped, or zero before its first term.</summary>
     public Timestamp Last
     {
         get
@@ -43,17 +43,19 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     }
 
     /// <summary>
-    /// Hands out <paramref name="count"/> timestamps in a row if that is possible at once: this replica leads and serves, has its lease,
-    /// and the window is large enough.
+    /// Issues consecutive timestamps without waiting. Fails unless this replica is the serving leader, holds its lease, and has enough of
+    /// its window left.
     /// </summary>
-    /// <param name="count">At least 1.</param>
-    /// <param name="first">The first of them.</param>
+    /// <param name="count">The number of timestamps, at least 1.</param>
+    /// <param name="first">The first timestamp.</param>
     public bool TryNext(int count, out Timestamp first) =>
         TryTake(count, out first, out Term term) == TakeResult.Taken && _group.HasLease(term);
 
-    /// <summary>Hands out <paramref name="count"/> timestamps in a row; waits for the window and asks a majority where the lease ran
-    /// out.</summary>
-    /// <returns>The first of them; null: this replica does not lead, or lost leadership meanwhile.</returns>
+    /// <summary>
+    /// Issues <paramref name="count"/> consecutive timestamps. If necessary, waits for a new window, and confirms leadership with a
+    /// majority when the lease has expired.
+    /// </summary>
+    /// <returns>The first timestamp, or null if this replica is not or no longer the leader.</returns>
     public async ValueTask<Timestamp?> NextAsync(int count, CancellationToken cancellationToken)
     {
         while (true)
@@ -74,24 +76,23 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
         }
     }
 
-    /// <summary>Begins to persist a window, so that the first request need not wait for it. Called when this replica starts to
-    /// serve.</summary>
+    /// <summary>Starts persisting a window when this replica begins to serve, so that the first request need not wait for it.</summary>
     public void Prepare()
     {
         if (TryTake(0, out _, out Term term) == TakeResult.WindowUsedUp)
             _ = Extend(term, 1);
     }
 
-    /// <summary>Another node leads the metadata group.</summary>
+    /// <summary>Records that another node leads the metadata group.</summary>
     public void NoteOtherLeader()
     {
         lock (_gate)
             _clock.NoteOtherLeader();
     }
 
-    /// <summary>A window was applied, whoever persisted it.</summary>
-    /// <param name="before">End of the one before it; zero: it is the first.</param>
-    /// <param name="after">Its own end.</param>
+    /// <summary>Records that a window was applied, whichever leader proposed it.</summary>
+    /// <param name="before">The previous window's end, or zero for the first window.</param>
+    /// <param name="after">The new window's end.</param>
     public void NoteWindow(Timestamp before, Timestamp after)
     {
         lock (_gate)
@@ -101,15 +102,17 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
         }
     }
 
-    /// <summary>Takes down what a node says of its open snapshots (R28); see <see cref="SnapshotReports"/>.</summary>
+    /// <summary>Records a node's oldest open snapshot (R28); see <see cref="SnapshotReports"/>.</summary>
     public void Report(string nodeId, Timestamp oldestOpenSnapshot, bool isForwarded = false)
     {
         lock (_gate)
             _reports.Report(nodeId, oldestOpenSnapshot, isForwarded);
     }
 
-    /// <summary>From here on history is needed: by a snapshot that is open on one of the nodes, or because it is younger than the window;
-    /// zero while that is not known, or where this replica does not serve.</summary>
+    /// <summary>
+    /// The oldest timestamp whose history is still needed, for an open snapshot on any node or for the history window. It is zero while
+    /// that is unknown, or if this replica is not the serving leader.
+    /// </summary>
     public Timestamp HistoryNeededFrom(IReadOnlyList<NodeInfo> nodes, TimeSpan historyWindow)
     {
         lock (_gate)
@@ -159,7 +162,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     {
         Timestamp persisted = _group.PersistedWindow;
         _term = term;
-        // The persisted end itself was never handed out, but what is free begins above it only with the next window.
+        // The persisted end itself was never issued. Nothing above it is available until the next window is persisted.
         _last = Math.Max(_last, persisted.Value);
         _windowEnd = persisted.Value;
         _extension = null;
@@ -167,7 +170,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
         _clock.Restart(persisted.IsZero ? null : persisted.Milliseconds);
     }
 
-    /// <summary>One extension at a time; its task says whether the window grew.</summary>
+    /// <summary>Starts an extension of the window, or joins the running one. The task tells whether the window grew.</summary>
     private Task<bool> Extend(Term term, int count)
     {
         TaskCompletionSource<bool> extended;
@@ -175,7 +178,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
         lock (_gate)
         {
             if (term != _term)
-                return Task.FromResult(true);           // the caller looks again
+                return Task.FromResult(true);           // the caller retries
             if (_extension is not null)
                 return _extension;
             ulong from = Math.Max(_last + 1, (ulong)_clock.Milliseconds() << Timestamp.CounterBits);
@@ -188,7 +191,9 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
         return extended.Task;
     }
 
-    /// <summary>Never fails: what goes wrong is the end of this leadership, or of the group, and both show in the next attempt.</summary>
+    /// <summary>
+    /// Persists a window. The task never faults: a failure means the end of the leadership or of the group, which the next attempt detects.
+    /// </summary>
     private async Task ExtendAsync(Term term, Timestamp end, TaskCompletionSource<bool> extended)
     {
         bool grown = false;
@@ -213,22 +218,24 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     }
 }
 
-/// <summary>What the oracle needs of the metadata group's replica on this node.</summary>
+/// <summary>The operations that the oracle needs from this node's metadata replica.</summary>
 internal interface IOracleGroup
 {
-    /// <summary>Upper end of the last window that this replica has applied; zero: none yet.</summary>
+    /// <summary>The end of the last window that this replica has applied, or zero.</summary>
     Timestamp PersistedWindow { get; }
 
-    /// <summary>True where this replica leads and has applied an entry of its own term (R10).</summary>
+    /// <summary>Whether this replica is the leader and has applied an entry of its own term (R10).</summary>
     bool TryGetServingTerm(out Term term);
 
-    /// <summary>As <see cref="IRaftGroup.HasLease"/>.</summary>
+    /// <inheritdoc cref="Consensus.IRaftGroup.HasLease"/>
     bool HasLease(Term term);
 
-    /// <summary>A majority confirmed, in a round begun after the call, that this replica leads in the term.</summary>
+    /// <summary>Confirms with a majority, in a round that starts after the call, that this replica leads in the term.</summary>
     ValueTask<bool> ConfirmLeadershipAsync(Term term, CancellationToken cancellationToken);
 
-    /// <summary>Completes when a window up to <paramref name="end"/> was proposed in the term and is applied here; false: it was not. Ends
-    /// with the leadership.</summary>
+    /// <summary>
+    /// Proposes a window up to <paramref name="end"/> in the term, and waits until it is applied here. Returns false if that failed or the
+    /// leadership ended.
+    /// </summary>
     Task<bool> PersistWindowAsync(Term term, Timestamp end);
 }
