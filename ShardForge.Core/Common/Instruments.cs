@@ -46,35 +46,35 @@ internal sealed class Instruments
     public Instruments(Meter meter)
     {
         _meter = meter;
-        Operations = Duration(OperationDuration, "How long a call of the database took.");
-        Conflicts = Counter(TransactionConflicts, "{conflict}", "Calls that ended because another had written what they read or write.");
-        Retries = Counter(TransactionRetries, "{retry}", "Transactions that were run again after an error that passes.");
+        Operations = Duration(OperationDuration, "Duration of a database operation.");
+        Conflicts = Counter(TransactionConflicts, "{conflict}", "Operations that failed because of a conflict with another transaction.");
+        Retries = Counter(TransactionRetries, "{retry}", "Transactions that were retried after a transient error.");
         FastPaths = Counter(FastPathUses, "{use}", "Times that a SQL statement took a fast path.");
-        LockWaits = Duration(LockWait, "How long a request waited for locks of others at the shard's leader.");
-        LogFlushes = Duration(LogFlushDuration, "How long a write and flush of the node log took.");
-        Proposals = Duration(ProposalDuration, "From the proposal of an entry until it was applied by the leader.");
-        NewLeaders = Counter(LeaderChanges, "{change}", "Leaderships of shards that began on the node.");
-        Stalls = Duration(StallDuration, "How long a write waited for room in a storage engine.");
-        RoundTrips = Duration(RoundTrip, "From a ping to its answer on a link to another node.");
+        LockWaits = Duration(LockWait, "Time that a request waited for other transactions' locks at a shard's leader.");
+        LogFlushes = Duration(LogFlushDuration, "Duration of one write and fsync of the node log (write-ahead log).");
+        Proposals = Duration(ProposalDuration, "Time from proposing a Raft log entry until the leader applied it.");
+        NewLeaders = Counter(LeaderChanges, "{change}", "Times that this node became the leader of a shard.");
+        Stalls = Duration(StallDuration, "Duration of a write stall, in which a write waits for a storage engine.");
+        RoundTrips = Duration(RoundTrip, "Round-trip time of a ping to another node.");
 
         Gauge(ShardsLed, Shards, "Shards that this node leads.", static now => now.ShardsLed);
         Gauge(ShardsLeaderless, Shards, "Shards without a known leader.", static now => now.ShardsLeaderless);
-        Gauge(ReplicasFaulted, Replicas, "Replicas that have stopped with a fault.", static now => now.ReplicasFaulted);
-        Gauge(NodesDisconnected, "{node}", "Members without a link to this node.", static now => now.NodesDisconnected);
-        Gauge(ReplicasMissing, Replicas, "Replicas of shards led here that are missing or not reached.", static now => now.ReplicasMissing);
-        Gauge(ReplicasLag, Entries, "Committed entries that the node's slowest replica has not applied.", static now => now.ReplicasLag);
-        Gauge(ProposalsPending, "{proposal}", "Writes under way in shards led by this node.", static now => now.ProposalsPending);
-        Gauge(StorageSize, Bytes, "Files of the node's storage engines.", static now => now.StorageBytes);
-        Gauge(CompactionDebt, Bytes, "What compactions have to read until none is due.", static now => now.CompactionDebtBytes);
-        Gauge(DiskFree, Bytes, "Free space where the data directory is.", static now => now.DiskFreeBytes);
-        Gauge(LinkQueued, Bytes, "What waits to be sent to other nodes.", static now => now.LinkQueuedBytes);
-        Gauge(ClosedTimestampAge, Seconds, "Age of the reads that the slowest replica can answer.", static now => now.ClosedTimestampAge);
-        Gauge(HoldAge, Seconds, "Age of the oldest snapshot or hold for which old versions are kept.", static now => now.HoldAge);
-        Gauge(FeedLag, Seconds, "How far the slowest reader of changes on this node is behind.", static now => now.FeedLag);
-        Gauge(BackupAge, Seconds, "Age of what the newest backup or archive made by this node has.", static now => now.BackupAge);
-        Gauge(CertificateExpiresIn, Seconds, "Until the node's certificate for its peers ends.", static now => now.CertificateExpiresIn);
-        Total(CacheHits, "{block}", "Blocks of tables that were in the cache.", static now => now.CacheHits);
-        Total(CacheMisses, "{block}", "Blocks of tables that were read from the disk.", static now => now.CacheMisses);
+        Gauge(ReplicasFaulted, Replicas, "Replicas on this node that an error has stopped.", static now => now.ReplicasFaulted);
+        Gauge(NodesDisconnected, "{node}", "Cluster members that are not connected to this node.", static now => now.NodesDisconnected);
+        Gauge(ReplicasMissing, Replicas, "Missing or unreachable replicas of the shards led here.", static now => now.ReplicasMissing);
+        Gauge(ReplicasLag, Entries, "Committed entries that this node's slowest replica has not applied.", static now => now.ReplicasLag);
+        Gauge(ProposalsPending, "{proposal}", "Writes in progress in the shards that this node leads.", static now => now.ProposalsPending);
+        Gauge(StorageSize, Bytes, "Disk space used by this node's storage engines.", static now => now.StorageBytes);
+        Gauge(CompactionDebt, Bytes, "Bytes that pending compactions have to read.", static now => now.CompactionDebtBytes);
+        Gauge(DiskFree, Bytes, "Free space on the data directory's volume.", static now => now.DiskFreeBytes);
+        Gauge(LinkQueued, Bytes, "Bytes queued for sending to other nodes.", static now => now.LinkQueuedBytes);
+        Gauge(ClosedTimestampAge, Seconds, "Staleness of follower reads on the slowest replica.", static now => now.ClosedTimestampAge);
+        Gauge(HoldAge, Seconds, "Age of the oldest snapshot or hold that keeps old versions.", static now => now.HoldAge);
+        Gauge(FeedLag, Seconds, "Lag of the slowest change feed consumer on this node.", static now => now.FeedLag);
+        Gauge(BackupAge, Seconds, "Age of the newest data that this node has backed up or archived.", static now => now.BackupAge);
+        Gauge(CertificateExpiresIn, Seconds, "Time until this node's peer TLS certificate expires.", static now => now.CertificateExpiresIn);
+        Total(CacheHits, "{block}", "SSTable blocks that were found in the block cache.", static now => now.CacheHits);
+        Total(CacheMisses, "{block}", "SSTable blocks that had to be read from disk.", static now => now.CacheMisses);
     }
 
     /// <summary>The instruments on the process-wide meter.</summary>
