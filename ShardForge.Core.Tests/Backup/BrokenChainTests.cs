@@ -247,7 +247,7 @@ public sealed class BrokenChainTests
         Assert.That((await Backups.VerifyAsync(store, "plain")).Problems, Has.One.Contains("gap"));
         Assert.ThrowsAsync<CorruptionException>(() => RestoreAsync(store, chain: "plain"));
 
-        // It is incremental while the node's hold of 15 days lasts, and full afterwards.
+        // The next backup is incremental while the node's hold of 15 days lasts, and full afterwards.
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { DataDirectory = Path.Combine(folder, "node"), ShardCount = 1 });
         BackupInfo next = await PutAndBackUpAsync(db, store, "new", s_next with { Chain = "plain" });

@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Cluster;
 /// </summary>
 internal static class SteadySplitter
 {
-    /// <summary>The timeout that detects a hang. It is far above what a busy machine needs.</summary>
+    /// <summary>The timeout that detects a hang, set far above what a busy machine needs.</summary>
     private static readonly TimeSpan s_splitLimit = TimeSpan.FromSeconds(60);
 
     /// <param name="cluster">The cluster.</param>

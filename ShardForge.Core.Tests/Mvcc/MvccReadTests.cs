@@ -125,7 +125,7 @@ internal sealed class MvccReadTests
     private static SortedDictionary<byte[], byte[]> VisibleAt(IEnumerable<Write> writes, ulong readAt)
     {
         SortedDictionary<byte[], byte[]> visible = new(Comparer<byte[]>.Create((left, right) => left.AsSpan().SequenceCompareTo(right)));
-        // Of two writes with one timestamp the later one replaces the earlier, as in the engine.
+        // If two writes have the same timestamp, the later one replaces the earlier, as in the engine.
         foreach (Write write in writes.Where(write => write.Timestamp <= readAt).OrderBy(write => write.Timestamp))
         {
             if (write.Value is null)

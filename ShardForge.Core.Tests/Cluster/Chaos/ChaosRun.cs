@@ -20,7 +20,7 @@ internal sealed class ChaosRun(int seed, ChaosOptions options) : IDisposable
     private const int CuriousClients = 2;
     private const int NodesMax = 16;
 
-    /// <summary>The timeout that detects a hang. It is far above what a busy machine needs.</summary>
+    /// <summary>The timeout that detects a hang, set far above what a busy machine needs.</summary>
     private static readonly TimeSpan s_endLimit = TimeSpan.FromSeconds(120), s_notedLength = TimeSpan.FromSeconds(1);
 
     private readonly TestLog _log = new();

@@ -15,7 +15,7 @@ internal sealed class Nemesis(
 {
     private const int MembersMax = 5;
 
-    /// <summary>The timeout that detects a hang. It is far above what a busy machine needs.</summary>
+    /// <summary>The timeout that detects a hang, set far above what a busy machine needs.</summary>
     private static readonly TimeSpan s_stepLimit = TimeSpan.FromSeconds(120);
 
     private static readonly TimeSpan[] s_wallJumps = [TimeSpan.FromMilliseconds(30), TimeSpan.FromSeconds(5), TimeSpan.FromMinutes(20), TimeSpan.FromDays(1)];

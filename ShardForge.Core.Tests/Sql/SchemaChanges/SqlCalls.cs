@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Sql.SchemaChanges;
 /// <summary>Helpers that run a statement and return its result as text, with bars between columns and spaces between rows.</summary>
 internal static class SqlCalls
 {
-    /// <summary>The timeout that detects a hang. It is far above what a busy machine needs.</summary>
+    /// <summary>The timeout that detects a hang, set far above what a busy machine needs.</summary>
     public static readonly TimeSpan Limit = TimeSpan.FromSeconds(90);
 
     public static async Task<string> RunAsync(this ShardForgeConnection connection, string text)
