@@ -176,7 +176,7 @@ internal static class ProgramCodec
             Filter = ExpressionCodec.ReadAll(ref reader).FirstOrDefault(),
             Slot = -1,
         };
-        return call.PartialType is not null ? call : throw new InvalidDataException($"This build has no partial aggregation for {function}.");
+        return call.PartialType is not null ? call : throw new InvalidDataException($"This build cannot push down {function}.");
     }
 
     // ---- rows

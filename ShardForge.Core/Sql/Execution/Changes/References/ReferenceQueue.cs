@@ -20,7 +20,7 @@ internal readonly record struct ReferenceEvent(ReferenceLink Link, bool IsOfTarg
 /// <summary>Enforces foreign keys for one statement. Collects the row changes, and processes them at the end of the statement.</summary>
 /// <remarks><code>
 /// a child is written                      the parent must exist, and remain until the commit
-/// a parent is deleted or its key changes  its children are deleted or updated, or cause an error; no new child may appear before the commit
+/// a parent is deleted or its key changes  its children are deleted or updated, or cause an error; no new child may appear before commit
 /// </code>
 /// A cascade runs as its own statement with this queue, so its changes form the next round. A child locks its parent FOR KEY SHARE, which
 /// blocks a delete of the parent. In case a lock is lost, each side also validates a key that the other side writes (R50, R51).
