@@ -16,26 +16,22 @@ namespace ShardForge.Consensus;
 /// One replica of a Raft group. It opens and closes the replica's components, accepts proposals, and dispatches incoming messages.
 /// </summary>
 /// <remarks>
-/// An entry takes this path, and each component owns its own state:
-/// <code>
-/// TryPropose ─► log ─► EntrySender ══► EntryReceiver ─► log ─► (flush) ══► EntrySender ─► LeaderRole ─► StateMachineFeeder ─► state
-/// machine                                                                                         committed
-///
-/// on the leader     LeaderRole        follower progress (RaftLeadership, Follower), commit index, lease, read barriers
-///                   EntrySender       pipelined entries for followers that are up to date
-///                   FollowerRounds    request-and-response appends for followers that lag
-///                   LeaderPulse       heartbeats and commit notifications
-///                   LeaderHandOver    leadership transfer
-/// on a follower     EntryReceiver     incoming entries and heartbeats, and their acknowledgements
-///                   ApplyBacklog      backpressure when entries arrive faster than they are applied
-/// on both           ApplyLoop         passes committed entries to the state machine
-///                   LogRetention      log compaction
-///                   Candidacy, Votes  election timing, and vote requests
-///                   LeaderElection    DotNext: who leads, in which term
-///                   GroupMembers      the configuration; MemberChanges and LearnerCatchUp change it
-///                   StateCopier       creates snapshots, for SnapshotSender ══► SnapshotReceiver
-///                   StatusFeed        publishes role, term, leader and members
-/// </code>
+/// A proposal is appended to the leader's log and sent to the followers, which append, fsync and acknowledge it. Once a majority has it, it
+/// is committed and applied. The components along that path each own their state:
+/// <list type="bullet">
+/// <item>On the leader, <see cref="LeaderRole"/> keeps the commit index, the lease and read barriers. <see cref="EntrySender"/> pipelines
+/// entries to followers that are up to date, and <see cref="FollowerRounds"/> serves those that lag. <see cref="LeaderPulse"/> sends
+/// heartbeats, and <see cref="LeadershipTransfer"/> makes another member the leader.</item>
+/// <item>On a follower, <see cref="EntryReceiver"/> handles entries and heartbeats, and <see cref="ApplyBacklog"/> applies
+/// backpressure.</item>
+/// <item><see cref="StateMachineFeeder"/> applies committed entries, <see cref="LogRetention"/> compacts the log, and
+/// <see cref="StatusFeed"/> publishes role, term, leader and members.</item>
+/// <item><see cref="LeaderElection"/> runs elections, <see cref="Candidacy"/> times them, and <see cref="Votes"/> handles vote
+/// requests.</item>
+/// <item><see cref="GroupMembers"/> holds the configuration, which <see cref="MemberChanges"/> changes after <see cref="LearnerCatchUp"/>
+/// has brought a new member up to date.</item>
+/// <item><see cref="StateCopier"/> creates snapshots, which go from <see cref="SnapshotSender"/> to <see cref="SnapshotReceiver"/>.</item>
+/// </list>
 /// <para>A replica stops after a log failure, a broken invariant, a state machine error, or a fatal error in DotNext. It then answers
 /// nobody, and its status holds the cause. To recover, dispose it and open a new one on the same log, as the node does for transient
 /// errors.</para>

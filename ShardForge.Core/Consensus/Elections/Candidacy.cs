@@ -132,7 +132,7 @@ internal sealed class Candidacy(RaftGroup group)
     }
 
     /// <summary>
-    /// Handles a leadership transfer message, in which the leader steps down and names its successor. See <see cref="LeaderHandOver"/>.
+    /// Handles a leadership transfer message, in which the leader steps down and names its successor. See <see cref="LeadershipTransfer"/>.
     /// </summary>
     public PeerBuffer OnHandOver(RaftHeader header, ReadOnlyMemory<byte> body)
     {

@@ -15,7 +15,8 @@ namespace ShardForge.Consensus.NodeLog;
 /// ReplicaCreated  | descriptor bytes 4 | descriptor | configuration |           term 1, no vote, generation 1
 /// ReplicaRemoved  | |
 /// Generation      | index 8 | term 8 | generation 8 | keeps the tail 1 | configuration |
-/// CarriedState    | term 8 | voted for 8 | last index 8 | compacted index 8 | compacted term 8 | generation 8 | descriptor bytes 4 | descriptor | configuration |
+/// CarriedState    | term 8 | voted for 8 | last index 8 | compacted index 8 | compacted term 8 | generation 8 |
+///                 | descriptor bytes 4 | descriptor | configuration |
 /// RemovedIds      | replica id 8 | ... |                                                            little-endian
 /// </code></remarks>
 internal static class LogBody

@@ -1,14 +1,13 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
-using ShardForge.Consensus.Apply;
 using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus.Snapshots;
 
 /// <summary>Has the state machine write snapshots, for followers whose missing entries were compacted.</summary>
 /// <remarks>
-/// Requests are queued, and <see cref="ApplyLoop"/> serves them between two batches, so a snapshot never includes a partly applied entry.
-/// The log after a snapshot is pinned while the snapshot exists.
+/// Requests are queued, and the apply loop serves them between two batches, so a snapshot never includes a partly applied entry. The log
+/// after a snapshot is pinned while the snapshot exists.
 /// </remarks>
 internal sealed class StateCopier(RaftGroup group)
 {
