@@ -38,8 +38,8 @@ internal interface IRaftGroup : IAsyncDisposable
     bool TryPropose(Term term, ReadOnlyMemory<byte> entry, out LogIndex index);
 
     /// <summary>
-    /// The limit on the total bytes of a <see cref="JointProposal"/>. It is 0 unless this replica leads in that term and is the group's
-    /// only member.
+    /// The limit on the total bytes of a <see cref="JointProposal"/>. The limit is 0 unless this replica leads in that term and is the
+    /// group's only member.
     /// </summary>
     int GetJointBytesMax(Term term) => 0;
 
@@ -143,7 +143,7 @@ internal enum RaftRole
     Candidate,
 
     /// <summary>
-    /// The replica leads in <see cref="RaftStatus.Term"/>. It serves requests only after an entry of that term is applied (R10).
+    /// The replica leads in <see cref="RaftStatus.Term"/>, but serves requests only after an entry of that term is applied (R10).
     /// </summary>
     Leader,
 
@@ -188,5 +188,5 @@ internal enum RaftEntryKind : byte
     Configuration = 3,
 }
 
-/// <summary>A committed log entry. Its payload is valid until the task of the call that delivers it completes.</summary>
+/// <summary>A committed log entry, whose payload is valid until the task of the call that delivers it completes.</summary>
 internal readonly record struct CommittedEntry(LogIndex Index, Term Term, RaftEntryKind Kind, ReadOnlyMemory<byte> Payload);

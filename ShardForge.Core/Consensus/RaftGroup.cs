@@ -32,9 +32,9 @@ namespace ShardForge.Consensus;
 /// has brought a new member up to date.</item>
 /// <item><see cref="StateCopier"/> creates snapshots, which go from <see cref="SnapshotSender"/> to <see cref="SnapshotReceiver"/>.</item>
 /// </list>
-/// <para>A replica stops after a log failure, a broken invariant, a state machine error, or a fatal error in DotNext. It then answers
-/// nobody, and its status holds the cause. To recover, dispose it and open a new one on the same log, as the node does for transient
-/// errors.</para>
+/// <para>A replica stops after a log failure, a broken invariant, a state machine error, or a fatal error in DotNext. A stopped replica
+/// answers nobody, and its status holds the cause. To recover, dispose it and open a new one on the same log, as the node does for
+/// transient errors.</para>
 /// <para>The lock order is DotNext's transition lock (held while the log appends and fsyncs), <see cref="GroupMembers"/>, then
 /// <see cref="RaftLeadership"/>. Every other component has its own lock, under which it takes only the log's. Nothing is awaited under
 /// ShardForge's locks.</para>
@@ -331,8 +331,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
     }
 
     /// <summary>
-    /// Called when this replica has become the leader. It runs under DotNext's lock after the role change, so the current term and token
-    /// belong to this leadership.
+    /// Called when this replica has become the leader. The call runs under DotNext's lock after the role change, so the current term and
+    /// token belong to this leadership.
     /// </summary>
     internal void OnElected()
     {

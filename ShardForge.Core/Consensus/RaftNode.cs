@@ -17,7 +17,7 @@ namespace ShardForge.Consensus;
 /// An incoming message passes through <see cref="IRaftLink"/> (<see cref="PeerRaftLink"/>), <see cref="RaftMessage"/> or
 /// <see cref="RaftShipment"/>, and <see cref="RaftGroup"/> and its components, to <see cref="RaftLog"/>. Outgoing messages use
 /// <see cref="RaftPeer"/> or <see cref="RaftShipping"/>. Elections are in the <c>DotNext</c> folder.
-/// <para>A request for a replica that is unknown, removed or not open yet gets a response that says so. It is never a link error.</para>
+/// <para>A request for a replica that is unknown, removed or not open yet gets a response that says so, never a link error.</para>
 /// <para>The class is thread-safe. Disposing it closes the groups that are still open.</para>
 /// </remarks>
 internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
@@ -77,7 +77,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     internal TimeSpan Patience => Options.ElectionTimeoutLower + Slack;
 
     /// <summary>
-    /// The current maximum election timeout. It includes twice the slack, so that the range stays wide enough to avoid split votes.
+    /// The current maximum election timeout, which includes twice the slack, so that the range stays wide enough to avoid split votes.
     /// </summary>
     internal TimeSpan PatienceMax => Options.ElectionTimeoutUpper + (2 * Slack);
 

@@ -14,7 +14,7 @@ internal sealed record RaftNodeOptions
     /// <summary>The minimum time without contact with a leader before a replica starts an election.</summary>
     public TimeSpan ElectionTimeoutLower { get; init; } = TimeSpan.FromMilliseconds(300);
 
-    /// <summary>The maximum election timeout. It must be at least 1.5 times the minimum, to make split votes rare.</summary>
+    /// <summary>The maximum election timeout, which must be at least 1.5 times the minimum, to make split votes rare.</summary>
     public TimeSpan ElectionTimeoutUpper { get; init; } = TimeSpan.FromMilliseconds(600);
 
     /// <summary>The heartbeat interval, as a fraction of <see cref="ElectionTimeoutLower"/>.</summary>
@@ -73,7 +73,8 @@ internal sealed record RaftNodeOptions
 
     /// <summary>
     /// Returns the durable end of the node log, in bytes. Peers get it with acknowledgements and shipments, so that they can detect a
-    /// rolled-back copy of this node's directory (R38). Its growth also shows that the disk is not hung. Called often, from any thread.
+    /// rolled-back copy of this node's directory (R38). A growing value also shows that the disk is not hung. Called often, from any
+    /// thread.
     /// </summary>
     public Func<long> LogEnd { get; init; } = static () => 0;
 
@@ -105,8 +106,8 @@ internal sealed record RaftNodeOptions
 internal sealed record RaftGroupOptions
 {
     /// <summary>
-    /// Whether the replica has never run before, as at cluster formation or after a split. It has then made no lease promises and may vote
-    /// at once (R05). Set this only for the first open after its creation.
+    /// Whether the replica has never run before, as at cluster formation or after a split. A new replica has made no lease promises and may
+    /// vote at once (R05). Set this only for the first open after its creation.
     /// </summary>
     public bool IsNew { get; init; }
 

@@ -236,7 +236,8 @@ internal sealed record ClusterSettings
     public TimeSpan HistoryWindow { get; init; } = TimeSpan.FromMinutes(10);
 
     /// <summary>
-    /// The minimum time for which the outcomes of transactions and requests are kept (R18). It far exceeds a transaction's time limit.
+    /// The minimum time for which the outcomes of transactions and requests are kept (R18). The horizon far exceeds a transaction's time
+    /// limit.
     /// </summary>
     public TimeSpan Horizon => HistoryWindow > s_horizonMin ? HistoryWindow : s_horizonMin;
 
@@ -273,8 +274,8 @@ internal sealed record NodeInfo
     public bool IsLeaving { get; init; }
 
     /// <summary>
-    /// The lowest replica id that belongs to the node's current data directory (R38). Its replicas with lower ids were lost with an earlier
-    /// directory and are removed from their groups. The value is unset if the directory was never replaced.
+    /// The lowest replica id that belongs to the node's current data directory (R38). The node's replicas with lower ids were lost with an
+    /// earlier directory and are removed from their groups. The value is unset if the directory was never replaced.
     /// </summary>
     public ReplicaId FirstReplica { get; init; }
 

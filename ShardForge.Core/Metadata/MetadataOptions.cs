@@ -25,8 +25,8 @@ internal sealed record MetadataOptions
     public ulong Run { get; init; }
 
     /// <summary>
-    /// Returns the durable end of the node log, counted over the life of the directory (R38). It is read at startup and at each segment
-    /// roll.
+    /// Returns the durable end of the node log, counted over the life of the directory (R38). The value is read at startup and at each
+    /// segment roll.
     /// </summary>
     public Func<ulong> LogEnd { get; init; } = static () => 0;
 

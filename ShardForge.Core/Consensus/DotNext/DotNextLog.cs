@@ -221,8 +221,8 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
     private async ValueTask<TResult> ReadSnapshotAsync<TResult>(
         ILogEntryConsumer<IRaftLogEntry, TResult> reader, LogIndex start, LogIndex end, CancellationToken token)
     {
-        // DotNext does not say for which follower it reads. It may also take an up-to-date follower for a lagging one, because it does not
-        // see pipelined entries.
+        // DotNext does not say for which follower it reads. DotNext may also take an up-to-date follower for a lagging one, because it does
+        // not see pipelined entries.
         if (await _owner.PinSnapshotAsync(token).ConfigureAwait(false) is not { } snapshot)
             return await reader.ReadAsync<DotNextEntry, DotNextEntryList>(
                 new DotNextEntryList(EntryRange.Gone(start, end)), null, token).ConfigureAwait(false);

@@ -67,7 +67,7 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
     /// A token that is cancelled when this replica changes its role. On a leader this happens synchronously, before any entry of another
     /// leader is appended.
     /// </summary>
-    /// <exception cref="UnreachableException">DotNext has stopped permanently. It raises no event for that.</exception>
+    /// <exception cref="UnreachableException">DotNext has stopped permanently, for which it raises no event.</exception>
     /// <exception cref="ObjectDisposedException">The replica is closed.</exception>
     public CancellationToken RoleToken => ConsensusToken;
 

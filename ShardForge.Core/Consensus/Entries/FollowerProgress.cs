@@ -1,7 +1,8 @@
 namespace ShardForge.Consensus.Entries;
 
 /// <summary>
-/// The state machine that tracks one follower's log during a term and decides what the leader sends next. It has no lock, clock or I/O.
+/// The state machine that tracks one follower's log during a term and decides what the leader sends next. The class has no lock, clock or
+/// I/O.
 /// </summary>
 /// <remarks><code>
 ///                 an append was answered, and little is missing
@@ -36,12 +37,12 @@ internal sealed class FollowerProgress
     public FollowerState State { get; private set; }
 
     /// <summary>
-    /// Raft's matchIndex: the follower's log is durable and equal to the leader's up to here. It starts at 0 and never decreases within a
-    /// term.
+    /// Raft's matchIndex: the follower's log is durable and equal to the leader's up to here. The index starts at 0 and never decreases
+    /// within a term.
     /// </summary>
     public LogIndex Matched { get; private set; }
 
-    /// <summary>Raft's nextIndex: the next entry to send. It is 0 unless the state is <see cref="FollowerState.Replicating"/>.</summary>
+    /// <summary>Raft's nextIndex: the next entry to send, or 0 unless the state is <see cref="FollowerState.Replicating"/>.</summary>
     public LogIndex Next { get; private set; }
 
     /// <summary>Starts pipelining after a probe has found the follower's position.</summary>
@@ -81,7 +82,7 @@ internal sealed class FollowerProgress
     /// <summary>Decides whether to send now, and from which index.</summary>
     /// <param name="last">The last index of the leader's log.</param>
     /// <param name="commit">The leader's commit index.</param>
-    /// <param name="next">The first entry to send. It is after <paramref name="last"/> if only the commit index is new.</param>
+    /// <param name="next">The first entry to send, which is after <paramref name="last"/> if only the commit index is new.</param>
     /// <returns>False if there is nothing to send, or the window is full.</returns>
     public bool TryNext(LogIndex last, LogIndex commit, out LogIndex next)
     {

@@ -4,8 +4,8 @@ using ShardForge.Consensus.NodeLog;
 namespace ShardForge.Consensus.Entries;
 
 /// <summary>
-/// Decides how far a replica compacts its log. It keeps the entries that are not durable in the state machine, and a tail for lagging
-/// members.
+/// Decides how far a replica compacts its log. The replica keeps the entries that are not durable in the state machine, and a tail for
+/// lagging members.
 /// </summary>
 /// <remarks><code>
 /// log | compacted | held by all, or before the tail | tail for lagging members | not durable in the state machine |

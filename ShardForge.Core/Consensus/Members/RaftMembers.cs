@@ -2,7 +2,7 @@ namespace ShardForge.Consensus.Members;
 
 /// <summary>An immutable view of a group's current configuration, from the local replica's perspective.</summary>
 /// <remarks>
-/// The local replica need not be a member: it may be a learner, or already removed. It then follows the leader, but never starts an
+/// The local replica need not be a member: it may be a learner, or already removed. A non-member follows the leader, but never starts an
 /// election.
 /// </remarks>
 internal sealed class RaftMembers

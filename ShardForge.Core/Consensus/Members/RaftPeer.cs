@@ -19,8 +19,8 @@ internal sealed class RaftPeer(RaftGroup group, RaftMember member, int ordinal)
     public const int LocalOrdinal = -1;
 
     /// <summary>
-    /// The ordinal of a non-member that is registered only while its vote request is handled (see <see cref="GroupMembers"/>). It is never
-    /// contacted, so it cannot contribute to a majority.
+    /// The ordinal of a non-member that is registered only while its vote request is handled (see <see cref="GroupMembers"/>). Such a guest
+    /// is never contacted, so it cannot contribute to a majority.
     /// </summary>
     public const int GuestOrdinal = -2;
 

@@ -31,7 +31,7 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
     private List<BeatNote> _beats = [], _beatsNow = [];
     private bool _isQueued;
 
-    /// <summary>Queues a leader that may have something to send. It is visited once in a pass, however often it is added.</summary>
+    /// <summary>Queues a leader that may have something to send. The leader is visited once in a pass, however often it is added.</summary>
     public void Add(EntrySender sender)
     {
         if (sender.TryBecomeDue())

@@ -44,7 +44,7 @@ internal sealed class DataDirectory : IAsyncDisposable
     /// <summary>The node log. <see cref="ReopenLogAsync"/> replaces the instance.</summary>
     public NodeLog Log => Volatile.Read(ref _log);
 
-    /// <summary>A random id of this run of the node. It is never stored, so a copy of the directory cannot have it (R38).</summary>
+    /// <summary>A random id of this run of the node. The id is never stored, so a copy of the directory cannot have it (R38).</summary>
     public ulong Run { get; }
 
     /// <summary>The disk reserve, or null if there is none, as with an in-memory file system.</summary>

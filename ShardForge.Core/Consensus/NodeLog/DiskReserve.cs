@@ -18,7 +18,7 @@ namespace ShardForge.Consensus.NodeLog;
 ///            ▼
 /// normal
 /// </code>
-/// The file's blocks are really allocated, so that nobody else can use them. That happens in small steps after the open, so startup does
+/// The file's blocks are really allocated, so that nobody else can use them. The file grows in small steps after the open, so startup does
 /// not wait for it. Another program can also consume the released space; then deletes are refused too, and only the log's own reserve
 /// remains, for votes.
 /// <para>A dedicated thread does the slow file I/O. Any thread may use <see cref="HasRoom"/> and <see cref="ReportFull"/>.</para>

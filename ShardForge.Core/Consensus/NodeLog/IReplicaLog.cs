@@ -91,7 +91,7 @@ internal interface IReplicaLog
 
     /// <summary>
     /// The follower's fast path for pipelined entries: atomically checks term and position, and appends copies of the entries that are new.
-    /// It never truncates or waits; <see cref="DurableRose"/> reports durability.
+    /// The call never truncates or waits; <see cref="DurableRose"/> reports durability.
     /// </summary>
     /// <param name="term">The sending leader's term.</param>
     /// <param name="previous">The index of the entry before the new ones.</param>
@@ -203,7 +203,9 @@ internal interface INodeLog : IAsyncDisposable
     /// <summary>Removes a replica's log, but remembers its id. The removal is durable when the task completes.</summary>
     ValueTask RemoveReplicaAsync(ReplicaId replica, CancellationToken cancellationToken = default);
 
-    /// <summary>The byte position after the last durable batch, counted over the log's whole life. It never decreases (R38).</summary>
+    /// <summary>
+    /// The byte position after the last durable batch, counted over the log's whole life. The position never decreases (R38).
+    /// </summary>
     long DurablePosition { get; }
 
     /// <summary>

@@ -8,7 +8,7 @@ namespace ShardForge.Consensus.NodeLog;
 /// The records are queued together and written in one batch, which is atomic (R29). On disk they are ordinary entries. Local atomicity
 /// decides their outcome only if no other node can receive one of them and be elected, so each replica must be the only member of its
 /// group.
-/// <para>The method is thread-safe. It takes the replicas' locks in the order of the entries, so all callers must use the same
+/// <para>The method is thread-safe. The replicas' locks are taken in the order of the entries, so all callers must use the same
 /// order.</para>
 /// </remarks>
 internal static class JointAppend

@@ -144,7 +144,7 @@ internal enum LogRecordKind : byte
     None = 0,
 
     /// <summary>
-    /// The batch header. It promises that everything before the position that it names was durable before the batch was written (R29).
+    /// The batch header, which promises that everything before the position that it names was durable before the batch was written (R29).
     /// </summary>
     Promise = 1,
     Entry = 2,
@@ -161,7 +161,9 @@ internal enum LogRecordKind : byte
     /// <summary>Discards the entries up to an index, which are durable in the state machine.</summary>
     CompactionMark = 6,
 
-    /// <summary>A copy of an older entry, written so that its segment can be freed. It fills its index and never truncates (R30).</summary>
+    /// <summary>
+    /// A copy of an older entry, written so that its segment can be freed. The copy fills its index and never truncates (R30).
+    /// </summary>
     RewrittenEntry = 7,
     ReplicaCreated = 8,
     ReplicaRemoved = 9,

@@ -1,7 +1,7 @@
 namespace ShardForge.Consensus.NodeLog;
 
 /// <summary>
-/// Crash recovery of the node log: reads the segments and decides where the log ends (R29). It changes nothing on disk;
+/// Crash recovery of the node log: reads the segments and decides where the log ends (R29). Recovery changes nothing on disk;
 /// <see cref="LogRepair"/> does that once no check can refuse the open.
 /// </summary>
 /// <remarks>

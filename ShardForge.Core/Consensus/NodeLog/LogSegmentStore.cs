@@ -10,9 +10,9 @@ namespace ShardForge.Consensus.NodeLog;
 /// 0000000000000009.new   a segment being created; deleted after a crash
 /// end                    <see cref="LogEndFile"/>
 /// </code>
-/// A segment appears atomically: its zeros and header are fsynced before it is renamed. It is also freed by a rename, which is fsynced
-/// before the file is reused. The oldest goes first, so a crash leaves no gap. A recycled file is not zeroed, because the checksums of its
-/// old records do not match the new segment number.
+/// A segment appears atomically: its zeros and header are fsynced before it is renamed. A segment is also freed by a rename, which is
+/// fsynced before the file is reused. The oldest goes first, so a crash leaves no gap. A recycled file is not zeroed, because the checksums
+/// of its old records do not match the new segment number.
 /// <para>Calls must not overlap.</para>
 /// </remarks>
 internal sealed class LogSegmentStore(IFileSystem files, string directory)

@@ -17,7 +17,8 @@ namespace ShardForge.Consensus.NodeLog;
 /// </code>
 /// The log thus stays within its budget, or within twice what the replicas themselves need if that is more. Each roll frees one segment
 /// with entries, or several sparse ones; the rewritten entries fill at most half of the new segment.
-/// <para>At a clean close usually little is live. That is rewritten into a fresh segment, so that the next start has little to read.</para>
+/// <para>At a clean close usually little is live. The live records are rewritten into a fresh segment, so that the next start has little to
+/// read.</para>
 /// <para>All of this runs on the log thread.</para>
 /// </remarks>
 internal sealed partial class LogWriter
@@ -26,7 +27,7 @@ internal sealed partial class LogWriter
     private const int MovedBytesPerBatch = 512 * 1024;
 
     /// <summary>
-    /// A log smaller than this is left as it is at close, because it recovers quickly. It is also the most that a close rewrites.
+    /// A log smaller than this is left as it is at close, because it recovers quickly. A close also rewrites at most this much.
     /// </summary>
     private const int CloseBytesMax = 1024 * 1024;
 

@@ -12,8 +12,8 @@ namespace ShardForge.Consensus.NodeLog;
 /// <see cref="LogSegmentSupply"/> manage the files, and LogTrimmer.cs decides when to free them. The formats are in
 /// <see cref="LogFormat"/>, <see cref="LogBody"/> and <see cref="LogEndFile"/>.
 /// <para>A waiter succeeds only after the fsync of the batch that holds its record.</para>
-/// <para>Any thread may call the log. It owns the log thread and a thread that prepares and frees segments. The lock order is the replica
-/// table, a replica, then the queue. No I/O and no waiter's continuation runs under these locks.</para>
+/// <para>Any thread may call the log. The log owns the log thread and a thread that prepares and frees segments. The lock order is the
+/// replica table, a replica, then the queue. No I/O and no waiter's continuation runs under these locks.</para>
 /// </remarks>
 [SuppressMessage("Design", "MA0049", Justification = "The entry type of a folder has the folder's name.")]
 internal sealed class NodeLog : INodeLog
@@ -81,7 +81,7 @@ internal sealed class NodeLog : INodeLog
     /// <inheritdoc cref="IReplicaLog.HasRoomForElections"/>
     public bool HasRoomForElections => _writer.RoomBytes > _writer.CommandReserveBytes / 2;
 
-    /// <summary>The size limit of records that must share one batch (R57). It grows with the segment size.</summary>
+    /// <summary>The size limit of records that must share one batch (R57). The limit grows with the segment size.</summary>
     public int JointBytesMax => _writer.JointBytesMax;
 
     public Exception? Failure => _queue.Failure;

@@ -3,8 +3,8 @@ using ShardForge.Metadata.Rebalancing;
 namespace ShardForge.Metadata.Formation;
 
 /// <summary>
-/// The state machine that turns an empty node into a member: it either forms the cluster or adopts the record of a formed one (R37). It has
-/// no clock, disk, network or randomness.
+/// The state machine that turns an empty node into a member: it either forms the cluster or adopts the record of a formed one (R37). The
+/// class has no clock, disk, network or randomness.
 /// </summary>
 /// <remarks>
 /// <para>Every unformed node repeatedly polls the other initial members, and answers their polls. The member with the smallest id, the
@@ -42,7 +42,7 @@ internal sealed class FormationMachine
     public FormationPhase Phase { get; private set; }
 
     /// <summary>
-    /// The formation record, once it is decided. It is durable when <see cref="Phase"/> is <see cref="FormationPhase.Formed"/>.
+    /// The formation record, once it is decided. The record is durable when <see cref="Phase"/> is <see cref="FormationPhase.Formed"/>.
     /// </summary>
     public ClusterState? Record { get; private set; }
 

@@ -13,7 +13,7 @@ internal enum FormationStanding : byte
     /// <summary>The node is a member, and its formation record is durable.</summary>
     Formed = 2,
 
-    /// <summary>The node was a member, but its record is missing. It must not be treated as empty.</summary>
+    /// <summary>The node was a member, but its record is missing, so it must not be treated as empty.</summary>
     RecordLost = 3,
 
     /// <summary>The node is writing a record, so it is neither empty nor a member yet.</summary>

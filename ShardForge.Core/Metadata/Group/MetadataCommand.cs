@@ -225,8 +225,8 @@ internal sealed record AddReplicaCommand(ShardId Shard, ulong PlacementEpoch, st
 internal sealed record RemoveReplicaCommand(ShardId Shard, ulong PlacementEpoch, ReplicaId Replica) : MetadataCommand;
 
 /// <summary>
-/// Records that the group has committed a replica's addition. It does nothing if the addition was cancelled meanwhile, because the replica
-/// must then still be removed.
+/// Records that the group has committed a replica's addition. The command does nothing if the addition was cancelled meanwhile, because the
+/// replica must then still be removed.
 /// </summary>
 internal sealed record EndAddCommand(ShardId Shard, ReplicaId Replica) : MetadataCommand;
 

@@ -22,7 +22,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
     private static readonly Backoff s_joinBackoff = new(TimeSpan.FromMilliseconds(250), TimeSpan.FromSeconds(10));
 
     /// <summary>
-    /// This node's advertised address. It is a wildcard address while the right one is unknown, and null if the node has no listener.
+    /// This node's advertised address: a wildcard address while the right one is unknown, and null if the node has no listener.
     /// </summary>
     public EndPoint? Own =>
         options.Members.GetValueOrDefault(options.NodeId) is { } member && !WildcardAddress.Is(member) ? member : options.Own.Value;

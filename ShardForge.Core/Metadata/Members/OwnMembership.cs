@@ -10,7 +10,7 @@ namespace ShardForge.Metadata.Members;
 /// </summary>
 /// <remarks>
 /// The node is rejected if the cluster state shows it as removed, registered with another directory, or ahead of this directory, which is
-/// then an old copy. It is also rejected if peers refuse its links for those reasons.
+/// then an old copy. The node is also rejected if peers refuse its links for those reasons.
 /// <para>The class is thread-safe. Subscribers are called outside the lock.</para>
 /// </remarks>
 internal sealed class OwnMembership(MetadataOptions options, KnownClusterState known)

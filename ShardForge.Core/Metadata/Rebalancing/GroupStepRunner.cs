@@ -24,8 +24,8 @@ internal sealed class GroupStepRunner(
     Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split, CancellationToken stop)
 {
     /// <summary>
-    /// The timeout after which a step is restarted. It far exceeds the time to copy the largest shard, because each attempt copies from the
-    /// start.
+    /// The timeout after which a step is restarted. The limit far exceeds the time to copy the largest shard, because each attempt copies
+    /// from the start.
     /// </summary>
     private static readonly TimeSpan s_stepLimit = TimeSpan.FromHours(12);
 

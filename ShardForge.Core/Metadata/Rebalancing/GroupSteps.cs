@@ -10,8 +10,8 @@ namespace ShardForge.Metadata.Rebalancing;
 /// </summary>
 /// <remarks>
 /// <para>A recorded removal must wait if other members have gone down since. If one of those is itself doomed (its node is being removed,
-/// or came back empty), it is removed first, ahead of the plan. That endangers no majority and unblocks the recorded step. The leader has
-/// the metadata group record that removal afterwards.</para>
+/// or came back empty), it is removed first, ahead of the plan. Removing it endangers no majority and unblocks the recorded step. The
+/// leader has the metadata group record that removal afterwards.</para>
 /// <para>Conversely, a leader with an outdated state may add a member after that step was cancelled. The member's node deletes the replica,
 /// so it must be removed here, or it would count in every majority forever.</para>
 /// </remarks>

@@ -18,7 +18,9 @@ internal static class Placement
     /// <summary>The epoch of every group at formation.</summary>
     public static Epoch FirstEpoch { get; } = new(1);
 
-    /// <summary>The number of metadata replicas for a cluster size. It is odd, because one more would tolerate no more failures.</summary>
+    /// <summary>
+    /// The number of metadata replicas for a cluster size. The number is odd, because one more would tolerate no more failures.
+    /// </summary>
     public static int MetadataReplicaCount(int nodeCount)
     {
         int count = Math.Min(MetadataReplicasMax, nodeCount);

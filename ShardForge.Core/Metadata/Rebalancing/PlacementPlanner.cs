@@ -6,8 +6,8 @@ using ShardForge.Metadata.Members;
 namespace ShardForge.Metadata.Rebalancing;
 
 /// <summary>
-/// Decides which replicas to add, remove or move next, and which should lead (rebalancing). It is a pure function of the cluster state, so
-/// a new metadata leader continues where the last one stopped.
+/// Decides which replicas to add, remove or move next, and which should lead (rebalancing). The plan is a pure function of the cluster
+/// state, so a new metadata leader continues where the last one stopped.
 /// </summary>
 /// <remarks>
 /// <para>For each group, the first rule that applies gives the step. (1) Remove a dead member, whose data is lost or whose node is leaving

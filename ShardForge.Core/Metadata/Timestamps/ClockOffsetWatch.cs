@@ -12,7 +12,7 @@ internal sealed class ClockOffsetWatch(MetadataOptions options, TimestampClient 
     private long _offsetTicks;
 
     /// <summary>
-    /// The cluster's time minus this node's wall clock, as measured a few seconds ago. It is positive if the cluster is ahead.
+    /// The cluster's time minus this node's wall clock, as measured a few seconds ago. The offset is positive if the cluster is ahead.
     /// </summary>
     public TimeSpan Offset => TimeSpan.FromTicks(Volatile.Read(ref _offsetTicks));
 

@@ -12,9 +12,10 @@ namespace ShardForge.Metadata.Timestamps;
 /// <para><b>After a restart</b> of the whole cluster, only the wall clock knows the downtime. The first leader steps forward to it at once,
 /// and follows forward jumps for <see cref="SettlingTime"/>. For example, a computer without a clock battery stops at 22:00 and starts at
 /// 08:00. Its clock shows 22:00 until NTP sets it half a minute later. Slewing at double speed would not catch up until 18:00.</para>
-/// <para>A step forward is safe. It only skips timestamps, so their order holds. It ages neither history (<see cref="HistoryAge"/>) nor
-/// open snapshots (<c>OpenSnapshots</c> uses the monotonic clock). Abort markers and commit records (R18) are dropped sooner, but the old
-/// requests that could need them are refused by the same timestamps. Values with a TTL expire at the true time.</para>
+/// <para>A step forward is safe, because skipping timestamps preserves their order. The step ages neither history
+/// (<see cref="HistoryAge"/>) nor open snapshots (<c>OpenSnapshots</c> uses the monotonic clock). Abort markers and commit records (R18)
+/// are dropped sooner, but the old requests that could need them are refused by the same timestamps. Values with a TTL expire at the true
+/// time.</para>
 /// <para><b>Timestamps never go back.</b> If they are ahead, they run at half speed until the wall clock catches up. Anything kept for a
 /// span of timestamps (history, commit records, values with a TTL) is then kept for at most twice that span.</para>
 /// <para>A leader that has followed another one in this run continues from the cluster's time, and steps forward only by its own elapsed
@@ -49,7 +50,8 @@ internal sealed class OracleClock(TimeProvider timeProvider)
     public void NoteTime() => _heardAt = _timeProvider.GetTimestamp();
 
     /// <summary>Continues from the last known cluster time.</summary>
-    /// <param name="milliseconds">That time in Unix milliseconds, or null for a new cluster, which starts at the wall clock.</param>
+    /// <param name="milliseconds">The last known time in Unix milliseconds, or null for a new cluster, which starts at the wall
+    /// clock.</param>
     public void Restart(long? milliseconds)
     {
         _measuredAt = _timeProvider.GetTimestamp();
@@ -65,7 +67,7 @@ internal sealed class OracleClock(TimeProvider timeProvider)
         _ticks += Math.Clamp(wall - _ticks, 0, passed);
     }
 
-    /// <summary>The current time in Unix milliseconds. It never decreases.</summary>
+    /// <summary>The current time in Unix milliseconds, which never decreases.</summary>
     public long Milliseconds()
     {
         long now = _timeProvider.GetTimestamp();

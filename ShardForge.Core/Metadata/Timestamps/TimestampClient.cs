@@ -94,7 +94,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
         return waiter.Answered.WaitAsync(cancellationToken);
     }
 
-    /// <summary>The request loop. It never faults, and <see cref="DisposeAsync"/> waits for it through <c>_running</c>.</summary>
+    /// <summary>The request loop. The task never faults, and <see cref="DisposeAsync"/> waits for it through <c>_running</c>.</summary>
     private async Task RunAsync()
     {
         int failures = 0;
@@ -219,8 +219,8 @@ internal interface ITimestampSender
     ValueTask<Timestamp?> RequestAsync(int count, Timestamp oldestOpenSnapshot, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Waits before the next attempt, for <paramref name="pause"/> or until the leader changes. It uses real time, so that a frozen test
-    /// clock does not block it.
+    /// Waits before the next attempt, for <paramref name="pause"/> or until the leader changes. The wait uses real time, so that a frozen
+    /// test clock does not block it.
     /// </summary>
     Task PauseAsync(TimeSpan pause, CancellationToken cancellationToken);
 }

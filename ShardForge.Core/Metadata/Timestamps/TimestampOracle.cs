@@ -110,8 +110,8 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     }
 
     /// <summary>
-    /// The oldest timestamp whose history is still needed, for an open snapshot on any node or for the history window. It is zero while
-    /// that is unknown, or if this replica is not the serving leader.
+    /// The oldest timestamp whose history is still needed, for an open snapshot on any node or for the history window. The result is zero
+    /// while that is unknown, or if this replica is not the serving leader.
     /// </summary>
     public Timestamp HistoryNeededFrom(IReadOnlyList<NodeInfo> nodes, TimeSpan historyWindow)
     {
