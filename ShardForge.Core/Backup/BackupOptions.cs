@@ -8,8 +8,10 @@ public sealed record BackupOptions
     /// </summary>
     public required string Chain { get; init; }
 
-    /// <summary>Makes a full backup, though the chain has one. Only such a backup may take over the chain of another cluster, change its
-    /// key or narrow its range. An encrypted chain never takes a backup without a key.</summary>
+    /// <summary>
+    /// Whether to make a full backup even if the chain already has one. Only such a backup may take over another cluster's chain, change
+    /// its key or narrow its range. An encrypted chain never accepts a backup without a key. The default is false.
+    /// </summary>
     public bool Full { get; init; }
 
     /// <summary>The keys to back up. The default is all keys and all SQL tables. A whole chain has the same range.</summary>
@@ -49,9 +51,9 @@ public sealed record RestoreOptions
     public KeyRange Range { get; init; }
 
     /// <summary>
-    /// Only these SQL tables, named as in a statement (<c>orders</c>, <c>shop."Order Lines"</c>), with their indexes and with the schemas,
-    /// sequences, types and functions that they need. The cluster may be in use, and must not have them. Empty, by default: everything.
-    /// Not together with <see cref="Range"/>.
+    /// The SQL tables to restore, named as in a statement (<c>orders</c>, <c>shop."Order Lines"</c>). Their indexes and the schemas,
+    /// sequences, types and functions that they need are restored too. The cluster may be in use, but must not have these tables. The
+    /// default, an empty list, restores everything. It cannot be combined with <see cref="Range"/>.
     /// </summary>
     public IReadOnlyList<string> Tables { get; init => field = value ?? []; } = [];
 
@@ -107,8 +109,10 @@ public sealed record BackupInfo
     /// <summary>The size of the keys and values in bytes, before compression.</summary>
     public long Bytes { get; }
 
-    /// <summary>From <see cref="Backups.ListAsync"/>: which file of this backup, or of one that it needs, is missing or has another
-    /// length. Null if all are there.</summary>
+    /// <summary>
+    /// Set by <see cref="Backups.ListAsync"/> if a file of this backup, or of one that it depends on, is missing or has the wrong length.
+    /// Otherwise null.
+    /// </summary>
     public string? Problem { get; internal init; }
 }
 
@@ -121,22 +125,24 @@ public sealed record RestoreInfo
     public Timestamp Timestamp { get; }
 
     /// <summary>
-    /// What the caller should know about the result, one sentence each: a gap in the archive after this moment, another cluster's backups
-    /// in the chain, or with <see cref="RestoreOptions.Tables"/> a foreign key to a table that is not there.
+    /// Warnings about the result, one sentence each: a gap in the archive after the restored time, another cluster's backups in the chain,
+    /// or, with <see cref="RestoreOptions.Tables"/>, a foreign key to a missing table.
     /// </summary>
     public IReadOnlyList<string> Warnings { get; internal init; } = [];
 
-    /// <summary>The keys that this call brought back, with the rows and index entries of SQL tables. A key counts once, and not at all
-    /// if it was deleted or has expired.</summary>
+    /// <summary>
+    /// The number of keys that this call restored, including the rows and index entries of SQL tables. Each key counts once, and deleted or
+    /// expired keys do not count.
+    /// </summary>
     public long Keys { get; }
 
-    /// <summary>The bytes of those keys and their values.</summary>
+    /// <summary>The size in bytes of the keys that this call restored, with their values.</summary>
     public long Bytes { get; }
 
-    /// <summary>The keys that are there now: <see cref="Keys"/>, and those of an interrupted call that this one resumed.</summary>
+    /// <summary>The total number of restored keys: <see cref="Keys"/>, plus those of an interrupted call that this one resumed.</summary>
     public long TotalKeys { get; internal init; }
 
-    /// <summary>The bytes of those keys and their values.</summary>
+    /// <summary>The size in bytes of all restored keys with their values, including those of an interrupted call.</summary>
     public long TotalBytes { get; internal init; }
 }
 
@@ -154,7 +160,9 @@ public sealed record BackupRetention
     /// </summary>
     public bool Force { get; init; }
 
-    /// <summary>The chain's key, if you have it: a backup that it does not open then does not count as one that restores.</summary>
+    /// <summary>
+    /// The chain's passphrase or key, which is optional. If it is given, a backup that it cannot decrypt does not count as restorable.
+    /// </summary>
     public BackupEncryption? Encryption { get; init; }
 }
 
@@ -176,6 +184,6 @@ public enum BackupCheck
 /// <param name="Problems">A description of each problem.</param>
 public sealed record BackupVerification(bool IsSound, IReadOnlyList<string> Problems)
 {
-    /// <summary>What is not wrong but worth knowing, such as older backups that need another passphrase. One sentence each.</summary>
+    /// <summary>Findings that are not errors, such as older backups that need another passphrase. Each is one sentence.</summary>
     public IReadOnlyList<string> Warnings { get; internal init; } = [];
 }

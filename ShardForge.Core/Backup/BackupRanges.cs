@@ -1,9 +1,9 @@
 namespace ShardForge.Backup;
 
-/// <summary>What a range of a backup means below the public surface.</summary>
+/// <summary>Maps the key range of a backup to the internal key ranges that it covers.</summary>
 internal static class BackupRanges
 {
-    /// <summary>The ranges to read, in the order in which tables have them. All keys: the rows of tables as well.</summary>
+    /// <summary>Returns the ranges to read, in backup order. A backup of all keys also includes the namespace of SQL rows.</summary>
     public static IEnumerable<KeyRange> Of(KeyRange asked)
     {
         yield return asked;
@@ -11,21 +11,21 @@ internal static class BackupRanges
             yield return NamespaceKey.Prefix(KeyNamespace.Tables, []);
     }
 
-    /// <summary>Whether a backup of one range has everything that a backup of another one has.</summary>
+    /// <summary>Whether a backup of the wide range contains everything that a backup of the narrow one does.</summary>
     public static bool Covers(KeyRange wide, KeyRange narrow) => wide == KeyRange.All
         || (narrow != KeyRange.All && wide.Start.Span.SequenceCompareTo(narrow.Start.Span) <= 0
             && (!wide.HasEnd || (narrow.HasEnd && narrow.End.Span.SequenceCompareTo(wide.End.Span) <= 0)));
 
-    /// <summary>The order of keys in a table of a backup: the user's first, whatever their bytes, then those of name spaces.</summary>
+    /// <summary>Compares keys in backup order: all user keys come first, followed by the keys of internal namespaces.</summary>
     public static int Compare(ReadOnlySpan<byte> left, ReadOnlySpan<byte> right) =>
         NamespaceKey.IsReserved(left).CompareTo(NamespaceKey.IsReserved(right)) is not 0 and int order
             ? order
             : left.SequenceCompareTo(right);
 
-    /// <summary>Whether a table may have a key of a range.</summary>
-    /// <param name="range">Of the user's keys, or within one name space.</param>
-    /// <param name="first">The table's first key.</param>
-    /// <param name="last">Its last one.</param>
+    /// <summary>
+    /// Whether an SSTable with the keys from <paramref name="first"/> to <paramref name="last"/> may overlap a range. The range must lie
+    /// within the user keys or within one namespace.
+    /// </summary>
     public static bool MayHave(KeyRange range, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last) =>
         Compare(last, range.Start.Span) >= 0 && (range.HasEnd ? Compare(first, range.End.Span) < 0 : !NamespaceKey.IsReserved(first));
 }

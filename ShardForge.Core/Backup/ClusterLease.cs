@@ -4,26 +4,23 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Backup;
 
-/// <summary>Says which of several callers, on whatever nodes, does a job that one at a time should do.</summary>
-/// <remarks>An owner that stands still for longer than <see cref="Life"/> may meet its successor: the job has to bear two of
-/// them.</remarks>
-/// <param name="client">Notes it in the cluster.</param>
-/// <param name="name">Of the job.</param>
+/// <summary>A cluster-wide lease that elects one of several callers, on any nodes, to run the job <paramref name="name"/>.</summary>
+/// <remarks>
+/// A holder that stalls for longer than <see cref="Life"/> may overlap with its successor, so the job must tolerate two runners.
+/// </remarks>
 internal sealed class ClusterLease(StoreClient client, string name)
 {
-    /// <summary>So long after its last word an owner is taken for lost.</summary>
+    /// <summary>The time after its last renewal at which the lease expires.</summary>
     public static readonly TimeSpan Life = TimeSpan.FromSeconds(10);
 
     private readonly SystemNotes _notes = new(client);
     private readonly string _name = $"lease/{name}", _owner = Guid.NewGuid().ToString("N");
 
-    /// <summary>What the owner has told with its last word, where that is another one.</summary>
+    /// <summary>The value that the holder published with its last renewal, if another caller holds the lease.</summary>
     public ulong Told { get; private set; }
 
-    /// <summary>Takes or renews it.</summary>
-    /// <param name="telling">For those who do not have it.</param>
-    /// <param name="cancellationToken">Cancels the wait.</param>
-    /// <returns>False: another one has it.</returns>
+    /// <summary>Acquires or renews the lease, and publishes <paramref name="telling"/> to the callers that do not hold it.</summary>
+    /// <returns>False if another caller holds the lease.</returns>
     public async Task<bool> TryHoldAsync(ulong telling, CancellationToken cancellationToken)
     {
         long now = (await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Milliseconds;
@@ -47,9 +44,9 @@ internal sealed class ClusterLease(StoreClient client, string name)
     private static LeaseNote Read(byte[] noted) => JsonSerializer.Deserialize(noted, LeaseJson.Default.LeaseNote)!;
 }
 
-/// <summary>Who does a job.</summary>
-/// <param name="Owner">Drawn anew for each caller.</param>
-/// <param name="UntilMilliseconds">By the cluster's clock.</param>
+/// <summary>The stored state of a lease.</summary>
+/// <param name="Owner">A random id of the holder.</param>
+/// <param name="UntilMilliseconds">The expiry time on the cluster's clock.</param>
 /// <param name="Told">See <see cref="ClusterLease.Told"/>.</param>
 internal sealed record LeaseNote(string Owner, long UntilMilliseconds, ulong Told);
 

@@ -18,17 +18,15 @@ internal sealed class HeldLease : IAsyncDisposable
         _renewing = isHeld ? RenewAsync() : Task.CompletedTask;
     }
 
-    /// <summary>False: another one has it.</summary>
+    /// <summary>Whether the lease was acquired. If not, another caller holds it.</summary>
     public bool IsHeld { get; }
 
-    /// <summary>Cancelled where another one may do the job by now.</summary>
+    /// <summary>A token that is cancelled when the lease may have passed to another caller.</summary>
     public CancellationToken Lost => _lost.Token;
 
-    /// <summary>Takes the lease of a job.</summary>
-    /// <param name="client">Notes it in the cluster.</param>
-    /// <param name="name">Of the job.</param>
-    /// <param name="patience">How long to wait for another owner; null: until it ends.</param>
-    /// <param name="cancellationToken">Cancels the wait.</param>
+    /// <summary>
+    /// Tries to acquire a job's lease. <paramref name="patience"/> limits the wait for another holder, and null means no limit.
+    /// </summary>
     public static async Task<HeldLease> TryTakeAsync(
         StoreClient client, string name, TimeSpan? patience, CancellationToken cancellationToken)
     {
@@ -56,7 +54,7 @@ internal sealed class HeldLease : IAsyncDisposable
         }
         catch (Exception error) when (error is ShardForgeException or ObjectDisposedException or OperationCanceledException)
         {
-            // It runs out.
+            // The lease will expire by itself.
         }
 
         _ended.Dispose();

@@ -2,7 +2,7 @@ using System.Diagnostics;
 
 namespace ShardForge.Backup;
 
-/// <summary>Tells a caller how far it is, and not too often.</summary>
+/// <summary>Reports the progress of a backup or restore, at most twice a second.</summary>
 internal sealed class ProgressReport(IProgress<BackupProgress>? target)
 {
     private static readonly TimeSpan s_pause = TimeSpan.FromMilliseconds(500);

@@ -4,11 +4,13 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup.Archive;
 
-/// <summary>What an archive goes on from. Its segments are of use only if a backup and the segments before them lead there.</summary>
-/// <param name="Backups">The names of the finished backups. While they stay the same, so do the chain's cluster and key.</param>
-/// <param name="Sent">Where the cluster's last segment ends; zero if there is none with this key.</param>
-/// <param name="Restorable">The newest moment that restores with this key; zero if none does.</param>
-/// <param name="Fault">Why none does, or null.</param>
+/// <summary>
+/// The state of a chain from which archiving resumes. A new segment is only useful if a backup and earlier segments lead up to it.
+/// </summary>
+/// <param name="Backups">The names of the finished backups. While they are unchanged, so are the chain's cluster and key.</param>
+/// <param name="Sent">The end of the cluster's last segment, or zero if there is none with this key.</param>
+/// <param name="Restorable">The newest timestamp that can be restored with this key, or zero if none can.</param>
+/// <param name="Fault">The reason why nothing can be restored, or null.</param>
 internal sealed record ArchiveBase(IReadOnlyList<string> Backups, Timestamp Sent, Timestamp Restorable, string? Fault)
 {
     /// <exception cref="ConfigurationException">The chain belongs to another cluster or key.</exception>
@@ -33,7 +35,7 @@ internal sealed record ArchiveBase(IReadOnlyList<string> Backups, Timestamp Sent
         }
     }
 
-    /// <summary>Why the changes after a moment cannot be restored, or null if they can.</summary>
+    /// <summary>Returns the reason why changes after a timestamp could not be restored, or null if they could.</summary>
     public string? ProblemAt(Timestamp start) => Restorable >= start ? null
         : $"{Fault ?? $"The archive has a gap after {Restorable.Time:O}: a segment is missing, or the archive was not running."} "
         + "The changes that are archived cannot be restored until a backup is made.";
@@ -51,7 +53,7 @@ internal sealed record ArchiveBase(IReadOnlyList<string> Backups, Timestamp Sent
         }
         catch (CorruptionException)
         {
-            // Its name still says where it ends.
+            // The segment's name still gives its end timestamp.
         }
 
         return new Timestamp(last.UpTo);

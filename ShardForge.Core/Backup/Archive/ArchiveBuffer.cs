@@ -2,11 +2,13 @@ using ShardForge.Backup.Runs;
 
 namespace ShardForge.Backup.Archive;
 
-/// <summary>Changes that wait to be sent, from several feeds of one cluster. It can give away what all of the feeds have passed.</summary>
-/// <remarks>Bounded: a feed waits while there is too much. Threads: each feed adds, one other takes.</remarks>
-/// <param name="feedCount">How many feeds there are.</param>
-/// <param name="start">Where all of them begin.</param>
-/// <param name="bytesMax">From then on feeds wait.</param>
+/// <summary>
+/// Buffers the changes from several change feeds until they are archived. Changes can be taken once all feeds have passed them.
+/// </summary>
+/// <remarks>Each feed adds from its own task, and one other task takes.</remarks>
+/// <param name="feedCount">The number of feeds.</param>
+/// <param name="start">The timestamp at which all feeds begin.</param>
+/// <param name="bytesMax">The size at which the feeds must wait for the buffer to be drained.</param>
 internal sealed class ArchiveBuffer(int feedCount, Timestamp start, long bytesMax)
 {
     private readonly Lock _gate = new();
@@ -15,10 +17,10 @@ internal sealed class ArchiveBuffer(int feedCount, Timestamp start, long bytesMa
     private TaskCompletionSource _taken = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private long _bytes;
 
-    /// <summary>Of what waits.</summary>
+    /// <summary>The approximate size of the buffered changes.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    /// <summary>Up to here every feed has delivered everything.</summary>
+    /// <summary>The timestamp up to which every feed has delivered all its changes.</summary>
     public Timestamp Reached
     {
         get
@@ -28,12 +30,12 @@ internal sealed class ArchiveBuffer(int feedCount, Timestamp start, long bytesMa
         }
     }
 
-    /// <summary>Adds what a feed has delivered. The task completes when there is room for more.</summary>
+    /// <summary>Adds a feed's changes. The task completes when there is room for more.</summary>
     public Task Add(int feed, Timestamp upTo, IReadOnlyList<VersionRow> rows)
     {
         lock (_gate)
         {
-            // A change at or below what was reached would be missing from a segment that is sent already.
+            // A change at or below the feed's previous position could be missing from a segment that was already sent.
             Invariant.Check(rows.All(row => row.Version.Commit > _reached[feed] && row.Version.Commit <= upTo));
             _rows.AddRange(rows);
             foreach (VersionRow row in rows)
@@ -43,7 +45,7 @@ internal sealed class ArchiveBuffer(int feedCount, Timestamp start, long bytesMa
         }
     }
 
-    /// <summary>Takes everything that was committed up to where all feeds are, sorted as tables are.</summary>
+    /// <summary>Removes and returns the changes up to the position of the slowest feed, in SSTable order.</summary>
     public List<VersionRow> Take(out Timestamp upTo)
     {
         List<VersionRow> taken;

@@ -11,17 +11,19 @@ using ShardForge.Transactions.History;
 namespace ShardForge.Backup.Archive;
 
 /// <summary>
-/// Sends every change of the cluster to a store, in segments of some seconds or megabytes, while this node holds the lease of the chain.
+/// Continuous archiving: while this node holds the chain's lease, it uploads every change of the cluster, in segments of about 30 seconds
+/// or 16 MiB.
 /// </summary>
 /// <remarks><code>
-/// lease ─► where did the archive end? ─► hold history from there ─► feeds of keys and of rows from there ─► buffer
-///   ─► segment: tables, then their manifest ─► buffer …
+/// take the lease ─► find the archive's end ─► hold history from there ─► change feeds for keys and rows ─► buffer
+///   ─► segment: SSTables, then their manifest ─► buffer …
 /// </code>
-/// A segment says from which moment to which it has everything, so a restore sees by itself where something is missing. Where the history
-/// from the end of the archive on is gone, the archive begins anew behind a gap, and says so; the next backup makes the moments after it
-/// reachable. Before each segment it looks whether the chain has a new backup, which may have given it to another cluster or key.
-/// <para>A node that ends without the lease sends what is pending all the same, as a guest: the owner may be dead. Segments may
-/// overlap.</para></remarks>
+/// Each segment records the interval that it covers, so a restore detects gaps. If the history after the archive's end is gone, archiving
+/// restarts after a gap and reports it, and the next backup makes later times restorable again. Before each segment, the sender checks for
+/// a new backup, which may have moved the chain to another cluster or key.
+/// <para>A node that stops without holding the lease still uploads the pending changes, as a guest, because the lease holder may be dead.
+/// Segments may therefore overlap.</para>
+/// </remarks>
 internal sealed partial class ArchiveSender : IAsyncDisposable
 {
     private const long SegmentBytes = 16 * 1024 * 1024, BufferBytesMax = 3 * SegmentBytes;
@@ -29,7 +31,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     private static readonly TimeSpan s_guestHoldLife = TimeSpan.FromMinutes(10), s_look = TimeSpan.FromMilliseconds(200);
     private static readonly Backoff s_retries = new(TimeSpan.FromMilliseconds(500), TimeSpan.FromSeconds(30));
 
-    // Somebody waits for the end, and not for long.
+    // Retries are faster during shutdown, because the caller is waiting.
     private static readonly Backoff s_retriesAtEnd = new(TimeSpan.FromMilliseconds(100), TimeSpan.FromSeconds(1));
 
     private readonly StoreClient _client;
@@ -46,11 +48,11 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     private volatile string? _problem;
     private volatile Unrestorable? _unrestorable;
     private IReadOnlyList<string> _backups = [];
-    private bool _isFirst;                  // the next segment does not go on from the last one
+    private bool _isFirst;                  // The next segment does not continue the previous one.
     private int _isDisposed, _failures;     // failures in a row
     private bool _failedAtEnd;
-    private string? _guestHold;             // null: it is no guest
-    private bool _isDone;                   // what was acknowledged before the end is sent
+    private string? _guestHold;             // Null unless this node uploads as a guest.
+    private bool _isDone;                   // All writes acknowledged before the shutdown are archived.
 
     private ArchiveSender(StoreClient client, IObjectStore store, ArchiveOptions options, string cluster, ILogger logger)
     {
@@ -67,7 +69,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
 
     private string HoldName => _guestHold ?? $"archive/{_options.Chain}";
 
-    /// <summary>Completes when it was disposed, or its node or its store is gone for good.</summary>
+    /// <summary>Completes when the sender has been disposed, or its node or store has been closed.</summary>
     public Task Ended => _running;
 
     public Timestamp RestorableUntil => _unrestorable?.After ?? new(Interlocked.Read(ref _sentUpTo));
@@ -77,7 +79,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     public static async Task<ArchiveSender> StartAsync(
         StoreClient client, IObjectStore store, ArchiveOptions options, string cluster, ILogger logger, CancellationToken cancellationToken)
     {
-        // What cannot work at all is told to the caller and not to the log.
+        // Errors that no retry can fix are thrown to the caller instead of being logged.
         ChainState state = await ChainState.ReadAsync(new BackupCatalog(store), options.Chain, cancellationToken).ConfigureAwait(false);
         await ChainOwnership.CheckAsync(state, cluster, options.Encryption, takesOver: false, cancellationToken).ConfigureAwait(false);
         BackupManifest[] own = [.. state.Backups.Where(backup => backup.Cluster == cluster)];
@@ -102,7 +104,8 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
 
     private async Task RunAsync()
     {
-        // Once at least: who starts and ends it at once has what came between. At the end until all is sent, or it has taken too long.
+        // The loop runs at least once, so that even an immediate dispose archives the changes so far. During shutdown it continues until
+        // everything is uploaded or the time limit has passed.
         await Task.Yield();
         while (!_isDone && !_stop.IsCancellationRequested)
         {
@@ -124,13 +127,14 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
             }
             catch (Exception error)
             {
-                // Whatever a store or a key service throws: an archive that ended without a word would be missed only at a restore.
+                // Catch whatever a store or key service throws, because an archive that stops silently is only missed at restore time.
                 _problem = error.Message;
                 LogFailed(_logger, _options.Chain, error);
                 bool isEnding = _ending.IsCancellationRequested;
                 if (error is ConfigurationException)
                 {
-                    // The chain is no longer this archive's. A node that has the new key may go on at once.
+                    // The chain now belongs to another cluster or key. Release the lease, so that a node with the new key can take over at
+                    // once.
                     await _lease.ReleaseAsync(_stop.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                     if (isEnding)
                         break;
@@ -147,7 +151,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     private async Task<bool> MaySendAsync() =>
         _guestHold is not null || await _lease.TryHoldAsync(RestorableUntil.Value, _stop.Token).ConfigureAwait(false);
 
-    // Another node sends, and tells how far it is.
+    // Another node holds the lease, so only track the progress that it publishes.
     private async Task FollowAsync()
     {
         (_problem, _unrestorable) = (null, null);
@@ -158,7 +162,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         await WaitAsync(s_renewPause).ConfigureAwait(false);
     }
 
-    // As owner: until it ends, fails, or another one has taken the lease.
+    // Uploads segments until shutdown, a failure, or the loss of the lease.
     private async Task SendAsync()
     {
         Timestamp start = await FindStartAsync().ConfigureAwait(false);
@@ -177,7 +181,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
                 if (failed.IsCompleted)
                     await failed.ConfigureAwait(false);
 
-                // What was acknowledged before the end is to be sent, in however many segments.
+                // Every write that was acknowledged before the shutdown must be archived, however many segments that takes.
                 if (end is null && _ending.IsCancellationRequested)
                     end = await _client.TakeTimestampAsync(_stop.Token).ConfigureAwait(false);
                 bool isAtEnd = end is { } last && buffer.Reached >= last;
@@ -193,7 +197,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
 
                 if (isAtEnd)
                 {
-                    // The hold stays for a day: so long may pass until a node goes on.
+                    // The chain's hold stays for a day, which is how long another node has to resume the archive.
                     _isDone = true;
                     if (_guestHold is not null)
                         await _holds.DropAsync(_guestHold, _stop.Token).ConfigureAwait(false);
@@ -218,14 +222,14 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         }
     }
 
-    // So that the next owner finds what was not sent, also hours after this node and its cluster went down.
+    // Holds the history that is not archived yet, so that the next lease holder finds it even after hours of cluster downtime.
     private Task<HistoryHold> HoldAsync(Timestamp? sentUpTo) =>
         _holds.TakeAsync(
             HoldName, sentUpTo, $"changes for the archive of the chain {_options.Chain} that are not sent yet",
             _guestHold is not null ? s_guestHoldLife : _client.Context.Holds?.Age ?? HoldList.DefaultAge,
             _stop.Token);
 
-    // False if there is a backup at last: the archive then begins again, from that backup.
+    // Returns false if an unrestorable archive has got a new backup. Archiving then restarts from that backup.
     private async Task<bool> MayGoOnAsync()
     {
         List<string> backups = await _catalog.KnownAsync(_options.Chain, _stop.Token).ConfigureAwait(false);
@@ -237,9 +241,9 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         return true;
     }
 
-    // It begins at the earlier of two moments for which the cluster still has the history, and holds that history: the end of the last
-    // segment, and the newest moment that restores. The second is the earlier one if a segment was lost, which is then sent again. If
-    // the history of both is gone, it begins now, after a gap.
+    // Chooses the start and holds the history from there. The candidates are the end of the last segment and the newest restorable
+    // timestamp, and the earliest one whose history still exists wins. The second is earlier if a segment was lost, which is then uploaded
+    // again. If the history of both is gone, archiving starts now, after a gap.
     private async Task<Timestamp> FindStartAsync()
     {
         ArchiveBase found = await ArchiveBase.ReadAsync(_catalog, _options, _cluster, _stop.Token).ConfigureAwait(false);
@@ -337,16 +341,16 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     private Task WaitAsync(TimeSpan pause) => Task.Delay(pause, _time, _ending.Token).ContinueWith(static _ => { }, TaskScheduler.Default);
 
     [LoggerMessage(
-        EventId = 9001, Level = LogLevel.Warning, Message = "Archive of chain {Chain}: it cannot go on at the moment, and tries again")]
+        EventId = 9001, Level = LogLevel.Warning, Message = "Archive of chain {Chain}: archiving failed and will be retried")]
     private static partial void LogFailed(ILogger logger, string chain, Exception error);
 
     [LoggerMessage(EventId = 9002, Level = LogLevel.Error,
-        Message = "Archive of chain {Chain}: the changes from {From} to {To} are gone. Moments from there up to the next backup cannot be "
-            + "restored; make one now")]
+        Message = "Archive of chain {Chain}: the changes from {From} to {To} are gone. Times from there up to the next backup cannot be "
+            + "restored; make a backup now")]
     private static partial void LogGap(ILogger logger, string chain, DateTimeOffset from, DateTimeOffset to);
 
-    /// <summary>What is sent cannot be restored, because nothing leads there from a backup.</summary>
-    /// <param name="After">The newest moment that does restore; zero if none does.</param>
-    /// <param name="Why">For <see cref="Problem"/>.</param>
+    /// <summary>The state in which new segments cannot be restored, because no backup and earlier segments lead up to them.</summary>
+    /// <param name="After">The newest timestamp that can be restored, or zero if none can.</param>
+    /// <param name="Why">The text for <see cref="Problem"/>.</param>
     private sealed record Unrestorable(Timestamp After, string Why);
 }

@@ -1,16 +1,17 @@
 namespace ShardForge.Backup.Catalog;
 
-/// <summary>The backups of a store, and where the objects of each lie.</summary>
+/// <summary>Reads and writes the manifests and markers of the backups in an object store.</summary>
 /// <remarks><code>
-/// chain/name/tables/…         what is backed up
-/// chain/name/progress.json    of one that is not finished: where to go on
-/// chain/name/manifest.json    last: now it is a backup
-/// chain/known/name            after that: says that there is one, so that a manifest that got lost is damage and not a backup that never was
-/// chain/archive/from-to-id.json   every change between two moments, with its tables under chain/archive/tables/
-/// chain/known-segments/from-to-id after the segment: says that it was written, so that its loss is noticed, also at the archive's end
-/// chain/pruned/name           it is to be deleted: no longer listed, and still there for a restore that began before
+/// chain/name/tables/…               the SSTables of a backup
+/// chain/name/progress.json          where an unfinished backup can resume
+/// chain/name/manifest.json          written last: it makes the backup complete
+/// chain/known/name                  a marker written after the manifest, so that a lost manifest is detected
+/// chain/archive/from-to-id.json     a segment's manifest; its SSTables are under chain/archive/tables/
+/// chain/known-segments/from-to-id   a marker written after the segment, so that even the loss of the last one is detected
+/// chain/pruned/name                 the backup is unlisted, and is kept only for a restore that is already running
 /// </code>
-/// Deleted is in the order known, manifest, tables, pruned: whatever a crash leaves is either whole or not listed.</remarks>
+/// A backup is deleted in the order known, manifest, tables, pruned. After a crash it is therefore either complete or not listed.
+/// </remarks>
 internal sealed class BackupCatalog(IObjectStore store)
 {
     private const string ManifestName = "manifest.json", ProgressName = "progress.json", PrunedFolder = "pruned";
@@ -21,12 +22,12 @@ internal sealed class BackupCatalog(IObjectStore store)
 
     public IObjectStore Store => store;
 
-    /// <exception cref="ConfigurationException">It cannot be one.</exception>
+    /// <exception cref="ConfigurationException">The chain name is invalid.</exception>
     public static void CheckChain(string chain)
     {
         if (!IsChain(chain))
             throw new ConfigurationException(
-                "Chain", $"'{chain}' is no name of a chain: letters, digits, '-', '_' and '.', 100 at most. Nothing was written.");
+                "Chain", $"'{chain}' is not a valid chain name: use at most 100 letters, digits, '-', '_' and '.'. Nothing was written.");
     }
 
     private static bool IsChain(string name) => name is { Length: > 0 and <= 100 } && name[0] != '.'
@@ -34,12 +35,12 @@ internal sealed class BackupCatalog(IObjectStore store)
 
     public static string NameOf(Timestamp at, bool isFull, Guid id) => $"{TimeOf(at)}-{(isFull ? "full" : "incr")}-{id.ToString("N")[..8]}";
 
-    /// <summary>What the names of backups begin with that were begun at a moment: their order is that of the moments.</summary>
+    /// <summary>Formats a timestamp as the prefix of a backup's name. The prefixes sort in timestamp order.</summary>
     public static string TimeOf(Timestamp at) =>
         string.Create(System.Globalization.CultureInfo.InvariantCulture,
             $"{at.Time.UtcDateTime:yyyyMMdd'T'HHmmss'.'fff}Z-{at.Value & ((1 << Timestamp.CounterBits) - 1):x5}");
 
-    /// <summary>When a backup was begun, as its name says; null: it is no backup's.</summary>
+    /// <summary>Returns the start time in a backup's name, or null if the name has another form.</summary>
     public static DateTimeOffset? BegunAt(string name) =>
         DateTimeOffset.TryParseExact(name.Split('-')[0], "yyyyMMdd'T'HHmmss'.'fff'Z'", System.Globalization.CultureInfo.InvariantCulture,
             System.Globalization.DateTimeStyles.AssumeUniversal, out DateTimeOffset begun) ? begun : null;
@@ -62,7 +63,7 @@ internal sealed class BackupCatalog(IObjectStore store)
     public Task<List<string>> KnownAsync(string chain, CancellationToken cancellationToken) =>
         NamesAsync(chain, KnownFolder, cancellationToken);
 
-    /// <summary>Names of all chains.</summary>
+    /// <summary>Lists the names of all chains.</summary>
     public async Task<List<string>> ChainsAsync(CancellationToken cancellationToken)
     {
         List<string> chains = [];
@@ -76,7 +77,7 @@ internal sealed class BackupCatalog(IObjectStore store)
         return chains;
     }
 
-    /// <summary>The listed backups of a chain in the order of their moments, with those whose manifests are corrupt apart.</summary>
+    /// <summary>Reads the manifests of a chain's listed backups, oldest first, and sets the corrupt ones apart.</summary>
     public async Task<ReadableChain> ReadReadableAsync(string chain, ChainContent content, CancellationToken cancellationToken)
     {
         List<BackupManifest> backups = [];
@@ -96,7 +97,7 @@ internal sealed class BackupCatalog(IObjectStore store)
         return new ReadableChain(backups, damaged);
     }
 
-    /// <summary>What lies in a chain, by the names of its objects alone.</summary>
+    /// <summary>Lists a chain's objects and classifies them by name, without reading them.</summary>
     public async Task<ChainContent> LookAsync(string chain, CancellationToken cancellationToken)
     {
         CheckChain(chain);
@@ -119,12 +120,12 @@ internal sealed class BackupCatalog(IObjectStore store)
         return content;
     }
 
-    /// <exception cref="CorruptionException">It is damaged, or lost.</exception>
+    /// <exception cref="CorruptionException">The manifest is corrupt or missing.</exception>
     public Task<BackupManifest> ReadManifestAsync(string chain, string name, CancellationToken cancellationToken) =>
         ReadManifestAsync(chain, name, ManifestName, cancellationToken);
 
-    /// <summary>How far a backup is that was not finished: the manifest that it would have if it ended there.</summary>
-    /// <exception cref="CorruptionException">It is damaged, or lost.</exception>
+    /// <summary>Reads the progress of an unfinished backup, which is a manifest of what it has written so far.</summary>
+    /// <exception cref="CorruptionException">The progress file is corrupt or missing.</exception>
     public Task<BackupManifest> ReadProgressAsync(string chain, string name, CancellationToken cancellationToken) =>
         ReadManifestAsync(chain, name, ProgressName, cancellationToken);
 
@@ -141,7 +142,7 @@ internal sealed class BackupCatalog(IObjectStore store)
         return manifest;
     }
 
-    /// <exception cref="CorruptionException">It is damaged, or lost.</exception>
+    /// <exception cref="CorruptionException">The segment's manifest is corrupt or missing.</exception>
     public async Task<ArchiveSegment> ReadSegmentAsync(string chain, ArchiveSpan span, CancellationToken cancellationToken)
     {
         string path = $"{chain}/{ArchiveFolder}/{span.Name}";
@@ -152,7 +153,7 @@ internal sealed class BackupCatalog(IObjectStore store)
                 "Format", $"{path} has format {segment.Format}; this build reads {ArchiveSegment.CurrentFormat}. Nothing was changed.");
         return segment.After == span.After && segment.UpTo == span.UpTo
             ? segment
-            : throw new CorruptionException(path, 0, "it is of other moments than its name says.");
+            : throw new CorruptionException(path, 0, "its timestamps do not match its name.");
     }
 
     public async Task AddSegmentAsync(string chain, ArchiveSegment segment, CancellationToken cancellationToken)
@@ -164,7 +165,7 @@ internal sealed class BackupCatalog(IObjectStore store)
         await PutOnceAsync($"{chain}/{KnownSegmentsFolder}/{span.Marker}", KnownContent.ToArray(), cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Removes a segment with its tables; those of one that is damaged stay.</summary>
+    /// <summary>Deletes a segment with its SSTables. If its manifest is corrupt, the SSTables are left behind.</summary>
     public async Task DeleteSegmentAsync(string chain, ArchiveSpan span, CancellationToken cancellationToken)
     {
         IReadOnlyList<ManifestObject> tables = [];
@@ -174,7 +175,7 @@ internal sealed class BackupCatalog(IObjectStore store)
         }
         catch (CorruptionException)
         {
-            // Which tables it had is not known.
+            // Without the manifest, the segment's SSTables are unknown.
         }
 
         await store.DeleteAsync($"{chain}/{KnownSegmentsFolder}/{span.Marker}", cancellationToken).ConfigureAwait(false);
@@ -183,8 +184,8 @@ internal sealed class BackupCatalog(IObjectStore store)
             await store.DeleteAsync($"{chain}/{ArchiveFolder}/{table.Name}", cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Makes a backup of what was written under its name.</summary>
-    /// <exception cref="IOException">An object of it is not in the store, or not whole; or the store failed.</exception>
+    /// <summary>Completes a backup by writing its manifest and marker, after checking that its objects exist.</summary>
+    /// <exception cref="IOException">An object is missing or has the wrong length, or the store failed.</exception>
     public async Task AddAsync(BackupManifest manifest, CancellationToken cancellationToken)
     {
         string folder = PathOf(manifest.Chain, manifest.Name, "");
@@ -194,7 +195,7 @@ internal sealed class BackupCatalog(IObjectStore store)
         foreach (ManifestObject part in manifest.Objects)
         {
             if (there.GetValueOrDefault(part.Name, -1) != part.Bytes)
-                throw new IOException($"{folder}{part.Name} was written, and is not in the store any more, or not whole. There is no new "
+                throw new IOException($"{folder}{part.Name} was written, but is now missing or incomplete. There is no new "
                     + "backup.");
         }
 
@@ -206,7 +207,7 @@ internal sealed class BackupCatalog(IObjectStore store)
             await TryAsync(() => store.DeleteAsync(folder + ProgressName, cancellationToken)).ConfigureAwait(false);
     }
 
-    /// <summary>Notes how far a backup is.</summary>
+    /// <summary>Stores the progress of an unfinished backup, as a best effort.</summary>
     public async Task NoteProgressAsync(BackupManifest soFar, CancellationToken cancellationToken)
     {
         using MemoryStream content = new(CheckedJson.Write(soFar, CatalogJson.Default.BackupManifest), writable: false);
@@ -214,7 +215,8 @@ internal sealed class BackupCatalog(IObjectStore store)
             PathOf(soFar.Chain, soFar.Name, ProgressName), content, onlyIfAbsent: false, cancellationToken)).ConfigureAwait(false);
     }
 
-    // A backup is as good without its note. A store that lets nobody replace or delete objects, so that an intruder cannot, refuses it.
+    // Ignores a failed optional change. An immutable (write-once) store refuses to replace or delete objects, and the backup is still
+    // valid.
     private static async Task TryAsync(Func<Task> change)
     {
         try
@@ -223,22 +225,22 @@ internal sealed class BackupCatalog(IObjectStore store)
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // What stands there is from before, and still true.
+            // The existing object is older, but still valid.
         }
     }
 
-    /// <exception cref="CorruptionException">It does not say what it said.</exception>
+    /// <exception cref="CorruptionException">The marker is missing or has the wrong content.</exception>
     public async Task CheckMarkerAsync(string path, CancellationToken cancellationToken)
     {
         if (!(await ReadWholeAsync(path, cancellationToken).ConfigureAwait(false)).AsSpan().SequenceEqual(KnownContent))
-            throw new CorruptionException(path, 0, "it does not say that there is a backup.");
+            throw new CorruptionException(path, 0, "the marker has the wrong content.");
     }
 
-    /// <summary>Puts a backup that is not deleted yet on the list again.</summary>
+    /// <summary>Lists a pruned backup again, provided that it has not been deleted yet.</summary>
     public Task UnmarkPrunedAsync(string chain, string name, CancellationToken cancellationToken) =>
         store.DeleteAsync($"{chain}/{PrunedFolder}/{name}", cancellationToken);
 
-    /// <summary>Takes a backup off the list; its objects go with a later <see cref="DeleteAsync"/>.</summary>
+    /// <summary>Unlists a backup. Its objects are removed by a later <see cref="DeleteAsync"/>.</summary>
     public async Task MarkPrunedAsync(string chain, string name, DateTimeOffset now, CancellationToken cancellationToken)
     {
         using MemoryStream when = new(
@@ -246,7 +248,7 @@ internal sealed class BackupCatalog(IObjectStore store)
         await store.PutAsync($"{chain}/{PrunedFolder}/{name}", when, onlyIfAbsent: false, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>When a backup was taken off the list; null: that is damaged.</summary>
+    /// <summary>Returns when a backup was unlisted, or null if that marker is corrupt.</summary>
     public async Task<DateTimeOffset?> PrunedSinceAsync(string chain, string name, CancellationToken cancellationToken)
     {
         try
@@ -271,8 +273,8 @@ internal sealed class BackupCatalog(IObjectStore store)
         await store.DeleteAsync($"{chain}/{PrunedFolder}/{name}", cancellationToken).ConfigureAwait(false);
     }
 
-    // Names are drawn at random, so what is there already can only be what was written here: by a request whose answer got lost, and which
-    // the store or a proxy then repeated.
+    // Writes a new object. Names are random, so an existing object can only come from this same write: a request whose response was lost,
+    // and which the store or a proxy retried.
     private async Task PutOnceAsync(string path, byte[] content, CancellationToken cancellationToken)
     {
         try
@@ -285,7 +287,7 @@ internal sealed class BackupCatalog(IObjectStore store)
             if (await HasAsync(path, content, cancellationToken).ConfigureAwait(false))
                 return;
 
-            // Half of it, from a store that is not as good as its word, would be damage for ever.
+            // If a store is not atomic after all, a partial object would look like permanent corruption, so try to delete it.
             await TryAsync(() => store.DeleteAsync(path, cancellationToken)).ConfigureAwait(false);
             throw;
         }
@@ -313,7 +315,7 @@ internal sealed class BackupCatalog(IObjectStore store)
         }
         catch (FileNotFoundException error)
         {
-            throw new CorruptionException(path, 0, "the chain has it, and the object is missing.", error);
+            throw new CorruptionException(path, 0, "the chain lists this object, but it is missing.", error);
         }
     }
 

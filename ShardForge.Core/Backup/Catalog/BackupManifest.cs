@@ -4,48 +4,52 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup.Catalog;
 
-/// <summary>What a backup consists of; written last, so a backup without one never was.</summary>
-/// <remarks>In clear but for <see cref="Details"/>, which has keys in it: lists of backups need no passphrase.</remarks>
+/// <summary>The description of a backup and its objects. It is written last, so a backup without a manifest is unfinished.</summary>
+/// <remarks>Only <see cref="Details"/>, which contains user keys, is encrypted. Listing backups therefore needs no passphrase.</remarks>
 internal sealed record BackupManifest
 {
     public const int CurrentFormat = 1;
 
-    /// <summary>1: this one. A build refuses what it does not know.</summary>
+    /// <summary>The format version. A reader rejects a version that it does not know.</summary>
     public int Format { get; init; } = CurrentFormat;
 
     public required string Chain { get; init; }
 
-    /// <summary>Within the chain; the order of the names is that in which backups were begun.</summary>
+    /// <summary>The backup's name within the chain. Names sort by start time.</summary>
     public required string Name { get; init; }
 
-    /// <summary>The cluster that it was taken of.</summary>
+    /// <summary>The id of the cluster that was backed up.</summary>
     public required string Cluster { get; init; }
 
-    /// <summary>The other clusters that had backups in the chain, and from which it was taken over. Null in older manifests.</summary>
+    /// <summary>
+    /// The other clusters with backups in the chain, from which this cluster took it over. Null in manifests from older versions.
+    /// </summary>
     public IReadOnlyList<string>? FormerClusters { get; init; }
 
-    /// <summary>Everything that was committed at or below it is in, and nothing above.</summary>
+    /// <summary>The snapshot timestamp. The backup reflects exactly the commits at or below it.</summary>
     public required ulong Timestamp { get; init; }
 
-    /// <summary>Of an increment: it has what was committed above this; null: it is a full one.</summary>
+    /// <summary>For an incremental backup, the timestamp above which it has the changes. Null for a full backup.</summary>
     public ulong? After { get; init; }
 
-    /// <summary>Of an increment: the backup that it goes on from.</summary>
+    /// <summary>For an incremental backup, the name of its base backup.</summary>
     public string? Follows { get; init; }
 
-    /// <summary>Keys with a value at <see cref="Timestamp"/>; of an increment: keys that were written or deleted. In older manifests
-    /// of backups that were interrupted, keys that were changed meanwhile count twice.</summary>
+    /// <summary>
+    /// The number of keys that exist at <see cref="Timestamp"/>, or for an incremental backup that were written or deleted. In resumed
+    /// backups from older versions, keys that changed during the interruption count twice.
+    /// </summary>
     public required long Keys { get; init; }
 
-    /// <summary>Of keys and values together.</summary>
+    /// <summary>The total size of the keys and values.</summary>
     public required long Bytes { get; init; }
 
     public required IReadOnlyList<ManifestObject> Objects { get; init; }
 
-    /// <summary>Null: it is not encrypted.</summary>
+    /// <summary>The wrapped data key, or null if the backup is not encrypted.</summary>
     public ManifestKey? Key { get; init; }
 
-    /// <summary>A <see cref="BackupDetails"/> as JSON, encrypted where the backup is.</summary>
+    /// <summary>A <see cref="BackupDetails"/> as JSON, which is encrypted if the backup is.</summary>
     public required byte[] Details { get; init; }
 
     [JsonIgnore]
@@ -55,47 +59,46 @@ internal sealed record BackupManifest
     public string Folder => $"{Chain}/{Name}";
 }
 
-/// <summary>An object of a backup, as it lies in the store.</summary>
-/// <param name="Name">Relative to the backup.</param>
-/// <param name="Bytes">Its length.</param>
-/// <param name="Sha256">Of its bytes.</param>
+/// <summary>A stored object of a backup.</summary>
+/// <param name="Name">The object's name, relative to the backup's folder.</param>
+/// <param name="Bytes">The stored length.</param>
+/// <param name="Sha256">The hash of the stored bytes.</param>
 internal sealed record ManifestObject(string Name, long Bytes, string Sha256);
 
-/// <summary>The key of an encrypted backup.</summary>
-/// <param name="WrappedBy">Which key opens it.</param>
-/// <param name="Wrapped">The key.</param>
+/// <summary>The data key of an encrypted backup.</summary>
+/// <param name="WrappedBy">The name of the key that encrypts it.</param>
+/// <param name="Wrapped">The encrypted data key.</param>
 internal sealed record ManifestKey(string WrappedBy, byte[] Wrapped);
 
-/// <summary>What of a backup is not for everybody.</summary>
+/// <summary>The confidential part of a manifest.</summary>
 internal sealed record BackupDetails
 {
-    /// <summary>As <see cref="PartitionRule"/> is written in settings.</summary>
+    /// <summary>The cluster's <see cref="PartitionRule"/>, in the text form of the settings.</summary>
     public required string PartitionRule { get; init; }
 
     public required int ShardCount { get; init; }
 
-    /// <summary>What was asked for.</summary>
+    /// <summary>The start of the key range that was backed up.</summary>
     public required byte[] RangeStart { get; init; }
 
-    /// <summary>Null: to the end.</summary>
+    /// <summary>The exclusive end of the key range, or null if it is unbounded.</summary>
     public byte[]? RangeEnd { get; init; }
 
-    /// <summary>In the order of <see cref="BackupManifest.Objects"/>.</summary>
+    /// <summary>The details of each SSTable, in the order of <see cref="BackupManifest.Objects"/>.</summary>
     public required IReadOnlyList<TableDetails> Tables { get; init; }
 
-    /// <summary>Over all keys with their values; the order does not matter. See <see cref="ContentHash"/>.</summary>
+    /// <summary>An order-independent hash of all keys and values. See <see cref="ContentHash"/>.</summary>
     public required string ContentHash { get; init; }
 
-    /// <summary>Of a backup that is not finished: which keys it has as of which moment. Null: all.</summary>
+    /// <summary>For an unfinished backup, the key ranges and the timestamps as of which it has them. Null for a finished one.</summary>
     public IReadOnlyList<CoveredPart>? Covered { get; init; }
 
     [JsonIgnore]
     public KeyRange Range => RangeEnd is null ? KeyRange.From(RangeStart) : KeyRange.Between(RangeStart, RangeEnd);
 
-    /// <param name="details">To be written.</param>
-    /// <param name="key">Of the backup; null: in clear.</param>
-    /// <param name="folder">Of the backup.</param>
-    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <summary>
+    /// Serializes the details, and encrypts them unless <paramref name="key"/> is null. <paramref name="folder"/> is the backup's folder.
+    /// </summary>
     public static ValueTask<byte[]> SealAsync(
         BackupDetails details, BackupKey? key, string folder, CancellationToken cancellationToken) =>
         SealedBytes.SealAsync(
@@ -111,23 +114,23 @@ internal sealed record BackupDetails
     }
 }
 
-/// <summary>A part of the keys of a backup.</summary>
-/// <param name="Start">Its first key.</param>
-/// <param name="End">Behind its last one; null: to the end of the name space.</param>
-/// <param name="UpTo">The backup has it as of this moment, with the one that it follows; null: not at all.</param>
+/// <summary>A key range of a backup, with how far it has been copied.</summary>
+/// <param name="Start">The first key.</param>
+/// <param name="End">The exclusive end, or null for the end of the namespace.</param>
+/// <param name="UpTo">The timestamp as of which the backup and its base have this range, or null if they do not have it.</param>
 internal sealed record CoveredPart(byte[] Start, byte[]? End, ulong? UpTo)
 {
     public KeyRange Range => End is null ? KeyRange.From(Start) : KeyRange.Between(Start, End);
 }
 
-/// <summary>What a table of versions holds.</summary>
-/// <param name="First">Its first key.</param>
-/// <param name="Last">Its last key.</param>
-/// <param name="Rows">How many.</param>
-/// <param name="Lowest">Earliest commit in it.</param>
-/// <param name="Highest">Latest commit in it.</param>
-/// <param name="Bytes">Of its keys and values together.</param>
-/// <param name="ContentHash">Of its rows. See <see cref="Catalog.ContentHash"/>.</param>
+/// <summary>A summary of one SSTable of a backup.</summary>
+/// <param name="First">The first key.</param>
+/// <param name="Last">The last key.</param>
+/// <param name="Rows">The number of versions.</param>
+/// <param name="Lowest">The earliest commit timestamp.</param>
+/// <param name="Highest">The latest commit timestamp.</param>
+/// <param name="Bytes">The total size of the keys and values.</param>
+/// <param name="ContentHash">The <see cref="Catalog.ContentHash"/> of the versions.</param>
 internal sealed record TableDetails(
     byte[] First, byte[] Last, long Rows, ulong Lowest, ulong Highest, long Bytes, string ContentHash);
 

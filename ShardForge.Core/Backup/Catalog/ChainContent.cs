@@ -1,26 +1,26 @@
 namespace ShardForge.Backup.Catalog;
 
-/// <summary>The objects of a chain, by what they belong to.</summary>
+/// <summary>The listing of a chain's objects, grouped by the backup or folder that they belong to.</summary>
 internal sealed class ChainContent
 {
     private readonly SortedDictionary<string, List<StoredObject>> _objects = new(StringComparer.Ordinal);
 
-    /// <summary>Backups whose manifest was written once.</summary>
+    /// <summary>The backups with a marker, which shows that their manifest was written.</summary>
     public HashSet<string> Known { get; } = new(StringComparer.Ordinal);
 
-    /// <summary>Backups that were taken off the list.</summary>
+    /// <summary>The backups that pruning has unlisted.</summary>
     public HashSet<string> Pruned { get; } = new(StringComparer.Ordinal);
 
-    /// <summary>Backups whose manifest is there.</summary>
+    /// <summary>The backups whose manifest exists.</summary>
     public HashSet<string> WithManifest { get; } = new(StringComparer.Ordinal);
 
-    /// <summary>Backups that are not finished, or were not quite when their manifest was written.</summary>
+    /// <summary>The backups with a progress file: unfinished ones, and finished ones whose progress file was not deleted.</summary>
     public HashSet<string> WithProgress { get; } = new(StringComparer.Ordinal);
 
-    /// <summary>What counts: all that have a manifest or should have one, in the order of their moments.</summary>
+    /// <summary>The unpruned backups that have a manifest or should have one, oldest first.</summary>
     public IEnumerable<string> Listed => Known.Union(WithManifest).Except(Pruned).Order(StringComparer.Ordinal);
 
-    /// <summary>Backups that have objects, and neither a manifest nor had one: they are being made, or were given up.</summary>
+    /// <summary>The backups that have objects but never had a manifest, because they are still running or were abandoned.</summary>
     public IEnumerable<string> Unfinished =>
         _objects.Keys.Where(static name => BackupCatalog.BegunAt(name) is not null).Except(Known).Except(WithManifest).Except(Pruned);
 

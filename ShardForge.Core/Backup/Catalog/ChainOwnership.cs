@@ -3,7 +3,7 @@ using ShardForge.Backup.Sealing;
 namespace ShardForge.Backup.Catalog;
 
 /// <summary>Decides who may write to a chain: the cluster of its newest backup, with the key of its newest encrypted backup.</summary>
-/// <remarks>A chain without backups belongs to whoever wrote its last archive segment.</remarks>
+/// <remarks>A chain without backups belongs to the cluster that wrote its last archive segment.</remarks>
 internal static class ChainOwnership
 {
     private const string TakeOver = "a full backup (--full, BackupOptions.Full)", Unchanged = "Nothing was written.";
@@ -11,10 +11,10 @@ internal static class ChainOwnership
     /// <param name="state">The backup chain.</param>
     /// <param name="cluster">The cluster that wants to write.</param>
     /// <param name="encryption">Its key, or null for plain text.</param>
-    /// <param name="takesOver">The caller asked for a full backup, which may change cluster and key, but not end encryption.</param>
+    /// <param name="takesOver">True for an explicit full backup, which may change the cluster and key, but not turn encryption off.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="ConfigurationException">The chain belongs to another cluster or key.</exception>
-    /// <exception cref="CorruptionException">Nothing that says whose the chain is can be read.</exception>
+    /// <exception cref="CorruptionException">No manifest is readable, so the chain's owner is unknown.</exception>
     public static async Task CheckAsync(
         ChainState state, string cluster, BackupEncryption? encryption, bool takesOver, CancellationToken cancellationToken)
     {
@@ -64,7 +64,7 @@ internal static class ChainOwnership
             }
             catch (CorruptionException)
             {
-                // The segment before it says the same.
+                // An earlier segment identifies the owner too.
             }
         }
 

@@ -2,8 +2,12 @@ using ShardForge.Backup.Runs;
 
 namespace ShardForge.Backup.Catalog;
 
-/// <summary>What a chain holds and what it has lost, from one listing of the store and the manifests of its backups.</summary>
-/// <remarks>Every write, verification, restore and pruning begins with this, so they agree on which backups restore.</remarks>
+/// <summary>
+/// The backups and archive segments that a chain has or has lost, from one listing of the store and the backups' manifests.
+/// </summary>
+/// <remarks>
+/// Every backup, verification, restore and pruning starts from this state, so they agree on which backups are restorable.
+/// </remarks>
 internal sealed class ChainState
 {
     private readonly Dictionary<string, long> _lengths;
@@ -40,9 +44,11 @@ internal sealed class ChainState
     /// <summary>The cluster of the newest backup, which the chain belongs to; null if no manifest can be read.</summary>
     public string? Cluster => Backups is [.., { } newest] ? newest.Cluster : null;
 
-    /// <summary>A backup of another cluster, if nobody asked <see cref="Cluster"/> to take the chain over from that one.</summary>
-    /// <remarks>Manifests without <see cref="BackupManifest.FormerClusters"/> do not say. Their cluster is taken for a restored
-    /// successor, unless it has never saved a key.</remarks>
+    /// <summary>A backup of another cluster from which <see cref="Cluster"/> did not explicitly take the chain over, or null.</summary>
+    /// <remarks>
+    /// Older manifests lack <see cref="BackupManifest.FormerClusters"/>. Their cluster is assumed to be a restored successor, unless all
+    /// its backups are empty.
+    /// </remarks>
     public BackupManifest? Stranger
     {
         get
@@ -58,13 +64,13 @@ internal sealed class ChainState
 
     public static async Task<ChainState> ReadAsync(BackupCatalog catalog, string chain, CancellationToken cancellationToken)
     {
-        // The markers are listed first. A segment is written before its marker, so one that is sent meanwhile does not look lost.
+        // The markers are listed first. A segment is written before its marker, so a concurrent upload cannot look like a lost segment.
         BackupCatalog.CheckChain(chain);
         List<string> known = await catalog.NamesAsync(chain, BackupCatalog.KnownSegmentsFolder, cancellationToken).ConfigureAwait(false);
         ChainContent content = await catalog.LookAsync(chain, cancellationToken).ConfigureAwait(false);
         ReadableChain readable = await catalog.ReadReadableAsync(chain, content, cancellationToken).ConfigureAwait(false);
 
-        // A backup that was finished during the listing may be in it only in part.
+        // A backup that finished during the listing may be listed only in part.
         readable = readable with { Backups = [.. readable.Backups.Where(backup => content.WithManifest.Contains(backup.Name))] };
         return new ChainState(catalog, chain, content, readable, known.Select(ArchiveSpan.OfMarker).OfType<ArchiveSpan>());
     }
@@ -73,14 +79,16 @@ internal sealed class ChainState
         $"The chain '{Chain}' mixes two clusters: {Chain}/{stranger.Name} is of the cluster {stranger.Cluster}, and the newest backup, "
         + $"{Backups[^1].Name}, is of {Cluster}.";
 
-    /// <summary>A segment after the newest backup from a cluster that has no backup here. No restore can use its changes.</summary>
+    /// <summary>
+    /// Describes a segment after the newest backup whose cluster has no backup in the chain, so that it is unusable. Null if there is none.
+    /// </summary>
     public string? DescribeForeignSegment() =>
         Backups is [.., { } newest]
         && Array.FindLast(Spans, span => span.After > newest.Timestamp && !Backups.Any(backup => span.IsOf(backup.Cluster))) is { } foreign
             ? $"{ArchivePath}/{foreign.Name} has changes of another cluster, of which the chain has no backup. They cannot be restored."
             : null;
 
-    /// <summary>The error for an object that is missing or has another length, or null.</summary>
+    /// <summary>Returns the error for an object that is missing or has the wrong length, or null.</summary>
     public CorruptionException? FaultOf(string folder, ManifestObject part)
     {
         string path = $"{folder}/{part.Name}";
@@ -90,7 +98,8 @@ internal sealed class ChainState
             : new CorruptionException(path, bytes, $"it has {bytes:N0} bytes, and had {part.Bytes:N0} when it was written.");
     }
 
-    /// <summary>Why a backup does not restore, as far as the listing shows; null if it and the backups that it needs are all there.
+    /// <summary>
+    /// Returns the reason why a backup cannot be restored, or null if the listing shows all its objects and those of its bases.
     /// </summary>
     public CorruptionException? FaultOf(BackupManifest backup)
     {
@@ -116,9 +125,9 @@ internal sealed class ChainState
         ?? new CorruptionException(
             BackupCatalog.ManifestPath(Chain, backup.Follows!), 0, $"this backup is missing or was pruned, and {backup.Name} needs it.");
 
-    /// <summary>Reads the tables of backups and compares their checksums.</summary>
-    /// <param name="backups">In the order in which they are read.</param>
-    /// <param name="bytesMax">Tables that would take the total above this are left out.</param>
+    /// <summary>Reads the SSTables of backups and verifies their checksums.</summary>
+    /// <param name="backups">The backups, in the order in which to read them.</param>
+    /// <param name="bytesMax">The read budget. SSTables that would exceed it are skipped.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
     /// <returns>The first corruption, or null.</returns>
     public async Task<CorruptionException?> FindCorruptionAsync(
@@ -143,7 +152,9 @@ internal sealed class ChainState
         return null;
     }
 
-    /// <summary>The periods after a moment for which a cluster's archive has no changes, though it has or had later ones.</summary>
+    /// <summary>
+    /// Returns the gaps in a cluster's archive after a timestamp: intervals without a segment that later segments follow or once followed.
+    /// </summary>
     public IEnumerable<ArchiveGap> GapsAfter(ulong moment, string cluster)
     {
         ulong reached = moment;
@@ -159,7 +170,7 @@ internal sealed class ChainState
             yield return new ArchiveGap(cluster, reached, written, Next: null);
     }
 
-    /// <summary>The error for the lost segment that made a gap; null if the archive was not running at that time.</summary>
+    /// <summary>Returns the error for the lost segment that caused a gap, or null if archiving was simply not running then.</summary>
     public async Task<CorruptionException?> FindLossAsync(ArchiveGap gap, CancellationToken cancellationToken)
     {
         ArchiveSpan[] lost = Array.FindAll(LostSpans, span => span.IsOf(gap.Cluster) && span.After < gap.To && span.UpTo > gap.From);
@@ -167,8 +178,8 @@ internal sealed class ChainState
             return new CorruptionException($"{ArchivePath}/{lost[0].Name}", 0,
                 $"the file is missing{(lost.Length > 1 ? $", and so are {lost.Length - 1:N0} after it" : "")}. The archive has {gap}.");
 
-        // Older segments have no marker and do not say whether the archive began with them. It did if nothing comes before them, or if
-        // they begin at a backup.
+        // Segments from older versions have no marker and no IsFirst. Such a segment counts as a start if none precedes it, or if it begins
+        // at a backup.
         ArchiveSegment next = await Catalog.ReadSegmentAsync(Chain, gap.Next!, cancellationToken).ConfigureAwait(false);
         bool isFirst = next.IsFirst ?? (!Spans.Any(span => span.IsOf(gap.Cluster) && span.After < gap.To)
             || Backups.Any(backup => backup.Timestamp == gap.To));
@@ -177,10 +188,10 @@ internal sealed class ChainState
     }
 }
 
-/// <summary>A period for which an archive has no changes.</summary>
+/// <summary>An interval that an archive does not cover.</summary>
 /// <param name="Cluster">The cluster whose archive it is.</param>
-/// <param name="From">The last moment before it.</param>
-/// <param name="To">Its last moment.</param>
+/// <param name="From">The exclusive start of the gap.</param>
+/// <param name="To">The inclusive end of the gap.</param>
 /// <param name="Next">The segment after it, or null if the last segments are lost.</param>
 internal sealed record ArchiveGap(string Cluster, ulong From, ulong To, ArchiveSpan? Next)
 {

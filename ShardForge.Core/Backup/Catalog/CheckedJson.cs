@@ -5,9 +5,9 @@ using System.Text.Json.Serialization.Metadata;
 
 namespace ShardForge.Backup.Catalog;
 
-/// <summary>A small JSON object that knows if one of its bytes was changed.</summary>
+/// <summary>Wraps a small JSON object with a checksum.</summary>
 /// <remarks><code>
-/// {"sha256":"64 digits","content":{ … }}          the hash is over the bytes of the content; nothing else may stand around them
+/// {"sha256":"64 digits","content":{ … }}          the hash covers the content's bytes; no extra white space is allowed
 /// </code></remarks>
 internal static class CheckedJson
 {
@@ -23,7 +23,7 @@ internal static class CheckedJson
         return [.. Begin, .. HashOf(content), .. Middle, .. content, (byte)'}'];
     }
 
-    /// <exception cref="CorruptionException">It is not what was written.</exception>
+    /// <exception cref="CorruptionException">The envelope is malformed, or the checksum does not match.</exception>
     public static T Read<T>(string name, ReadOnlySpan<byte> bytes, JsonTypeInfo<T> type)
     {
         int contentAt = Begin.Length + HashDigits + Middle.Length;
@@ -31,7 +31,7 @@ internal static class CheckedJson
             && bytes[^1] == (byte)'}'
             && bytes.Slice(Begin.Length, HashDigits).SequenceEqual(HashOf(bytes[contentAt..^1]));
         if (!isWhole)
-            throw new CorruptionException(name, 0, "its SHA-256 is not that of its content.");
+            throw new CorruptionException(name, 0, "its SHA-256 does not match its content.");
         try
         {
             return JsonSerializer.Deserialize(bytes[contentAt..^1], type) ?? throw new CorruptionException(name, contentAt, "it is empty.");
@@ -39,7 +39,7 @@ internal static class CheckedJson
         catch (JsonException error)
         {
             throw new ConfigurationException(
-                "Format", $"{name} was written whole, and this build does not understand it: {error.Message} A newer one may.", error);
+                "Format", $"{name} is intact, but this version cannot parse it: {error.Message} A newer version may be able to.", error);
         }
     }
 

@@ -5,10 +5,11 @@ using System.IO.Hashing;
 namespace ShardForge.Backup.Catalog;
 
 /// <summary>
-/// A hash over keys and values in which their order does not matter: so what was saved can be compared with what came back, whatever shards
-/// the two have.
+/// An order-independent hash of keys and values, for comparing restored data with the backup regardless of the shard layout.
 /// </summary>
-/// <remarks>The sum, modulo 2^128, of XxHash128 over | key length 4 | key | expiry 8 | value |. It finds accidents, not forgers.</remarks>
+/// <remarks>
+/// The hash is the sum, modulo 2^128, of XxHash128 over | key length 4 | key | expiry 8 | value |. It detects accidents, not tampering.
+/// </remarks>
 internal sealed class ContentHash
 {
     private const int NumbersBytes = sizeof(int) + sizeof(ulong);

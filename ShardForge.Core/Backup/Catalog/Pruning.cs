@@ -2,24 +2,26 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup.Catalog;
 
-/// <summary>Removes old backups of a chain, and what nobody needs without them.</summary>
-/// <remarks>In two steps, so that a restore that has begun can end: taken off the list now, and deleted by a call a day later. A backup
-/// whose manifest is damaged stays, since nobody can say what it was good for; <c>Force</c> takes it, too. Only full backups that restore
-/// count as kept, and the last one of each cluster stays: the newer cluster may be the empty one that was to be restored from it.</remarks>
+/// <summary>Applies a retention policy to a chain: removes old backups, and the archive segments that are useless without them.</summary>
+/// <remarks>
+/// Backups are unlisted now and deleted by a call at least a day later, so that a running restore can finish. A backup with a corrupt
+/// manifest is kept unless <c>Force</c> is set, because its role is unknown. Only restorable full backups count towards the policy. The
+/// last one of each cluster is kept, because the newer cluster may be an empty one that was meant to be restored from it.
+/// </remarks>
 internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetention retention, TimeProvider timeProvider)
 {
     private static readonly TimeSpan s_grace = TimeSpan.FromDays(1);
 
-    // Nobody goes on with a backup that was interrupted so long before the newest.
+    // An unfinished backup that started this long before the newest one will never be resumed.
     private static readonly TimeSpan s_unfinishedAge = TimeSpan.FromDays(7);
 
-    // The full backups that do not restore, by name.
+    // The full backups that cannot be restored, by name.
     private readonly Dictionary<string, CorruptionException> _broken = new(StringComparer.Ordinal);
 
-    // The full backups that the caller's key does not open.
+    // The full backups that the caller's key cannot decrypt.
     private readonly HashSet<string> _locked = new(StringComparer.Ordinal);
 
-    /// <returns>How many are no longer listed.</returns>
+    /// <returns>The number of backups that were unlisted.</returns>
     public async Task<int> RunAsync(CancellationToken cancellationToken)
     {
         DateTimeOffset now = timeProvider.GetUtcNow();
@@ -40,7 +42,7 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
 
     private bool IsSoundFull(BackupManifest backup) => backup.IsFull && !_broken.ContainsKey(backup.Name) && !_locked.Contains(backup.Name);
 
-    // Looks from the newest backup back to the first one that the key opens. Older ones had the key of their time.
+    // Searches back from the newest full backup to the first that the key decrypts. Older ones may have had an earlier key.
     private async Task FindLockedAsync(ChainState state, CancellationToken cancellationToken)
     {
         if (retention.Encryption is not { } encryption)
@@ -56,8 +58,8 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
             throw new ConfigurationException("Encryption", $"The passphrase or key opens no backup of '{chain}'. Nothing was removed.");
     }
 
-    // The listing shows lost files. A flipped bit shows only in the content, so before anything goes, each cluster's full backups are
-    // read, the newest first, until one is sound.
+    // The listing shows missing files, but corruption shows only in the content. So before anything is removed, each cluster's full backups
+    // are read, newest first, until an intact one is found.
     private async Task FindBrokenAsync(ChainState state, CancellationToken cancellationToken)
     {
         foreach (BackupManifest full in state.Backups.Where(static backup => backup.IsFull))
@@ -79,7 +81,7 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
         }
     }
 
-    // No listed backup restores. Those that an earlier call took off the list may be all that is left.
+    // No listed backup is restorable. Those that an earlier call unlisted may be all that is left, so they are listed again.
     private async Task RefuseAsync(ChainState state, CancellationToken cancellationToken)
     {
         CorruptionException? fault = _broken.Values.LastOrDefault()
@@ -94,9 +96,12 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
             + "Make a full backup.", fault);
     }
 
-    /// <summary>Which ones go: whole groups of a full backup and its increments, the oldest first. Decides only.</summary>
-    /// <remarks>Ages count from the newest backup and not from now: where none are made any more, or a clock is wrong, the old ones are
-    /// what there is.</remarks>
+    /// <summary>
+    /// Chooses the backups to remove, oldest first, in groups of a full backup and its incremental backups. It does no I/O.
+    /// </summary>
+    /// <remarks>
+    /// Ages count from the newest backup, not from now, so that a stopped schedule or a wrong clock cannot expire all backups.
+    /// </remarks>
     public List<BackupManifest> Choose(IReadOnlyList<BackupManifest> backups)
     {
         List<List<BackupManifest>> groups = ReadableChain.GroupsOf(backups).FindAll(group => IsSoundFull(group[0]));
@@ -107,7 +112,7 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
             kept = Math.Min(kept, count);
         if (retention.KeepFor is { } age)
         {
-            // The first group that is needed has the last full backup from before that age; none is older: all.
+            // The oldest group needed has the last full backup from before the recovery window. If there is none, all groups are needed.
             DateTimeOffset oldest = new Timestamp(backups.Max(static backup => backup.Timestamp)).Time - age;
             int needed = groups.FindLastIndex(group => new Timestamp(group[0].Timestamp).Time <= oldest);
             int byAge = needed < 0 ? groups.Count : groups.Count - needed;
@@ -120,7 +125,8 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
         if (staying.Count == 0)
             return [.. backups];
 
-        // A broken full backup, and an incremental one without its full backup, restore nothing and go with the others of their time.
+        // A broken full backup, or an incremental one without its full backup, is useless and is removed once it is older than all kept
+        // ones.
         HashSet<BackupManifest> whole = [.. groups.SelectMany(static group => group)];
         ulong first = staying.Min(static backup => backup.Timestamp);
         if (!retention.Force)
@@ -151,13 +157,13 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
         if (since is { } at && at <= now)
             return now - at >= s_grace;
 
-        // Damaged, or by a clock that was ahead: the day begins now.
+        // The marker is corrupt or in the future, so the grace period restarts now.
         await catalog.MarkPrunedAsync(chain, name, now, cancellationToken).ConfigureAwait(false);
         return false;
     }
 
-    // Changes from before the oldest backup of their cluster lead nowhere. A backup that is no longer listed counts as long as it lies
-    // there, because somebody may restore from it. So does one whose cluster cannot be read.
+    // Deletes the segments that are older than their cluster's oldest backup. An unlisted backup counts until it is deleted, because a
+    // restore may be using it. A backup whose cluster is unknown counts for every cluster.
     private async Task PruneArchiveAsync(CancellationToken cancellationToken)
     {
         ChainState state = await ChainState.ReadAsync(catalog, chain, cancellationToken).ConfigureAwait(false);

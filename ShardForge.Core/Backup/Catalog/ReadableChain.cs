@@ -1,12 +1,13 @@
 namespace ShardForge.Backup.Catalog;
 
-/// <summary>The backups of a chain whose manifests can be read, and those whose cannot: one that is damaged takes no other one
-/// along.</summary>
-/// <param name="Backups">In the order of their names.</param>
-/// <param name="Damaged">In the order of their names.</param>
+/// <summary>A chain's backups, split by whether their manifests are readable, so that a corrupt one does not hide the others.</summary>
+/// <param name="Backups">The readable manifests, in name order.</param>
+/// <param name="Damaged">The backups with a corrupt or missing manifest, in name order.</param>
 internal sealed record ReadableChain(IReadOnlyList<BackupManifest> Backups, IReadOnlyList<DamagedBackup> Damaged)
 {
-    /// <summary>The full backup and the increments that lead to one of them, which is the last; null: a link is missing.</summary>
+    /// <summary>
+    /// Returns the full backup and the incremental backups up to <paramref name="last"/>, or null if one of them is missing.
+    /// </summary>
     public static List<BackupManifest>? StepsTo(IReadOnlyList<BackupManifest> backups, BackupManifest last)
     {
         List<BackupManifest> steps = [last];
@@ -20,7 +21,7 @@ internal sealed record ReadableChain(IReadOnlyList<BackupManifest> Backups, IRea
         return steps;
     }
 
-    /// <summary>Full backups, each with the increments that need it, in the order in which the full ones were begun.</summary>
+    /// <summary>Groups each full backup with the incremental backups that depend on it, oldest full backup first.</summary>
     public static List<List<BackupManifest>> GroupsOf(IReadOnlyList<BackupManifest> backups)
     {
         Dictionary<string, List<BackupManifest>> groups = new(StringComparer.Ordinal);
@@ -36,14 +37,15 @@ internal sealed record ReadableChain(IReadOnlyList<BackupManifest> Backups, IRea
         return [.. groups.OrderBy(static group => group.Key, StringComparer.Ordinal).Select(static group => group.Value)];
     }
 
-    /// <summary>The one that the next increment goes on from: the newest that restores with the newest full one. Null: there is
-    /// none.</summary>
-    /// <remarks>Not simply the newest of all. One that was made while a full one was under way needs the full one before, and goes with
-    /// it.</remarks>
+    /// <summary>
+    /// The base for the next incremental backup: the newest backup in the newest full backup's group, or null if there is none.
+    /// </summary>
+    /// <remarks>
+    /// This may not be the newest backup overall. One that was made during a full backup depends on the previous full backup, and is pruned
+    /// with it.
+    /// </remarks>
     public BackupManifest? Newest => GroupsOf(Backups) is [.., { } group] ? group.MaxBy(static backup => backup.Timestamp) : null;
 }
 
-/// <summary>A backup that is listed, and whose manifest is damaged or lost.</summary>
-/// <param name="Name">Of the backup.</param>
-/// <param name="Error">What is wrong.</param>
+/// <summary>A listed backup whose manifest is corrupt or missing, with the <paramref name="Error"/> from reading it.</summary>
 internal sealed record DamagedBackup(string Name, CorruptionException Error);

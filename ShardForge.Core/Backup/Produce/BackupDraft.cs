@@ -5,12 +5,12 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup.Produce;
 
-/// <summary>A backup while it is made: what it has so far, so that another call can go on with it.</summary>
-/// <param name="Name">In its chain.</param>
-/// <param name="Follows">The backup that it goes on from; null: it is a full one.</param>
-/// <param name="Key">Null: in clear.</param>
-/// <param name="Tables">What lies in the store.</param>
-/// <param name="Coverage">Which keys those have.</param>
+/// <summary>The state of a backup in progress, from which another call can resume it.</summary>
+/// <param name="Name">The backup's name within its chain.</param>
+/// <param name="Follows">The base backup, or null for a full backup.</param>
+/// <param name="Key">The data key, or null without encryption.</param>
+/// <param name="Tables">The SSTables that have been uploaded.</param>
+/// <param name="Coverage">The key ranges that those SSTables cover.</param>
 internal sealed record BackupDraft(
     string Name, BackupManifest? Follows, BackupKey? Key, IReadOnlyList<StoredTable> Tables, Coverage Coverage)
 {
@@ -24,18 +24,13 @@ internal sealed record BackupDraft(
         return new BackupDraft(name, follows, key, [], Coverage.Begin(options.Range, follows?.Timestamp));
     }
 
-    /// <summary>Adds a table that lies in the store now.</summary>
-    /// <param name="table">The table.</param>
-    /// <param name="at">It is as of this moment.</param>
+    /// <summary>Adds an uploaded SSTable, which was read at the timestamp <paramref name="at"/>.</summary>
     public BackupDraft With(StoredTable table, Timestamp at) =>
         this with { Tables = [.. Tables, table], Coverage = Coverage.Through(table.Details.Last, at) };
 
-    /// <summary>Describes it as a backup of a moment.</summary>
-    /// <param name="options">What was asked for.</param>
-    /// <param name="source">Of the cluster.</param>
-    /// <param name="at">The moment.</param>
-    /// <param name="isFinished">All keys are in it.</param>
-    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <summary>
+    /// Builds the manifest as of <paramref name="at"/>. Unless <paramref name="isFinished"/> is set, it includes the coverage for resuming.
+    /// </summary>
     public async Task<BackupManifest> DescribeAsync(
         BackupOptions options, BackupSource source, Timestamp at, bool isFinished, CancellationToken cancellationToken)
     {

@@ -6,18 +6,19 @@ using ShardForge.Transactions.History;
 namespace ShardForge.Backup.Produce;
 
 /// <summary>
-/// Keeps the history that a backup reads, for as long as it runs; and from its end on what the next increment of the chain needs.
+/// Holds the history that a backup reads while it runs, and afterwards the tombstones that the next incremental backup needs.
 /// </summary>
-/// <remarks>A node that dies leaves a hold that expires within the hour; a backup that fails, one that the next call can go on
-/// with.</remarks>
+/// <remarks>
+/// If the node dies, the hold expires within an hour. If the backup fails, a hold remains so that the next call can resume it.
+/// </remarks>
 internal sealed class BackupHold : IAsyncDisposable
 {
     private static readonly TimeSpan s_life = TimeSpan.FromHours(1), s_renewal = TimeSpan.FromMinutes(10);
 
-    // Above a week, so that a weekly backup has increments, and a missed night costs nothing.
+    // More than two weeks, so that weekly backups can be incremental even if one is missed.
     private static readonly TimeSpan s_betweenBackups = TimeSpan.FromDays(15);
 
-    // So that tomorrow's call goes on with what failed tonight.
+    // Long enough for tomorrow's run to resume a backup that failed tonight.
     private static readonly TimeSpan s_unfinished = TimeSpan.FromDays(2);
 
     private readonly HistoryHolds _holds;
@@ -35,10 +36,10 @@ internal sealed class BackupHold : IAsyncDisposable
         _renewing = RenewAsync(client.Context.TimeProvider);
     }
 
-    /// <summary>The moment of the backup.</summary>
+    /// <summary>The backup's snapshot timestamp.</summary>
     public Timestamp At => _hold.At;
 
-    /// <summary>Where the backup fails, another call may go on with it.</summary>
+    /// <summary>Whether another call may resume the backup if it fails.</summary>
     public bool MayGoOn { get; set; }
 
     private string ChainName => $"backup/{_chain}";
@@ -54,20 +55,21 @@ internal sealed class BackupHold : IAsyncDisposable
             + "made", s_life, cancellationToken).ConfigureAwait(false));
     }
 
-    /// <summary>Whether deletes are kept since a backup of the chain.</summary>
+    /// <summary>
+    /// Whether the cluster has kept all tombstones since the given backup, so that it can be the base of an incremental one.
+    /// </summary>
     public bool IsKnown(BackupManifest backup) => Find(backup) is not null;
 
-    /// <summary>The backup is there: from now on only deletes are kept, for the next one.</summary>
-    /// <remarks>Where that fails, the next backup is full.</remarks>
-    /// <param name="made">The backup.</param>
-    /// <param name="before">The one before, whose hold ends; null: there is none.</param>
-    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <summary>
+    /// Reduces the hold to tombstones after the backup has finished. It replaces the hold of the backup <paramref name="before"/>, if any.
+    /// </summary>
+    /// <remarks>If this fails, the next backup is a full one.</remarks>
     public async Task KeepDeletesAsync(BackupManifest made, BackupManifest? before, CancellationToken cancellationToken)
     {
         await EndRenewalAsync().ConfigureAwait(false);
         MayGoOn = false;
 
-        // Chains of one name may lie in two stores, so there may be one of that name for another store's.
+        // Two stores may have chains with the same name, so a hold with this name may belong to the other store.
         string name = (before is null ? null : Find(before)?.Name)
             ?? (_holds.All.Any(hold => hold.Name == ChainName) ? $"{ChainName}/{made.Name.Split('-')[^1]}" : ChainName);
         await TryAsync(async () =>
@@ -94,7 +96,7 @@ internal sealed class BackupHold : IAsyncDisposable
     private async Task<bool> KeepDeletesAsync(string name, string reason, TimeSpan life, CancellationToken cancellationToken) =>
         await _holds.RenewAsync(_hold with { Reason = reason }, life, cancellationToken, asDeletes: name).ConfigureAwait(false) is not null;
 
-    // What is not dropped or kept expires.
+    // Ignores a failure, because a hold that is neither dropped nor renewed expires by itself.
     private static async Task TryAsync(Func<Task> change)
     {
         try
@@ -103,7 +105,7 @@ internal sealed class BackupHold : IAsyncDisposable
         }
         catch (Exception error) when (error is ShardForgeException or ObjectDisposedException or OperationCanceledException)
         {
-            // The backup is what it is without it.
+            // The backup's outcome does not depend on this change.
         }
     }
 
@@ -126,7 +128,7 @@ internal sealed class BackupHold : IAsyncDisposable
             {
                 await Task.Delay(s_renewal, time, _ended.Token).ConfigureAwait(false);
 
-                // One that has expired is missed by the reads, which say that history is gone.
+                // If the hold has expired, the backup's reads will report that the history is gone.
                 _hold = await _holds.RenewAsync(_hold, s_life, _ended.Token).ConfigureAwait(false) ?? _hold;
             }
             catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException)
@@ -135,7 +137,7 @@ internal sealed class BackupHold : IAsyncDisposable
             }
             catch (ShardForgeException)
             {
-                // There are five more times to try.
+                // Five more renewals are attempted before the hold expires.
             }
         }
     }

@@ -7,36 +7,32 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Backup.Produce;
 
-/// <summary>Makes one backup: everything as of one timestamp, or what changed since the one before.</summary>
+/// <summary>Makes one backup: a full snapshot at one timestamp, or the changes since the previous backup.</summary>
 /// <remarks><code>
-/// take T ─► hold history at T ─► what is left to read? ─► newest version up to T of each key, from all shards in one order
-///   ─► tables ─► manifest ─► the hold keeps deletes, for the next increment
+/// take timestamp T ─► hold history at T ─► find the ranges left to read ─► newest version up to T of each key, in key order
+///   ─► SSTables ─► manifest ─► the hold keeps tombstones for the next incremental backup
 /// </code>
-/// Writes go on meanwhile, and shards are split and moved: the scan goes on over them. After each table the store has a note of how far the
-/// backup is, and a call that finds one of an interrupted backup goes on with it (<see cref="Coverage"/>). Memory: two tables and a page
-/// for each shard.</remarks>
-/// <param name="client">Reads.</param>
-/// <param name="store">Where it goes.</param>
-/// <param name="options">What was asked for.</param>
-/// <param name="source">Of the cluster.</param>
+/// Writes, shard splits and moves continue during the scan. The progress is stored after each SSTable, and a call that finds an interrupted
+/// backup resumes it (<see cref="Coverage"/>). Memory use is two SSTables, plus one page per shard.
+/// </remarks>
 internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOptions options, BackupSource source)
 {
     private const int PaceBytes = 64 * 1024;
 
-    // A leader that is lost is back long before that. What is not costs the call, and the next one goes on.
+    // These retries outlast a leader election. A longer outage fails the call, and the next call resumes the backup.
     private const int FailuresMax = 5;
     private static readonly Backoff s_retries = new(TimeSpan.FromSeconds(1), TimeSpan.FromSeconds(15));
 
     private readonly BackupCatalog _catalog = new(store);
     private readonly BackupPace _pace = new(options.BytesPerSecond == 0 ? null : options.BytesPerSecond, Environment.ProcessorCount);
     private readonly ProgressReport _progress = new(options.Progress);
-    private BackupManifest? _before;    // the newest that the chain has
+    private BackupManifest? _before;    // The chain's newest backup so far.
 
     public async Task<BackupInfo> RunAsync(CancellationToken cancellationToken)
     {
         BackupCatalog.CheckChain(options.Chain);
 
-        // Before anything else, and so at a moment after everything that was acknowledged before the call.
+        // The timestamp is taken first, and is later than every write that was acknowledged before the call.
         BackupHold hold = await BackupHold.TakeAsync(client, options.Chain, cancellationToken).ConfigureAwait(false);
         await using (hold.ConfigureAwait(false))
         {
@@ -54,7 +50,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         BackupManifest? follows = await start.FindBaseAsync(cancellationToken).ConfigureAwait(false);
         _before = start.Newest;
 
-        // Two calls at once make two backups, and only one of them can be gone on with.
+        // Two concurrent calls make two backups, but only the one with the lease is resumable.
         HeldLease lease = await HeldLease.TryTakeAsync(
             client, $"backup/{options.Chain}", start.HasUnfinished ? 2 * ClusterLease.Life : TimeSpan.Zero, cancellationToken)
             .ConfigureAwait(false);
@@ -79,7 +75,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         }
     }
 
-    // Null: what was deleted since the moment that it goes on from is not known any more, or its base has been lost meanwhile.
+    // Returns null if the tombstones since the draft's timestamp are gone, or its base backup was lost meanwhile.
     private async Task<BackupInfo?> TryWriteAsync(BackupDraft draft, BackupHold hold, CancellationToken cancellationToken)
     {
         try
@@ -123,7 +119,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         }
     }
 
-    // A backup may take hours. Meanwhile another cluster may have begun the chain, or a pruning may have taken the base away.
+    // A backup may take hours, during which another cluster may have taken the chain, or pruning may have removed the base.
     private async Task<BackupManifest> CheckChainAsync(BackupManifest manifest, CancellationToken cancellationToken)
     {
         ChainState state = await ChainState.ReadAsync(_catalog, options.Chain, cancellationToken).ConfigureAwait(false);
@@ -134,7 +130,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         return manifest with { FormerClusters = [.. clusters.Except([source.Cluster], StringComparer.Ordinal)] };
     }
 
-    // The tables of a resumed backup have the keys that changed during the interruption twice, and those that were deleted.
+    // The SSTables of a resumed backup contain keys twice if they changed during the interruption, and keys that were deleted then.
     private async Task<BackupManifest> RecountAsync(BackupManifest manifest, CancellationToken cancellationToken)
     {
         (long keys, long bytes) = (0, 0);

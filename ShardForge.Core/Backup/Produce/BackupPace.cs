@@ -3,32 +3,34 @@ using ShardForge.Consensus.Snapshots;
 
 namespace ShardForge.Backup.Produce;
 
-/// <summary>Says how long a backup pauses: for its rate in bytes, and for those who use the process meanwhile.</summary>
+/// <summary>Computes a backup's pauses, to respect its byte rate and to leave CPU time for other work in the process.</summary>
 /// <remarks>
-/// A rate of bytes alone says little about processors: on a small machine the default rate takes half of them. So while others work, the
-/// backup takes a twenty-fifth, which costs them about twice that; where it is alone, all that its rate allows. Others work where the
-/// process uses processors during the backup's pauses; so that it notices them, it pauses a little even below its rate.
-/// <para>Decides only, in real time. One caller.</para></remarks>
-/// <param name="bytesPerSecond">Null: as fast as it goes, whoever works beside it.</param>
-/// <param name="processors">Of the process.</param>
+/// A byte rate alone does not bound CPU use: on a small machine the default rate takes half of the CPUs. So while other work runs, the
+/// backup takes 4% of the CPUs, which costs that work about 8%. Otherwise it runs at its full rate. Other work is detected as CPU use
+/// during the pauses, so the backup pauses briefly even below its rate.
+/// <para>The class does no waiting itself, uses real time, and is not thread-safe.</para>
+/// </remarks>
+/// <param name="bytesPerSecond">The rate limit, or null to run without any pauses.</param>
+/// <param name="processors">The number of CPUs available to the process.</param>
 internal sealed class BackupPace(long? bytesPerSecond, int processors)
 {
     private const double Share = 1.0 / 25, OthersMin = 0.25, PausedMin = 0.05;
 
-    // Processor time for each second in which the caller makes tables: pages are read ahead and tables are sent, also during the pauses.
+    // The CPU seconds used per second of the caller's work. Read-ahead and uploads run on other threads, also during the pauses.
     private const double ThreadsMean = 2.4;
 
-    // Shorter ones are put together: a timer is not that exact.
+    // Shorter pauses are accumulated, because timers are not that precise.
     private static readonly TimeSpan s_pauseMin = TimeSpan.FromMilliseconds(5), s_window = TimeSpan.FromMilliseconds(15);
 
     private readonly TransferPace _rate = new(bytesPerSecond);
     private long _resumed;
     private TimeSpan _usedBefore, _paused, _usedInPauses, _owed;
-    private bool _isBesideOthers = true;    // until it is known
+    private bool _isBesideOthers = true;    // Assumed until it has been measured.
 
-    /// <summary>The backup begins, or goes on after a pause.</summary>
-    /// <param name="now">As <see cref="Stopwatch"/> counts.</param>
-    /// <param name="used">Processor time of the process so far.</param>
+    /// <summary>
+    /// Called at the start and after each pause. <paramref name="now"/> is a <see cref="Stopwatch"/> timestamp, and <paramref name="used"/>
+    /// is the process's total CPU time.
+    /// </summary>
     public void Resume(long now, TimeSpan used)
     {
         if (_resumed != 0)
@@ -46,22 +48,22 @@ internal sealed class BackupPace(long? bytesPerSecond, int processors)
         (_resumed, _usedBefore) = (now, used);
     }
 
-    /// <summary>How long to wait before more is read.</summary>
-    /// <param name="bytes">Read since the call before.</param>
-    /// <param name="now">As <see cref="Stopwatch"/> counts.</param>
-    /// <param name="used">Processor time of the process so far.</param>
+    /// <summary>
+    /// Returns how long to pause after reading <paramref name="bytes"/>. <paramref name="now"/> is a <see cref="Stopwatch"/> timestamp, and
+    /// <paramref name="used"/> is the process's total CPU time.
+    /// </summary>
     public TimeSpan Take(int bytes, long now, TimeSpan used)
     {
         TimeSpan forRate = _rate.Take(bytes, now);
         if (bytesPerSecond is null)
             return forRate;
 
-        // What it waits for, a replica on another node or a store, is no work.
+        // Time spent waiting for a remote replica or for the store does not count as work.
         TimeSpan worked = Stopwatch.GetElapsedTime(_resumed, now);
         worked = worked < used - _usedBefore ? worked : used - _usedBefore;
         (_resumed, _usedBefore) = (now, used);
 
-        // Beside others, a long wait looks like work.
+        // The time is capped, because other work's CPU use would make a long wait look like the backup's own work.
         worked = worked < s_window ? worked : s_window;
         _owed += worked * Math.Max(PausedMin, _isBesideOthers ? (ThreadsMean / (Share * processors)) - 1 : 0);
         if (_owed < s_pauseMin && forRate <= TimeSpan.Zero)

@@ -2,10 +2,10 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Backup.Produce;
 
-/// <summary>What a backup says of the cluster that it is of.</summary>
-/// <param name="Cluster">Its id.</param>
-/// <param name="PartitionRule">As in settings.</param>
-/// <param name="ShardCount">When the backup began.</param>
+/// <summary>The facts about the source cluster that a backup records.</summary>
+/// <param name="Cluster">The cluster's id.</param>
+/// <param name="PartitionRule">The partition rule, in the text form of the settings.</param>
+/// <param name="ShardCount">The number of shards when the backup began.</param>
 internal sealed record BackupSource(string Cluster, string PartitionRule, int ShardCount)
 {
     public static BackupSource Of(StoreClient client, ClusterStatus status) =>

@@ -4,19 +4,19 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup.Produce;
 
-/// <summary>Finds what a new backup can go on from: the one before, or one that was interrupted.</summary>
-/// <remarks>Only from what restores together with it: of the same cluster and the same range, and opened by the same key.</remarks>
+/// <summary>Finds the starting point of a new backup: a base for an incremental backup, or an interrupted backup to resume.</summary>
+/// <remarks>Only a backup with the same cluster, range and key qualifies, because the two must be restored together.</remarks>
 /// <param name="state">The backup chain.</param>
-/// <param name="options">What was asked for.</param>
-/// <param name="cluster">Timestamps of two clusters cannot be compared, e.g. of one and of that which was restored from it.</param>
-/// <param name="isKnown">Whether the cluster knows that it was backed up so. One whose disks were put back to an earlier state does not: it
-/// never had what that backup has.</param>
+/// <param name="options">The caller's options.</param>
+/// <param name="cluster">This cluster's id. Timestamps of two clusters are not comparable, even if one was restored from the other.</param>
+/// <param name="isKnown">Whether the cluster has a record of a backup. A cluster whose disks were rolled back to an earlier state has none,
+/// and lacks that backup's data.</param>
 internal sealed class BackupStart(ChainState state, BackupOptions options, string cluster, Func<BackupManifest, bool> isKnown)
 {
-    // Reading all of its base would make an incremental backup as expensive as a full one. Verification finds the rest.
+    // Only this much of the base is checked, since reading all of it would cost as much as a full backup. Verification finds the rest.
     private const long CheckedBytesMax = 64 * 1024 * 1024;
 
-    // Older ones are overtaken: a later backup has all that they have.
+    // The unfinished backups that are newer than every listed one. Older ones have been superseded.
     private IEnumerable<string> Unfinished
     {
         get
@@ -28,13 +28,15 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
         }
     }
 
-    /// <summary>A backup was interrupted, or is being made by another call.</summary>
+    /// <summary>Whether a backup was interrupted, or is being made by another call.</summary>
     public bool HasUnfinished => Unfinished.Any();
 
-    /// <summary>The newest backup of the chain; null: none was found.</summary>
+    /// <summary>The chain's newest usable backup, or null if there is none.</summary>
     public BackupManifest? Newest { get; } = state.Readable.Newest;
 
-    /// <summary>Refuses a backup that would make the chain another cluster's, another key's or a smaller range's unasked.</summary>
+    /// <summary>
+    /// Rejects a backup that would change the chain's cluster or key, or narrow its range, unless a full backup was requested.
+    /// </summary>
     public async Task CheckAsync(CancellationToken cancellationToken)
     {
         await ChainOwnership.CheckAsync(state, cluster, options.Encryption, options.Full, cancellationToken).ConfigureAwait(false);
@@ -45,7 +47,7 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
                 + $"{options.Range} would replace it with less. Nothing was written. Use another chain, or set BackupOptions.Full.");
     }
 
-    /// <summary>The backup that an increment goes on from; null: the next one has to be full.</summary>
+    /// <summary>Returns the base for an incremental backup, or null if the next backup must be a full one.</summary>
     public async Task<BackupManifest?> FindBaseAsync(CancellationToken cancellationToken)
     {
         if (options.Full || Newest is null || !isKnown(Newest) || state.FaultOf(Newest) is not null
@@ -56,9 +58,9 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
         return isSound ? Newest : null;
     }
 
-    /// <summary>An interrupted backup whose tables are all there; null: there is none to go on with.</summary>
-    /// <param name="follows">What an increment would go on from now.</param>
-    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <summary>
+    /// Returns an interrupted backup that can be resumed, or null. An incremental one must have <paramref name="follows"/> as its base.
+    /// </summary>
     public async Task<BackupDraft?> FindUnfinishedAsync(BackupManifest? follows, CancellationToken cancellationToken)
     {
         foreach (string name in Unfinished)
@@ -76,7 +78,7 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
             }
             catch (CorruptionException)
             {
-                // It is begun anew.
+                // A corrupt draft is ignored, and a new backup is started.
             }
         }
 
@@ -85,7 +87,7 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
 
     private bool IsThere(BackupManifest soFar) => soFar.Objects.All(part => state.FaultOf(soFar.Folder, part) is null);
 
-    // Null if it is of another cluster or key.
+    // Returns null if the backup belongs to another cluster or key.
     private async Task<(BackupKey? Key, BackupDetails Details)?> OpenAsync(BackupManifest backup, CancellationToken cancellationToken)
     {
         if (backup.Cluster != cluster || (backup.Key is null) != (options.Encryption is null))

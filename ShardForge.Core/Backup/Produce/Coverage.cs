@@ -2,28 +2,29 @@ using ShardForge.Backup.Catalog;
 
 namespace ShardForge.Backup.Produce;
 
-/// <summary>Which keys a backup has, and as of which moment: what is left to read follows from it, also after an interruption.</summary>
+/// <summary>Tracks which key ranges a backup has, and as of which timestamp, so that it can resume after an interruption.</summary>
 /// <remarks><code>
-/// begun as of 100, and ended behind k5:    (start … k5] as of 100      (k5 … end) nothing
-/// goes on as of 200:                       what was changed from 100 to 200 in the first part, and all of the second
+/// started at 100, interrupted after k5:    (start … k5] as of 100      (k5 … end) nothing
+/// resumed at 200:                          reads the changes from 100 to 200 in the first range, and all of the second
 /// </code>
-/// So the whole is of one moment, after the call that finished it. An increment begins with all parts as of the backup that it follows.
-/// Decides only.</remarks>
-/// <param name="Parts">In the order in which they are read; no two have a key in common.</param>
+/// The finished backup is therefore consistent as of the last call's timestamp. An incremental backup starts with all ranges as of its
+/// base. The type does no I/O.
+/// </remarks>
+/// <param name="Parts">The disjoint ranges, in the order in which they are read.</param>
 internal sealed record Coverage(IReadOnlyList<CoveredPart> Parts)
 {
-    /// <summary>Of a backup that has nothing yet.</summary>
-    /// <param name="asked">What it is to have.</param>
-    /// <param name="follows">The moment of the backup that it goes on from; null: it is a full one.</param>
+    /// <summary>
+    /// Returns the initial coverage. <paramref name="follows"/> is the timestamp of the base backup, or null for a full backup.
+    /// </summary>
     public static Coverage Begin(KeyRange asked, ulong? follows) =>
         new(
             [.. BackupRanges.Of(asked).Select(range => new CoveredPart(
                 range.Start.ToArray(), range.HasEnd ? range.End.ToArray() : null, follows))]);
 
-    /// <summary>What is to be read so that all is as of a moment.</summary>
+    /// <summary>Returns the ranges that must still be read to bring the whole backup to a timestamp.</summary>
     public IEnumerable<CoveredPart> LeftAt(Timestamp moment) => Parts.Where(part => part.UpTo != moment.Value);
 
-    /// <summary>Everything that is read up to and with a key is there now, as of a moment.</summary>
+    /// <summary>Returns the coverage after all keys up to and including <paramref name="last"/> were stored as of a timestamp.</summary>
     public Coverage Through(byte[] last, Timestamp moment)
     {
         List<CoveredPart> parts = [];

@@ -5,11 +5,11 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup.Restore;
 
-/// <summary>Reads what a plan needs, table after table in the order in which they have to be applied.</summary>
-/// <param name="store">Where the tables are.</param>
-/// <param name="plan">The plan, as <see cref="PlanSearch"/> found it.</param>
-/// <param name="planned">Its tables, those of backups first.</param>
-/// <param name="saved">The keys that its backups were made of.</param>
+/// <summary>Reads the SSTables of a restore plan, in the order in which they must be applied.</summary>
+/// <param name="store">The store that holds the SSTables.</param>
+/// <param name="plan">The plan that <see cref="PlanSearch"/> found.</param>
+/// <param name="planned">The plan's SSTables: first those of the backups, then those of the archive.</param>
+/// <param name="saved">The key range of the plan's backups.</param>
 internal sealed class PlanReader(IObjectStore store, RestorePlan plan, IReadOnlyList<PlanTable> planned, KeyRange saved)
 {
     public RestorePlan Plan => plan;
@@ -18,14 +18,12 @@ internal sealed class PlanReader(IObjectStore store, RestorePlan plan, IReadOnly
 
     public KeyRange Saved => saved;
 
-    /// <summary>Whether the plan is one full backup that has no key in two tables, as an interrupted one may.</summary>
+    /// <summary>Whether the plan is a single full backup in which no key occurs twice. A resumed backup may repeat keys.</summary>
     public bool HasEachKeyOnce => plan is { Backups.Count: 1, Spans.Count: 0 }
         && planned.Zip(planned.Skip(1)).All(static pair => BackupRanges.Compare(pair.First.Details!.Last, pair.Second.Details!.First) < 0);
 
-    /// <summary>Brings tables into memory, one after the other: the next one while the one before is used.</summary>
-    /// <param name="tables">Some of <see cref="Tables"/>.</param>
-    /// <param name="cancellationToken">Cancels the operation.</param>
-    /// <returns>Each lives until the next one is asked for.</returns>
+    /// <summary>Downloads <paramref name="tables"/> into memory in order, and prefetches the next while the current one is used.</summary>
+    /// <returns>The SSTables. Each is valid until the next one is requested.</returns>
     public async IAsyncEnumerable<FetchedTable> FetchAsync(
         IEnumerable<PlanTable> tables, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
@@ -58,7 +56,7 @@ internal sealed class PlanReader(IObjectStore store, RestorePlan plan, IReadOnly
         }
     }
 
-    /// <summary>Of each key of a table the newest version up to the moment.</summary>
+    /// <summary>Returns the newest version of each key in an SSTable, up to the target timestamp.</summary>
     public IEnumerable<VersionRow> RowsOf(FetchedTable table)
     {
         byte[]? last = null;
@@ -70,23 +68,20 @@ internal sealed class PlanReader(IObjectStore store, RestorePlan plan, IReadOnly
             Invariant.Check(last is null || BackupRanges.Compare(last, row.Key) < 0);
             last = row.Key;
 
-            // The archive has the changes of all keys. Outside the range of the backup they would be only a part of the data.
+            // The archive has changes of all keys. Those outside the backup's range are skipped, because that data would be incomplete.
             if (saved == KeyRange.All || (!NamespaceKey.IsReserved(row.Key) && saved.Contains(row.Key)))
                 yield return row;
         }
     }
 }
 
-/// <summary>A table of a plan.</summary>
-/// <param name="Folder">Where it lies.</param>
-/// <param name="Object">The table.</param>
-/// <param name="Key">Null: in clear.</param>
+/// <summary>An SSTable of a restore plan. <paramref name="Key"/> is null if it is not encrypted.</summary>
 internal sealed record PlanTable(string Folder, ManifestObject Object, BackupKey? Key)
 {
-    /// <summary>What it belongs to; null: to the archive.</summary>
+    /// <summary>The backup that the SSTable belongs to, or null if it belongs to the archive.</summary>
     public BackupManifest? Backup { get; init; }
 
-    /// <summary>What it holds; null: it is of the archive, which does not tell.</summary>
+    /// <summary>The summary of the SSTable, or null for the archive, which stores none.</summary>
     public TableDetails? Details { get; init; }
 
     /// <summary>See <see cref="ArchiveSegment.HasOnlyKeys"/>.</summary>

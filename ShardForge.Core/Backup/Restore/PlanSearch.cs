@@ -4,13 +4,13 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup.Restore;
 
-/// <summary>Finds a way to a moment on which every file is there and opens with the caller's key, before anything is restored.</summary>
+/// <summary>Finds a restore plan whose files all exist and can be decrypted, before anything is restored. Used once.</summary>
 /// <remarks>
-/// A backup or segment that cannot be used is left out and the search is repeated, because there may be another way: the backup before a
-/// broken one and the archive lead to the same moment. One search for an instance.
+/// An unusable backup or segment is excluded and the search is repeated, because there may be an alternative. For example, an earlier
+/// backup plus the archive can reach the same timestamp as a broken backup.
 /// </remarks>
 /// <param name="state">The backup chain.</param>
-/// <param name="range">The keys that are wanted: tables without any of them need not be there.</param>
+/// <param name="range">The keys to restore. SSTables outside this range may be missing.</param>
 /// <param name="encryption">The caller's key.</param>
 internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncryption? encryption)
 {
@@ -18,15 +18,15 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
 
     private readonly Dictionary<ArchiveSpan, PlanTable[]> _segments = [];
 
-    // What was left out, by name, with the last moment that it had.
+    // The excluded backups and segments by name, each with the last timestamp that it covers.
     private readonly Dictionary<string, (ulong UpTo, ShardForgeException Error)> _unusable = new(StringComparer.Ordinal);
     private KeyRange _saved;
 
-    /// <summary>Finds the way to a moment, or to the newest one that can be reached.</summary>
-    /// <param name="target">The moment; null for the newest of the cluster that the chain belongs to.</param>
-    /// <param name="last">The last backup of the way, or null for any.</param>
+    /// <summary>Finds a plan for a target, or for the newest restorable timestamp.</summary>
+    /// <param name="target">The target, or null for the newest timestamp of the cluster that owns the chain.</param>
+    /// <param name="last">The backup that must be the plan's last, or null for any.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
-    /// <exception cref="HistoryGoneException">The chain never had that moment, or has a gap before it.</exception>
+    /// <exception cref="HistoryGoneException">The chain never covered the target, or has a gap before it.</exception>
     /// <exception cref="CorruptionException">A file that is needed is missing or corrupt.</exception>
     /// <exception cref="ConfigurationException">The chain has no backup, or is encrypted with another key.</exception>
     public async Task<PlanReader> FindAsync(RestoreMoment? target, string? last, CancellationToken cancellationToken)
@@ -46,8 +46,8 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
         }
     }
 
-    /// <summary>The same for the newest moment, where the caller must not silently get an older one than the chain once had.</summary>
-    /// <exception cref="CorruptionException">A file of a later moment is missing or corrupt.</exception>
+    /// <summary>Finds a plan for the newest state, and fails instead of silently restoring an older one than the chain once had.</summary>
+    /// <exception cref="CorruptionException">A file with later data is missing or corrupt.</exception>
     /// <exception cref="ConfigurationException">A later segment has another key, or the chain mixes clusters.</exception>
     public async Task<PlanReader> FindNewestAsync(CancellationToken cancellationToken)
     {
@@ -104,7 +104,7 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
         }
     }
 
-    // The lost file that explains why there is no way.
+    // Returns the error of the lost file that explains why no plan exists, or null.
     private ShardForgeException? FindCause(RestoreMoment? target)
     {
         if (_unusable.Count > 0)
@@ -115,7 +115,7 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
 
     private async Task<PlanTable[]> TablesOfAsync(BackupManifest backup, CancellationToken cancellationToken)
     {
-        // If the way around a lost file needs an earlier key, the lost file is the error.
+        // If the alternative to a lost file needs an earlier key, report the lost file and not the key.
         if (_unusable.Count > 0 && backup.Key is not null
             && !await BackupKey.FitsAsync(encryption, backup.Key, cancellationToken).ConfigureAwait(false))
             throw _unusable.Values.First().Error;

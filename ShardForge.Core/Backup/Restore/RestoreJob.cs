@@ -4,14 +4,14 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Backup.Restore;
 
-/// <summary>Brings a moment back: into a range that is empty, or as tables that are not there.</summary>
+/// <summary>Restores a chain as of one timestamp, into an empty key range or as SQL tables that do not exist yet.</summary>
 /// <remarks><code>
-/// plan ─► is everything there that it needs? ─► read the definitions of SQL ─► nothing is in the way? ─► RestoreRecord
-///   ─► RestoreWriter: backup after backup, table after table ─► definitions and "ended" in one transaction ─► the record goes
+/// plan ─► check its files ─► read the SQL catalog ─► check for conflicts ─► RestoreRecord
+///   ─► RestoreWriter, one SSTable at a time ─► publish the catalog and mark the end, in one transaction ─► remove the record
 /// </code>
-/// Ordinary writes, so the target may have other shards, nodes and engines. Tables that are applied are noted, so that a call that is
-/// repeated after an error goes on behind them; what was applied twice is the same. Memory: the definitions, two tables, and the writes
-/// under way.</remarks>
+/// The restore uses ordinary writes, so the target may have other shards, nodes and engines. Progress is recorded after each SSTable, so a
+/// repeated call resumes there, and applying one twice is harmless. Memory use is the catalog, two SSTables and the writes in flight.
+/// </remarks>
 internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObjectStore store, RestoreOptions options)
 {
     private readonly BackupCatalog _catalog = new(store);
@@ -44,7 +44,7 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
         }
         catch (InvalidOperationException) when (found is { IsEnded: true } && IsAskedFor(found))
         {
-            // In the way is what this very call has restored before, whose answer was lost.
+            // The conflicting data is from this same restore, which completed earlier but whose response was lost.
             (long Keys, long Bytes) there = await CountAsync(new RestoreScope(UserKeys, found.Moves), cancellationToken)
                 .ConfigureAwait(false);
             await _record.RemoveAsync(cancellationToken).ConfigureAwait(false);
@@ -109,7 +109,7 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
     private RestoreMoment? Asked =>
         options.AtTimestamp is { } exact ? new(exact, exact) : options.At is { } at ? RestoreMoment.Of(at) : null;
 
-    // The newest moment may be a later one by now, and is the same call all the same.
+    // Whether a stored restore matches this call. A call for the newest state matches even if the chain has grown since.
     private bool IsAskedFor(RestoreNote begun) =>
         begun.Chain == options.Chain
         && (Asked is not { } asked || (asked.First.Value <= begun.Target && begun.Target <= asked.Last.Value));
@@ -144,8 +144,8 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
         if (await FindUserKeyAsync(cancellationToken).ConfigureAwait(false) is { } key)
         {
             string begun = other is not { IsEnded: false } ? ""
-                : $" A restore from '{other.Chain}' as of {new Timestamp(other.Target).Time:O} did not end: repeat that call to go on "
-                + "with it.";
+                : $" A restore from '{other.Chain}' as of {new Timestamp(other.Target).Time:O} did not finish: repeat that call to resume "
+                + "it.";
             throw new InvalidOperationException(
                 $"The range is not empty: there is a key that starts {ByteOrder.Show(key)}.{begun} Delete what is in it, or restore "
                 + "into another cluster. Nothing was changed.");
@@ -161,7 +161,7 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
     private async Task<RestoreNote> ApplyAsync(
         RestoreNote note, PlanReader reader, PlanTable[] tables, RestoreWriter writer, CancellationToken cancellationToken)
     {
-        // Somebody has cleared the range after an interruption.
+        // The range was cleared after an interruption, so the restore starts over.
         if (note.HasUserKeys && await FindUserKeyAsync(cancellationToken).ConfigureAwait(false) is null)
             note = await _record.ReplaceAsync(note, note.After([]), with: null, cancellationToken).ConfigureAwait(false);
         int done = note.DoneOf(tables);

@@ -4,37 +4,39 @@ using System.Text.Json.Serialization;
 
 namespace ShardForge.Backup.Restore;
 
-/// <summary>What the cluster notes while it is restored, so that a call that is repeated goes on.</summary>
-/// <param name="Chain">From where.</param>
+/// <summary>The progress of a restore, stored in the cluster so that a repeated call can resume.</summary>
+/// <param name="Chain">The backup chain.</param>
 /// <param name="Backup">The last backup of the plan.</param>
-/// <param name="Target">The moment.</param>
-/// <param name="Moves">Where the rows of SQL tables go.</param>
+/// <param name="Target">The timestamp being restored.</param>
+/// <param name="Moves">The new key prefixes of the SQL tables.</param>
 internal sealed record RestoreNote(string Chain, string Backup, ulong Target, IReadOnlyList<PrefixMove> Moves)
 {
-    /// <summary>Another one with each change of the note.</summary>
+    /// <summary>A version that changes with every write of the note.</summary>
     public ulong Revision { get; init; }
 
-    /// <summary>So many tables of the plan are applied.</summary>
+    /// <summary>The number of the plan's SSTables that have been applied.</summary>
     public int Tables { get; init; }
 
-    /// <summary>Which ones: see <see cref="HashOf"/>.</summary>
+    /// <summary>A hash that identifies the applied SSTables. See <see cref="HashOf"/>.</summary>
     public string? Applied { get; init; }
 
-    /// <summary>They had some of the user's keys.</summary>
+    /// <summary>Whether the applied SSTables contained any user keys.</summary>
     public bool HasUserKeys { get; init; }
 
-    /// <summary>Everything is restored and may be in use: nothing is written again.</summary>
+    /// <summary>Whether the restore is complete. The data may then be in use, so nothing may be written again.</summary>
     public bool IsEnded { get; init; }
 
     public RestoreNote After(IReadOnlyList<PlanTable> applied) => this with { Tables = applied.Count, Applied = HashOf(applied) };
 
-    /// <summary>How many tables of a plan do not have to be applied again.</summary>
-    /// <remarks>None, where the plan begins with others by now: an archive may have got a second segment of the same moments. To apply all
-    /// of them again is right, since each change from the backup up to the moment is in one of them.</remarks>
+    /// <summary>Returns the number of leading SSTables of a plan that can be skipped.</summary>
+    /// <remarks>
+    /// The result is 0 if the plan now starts with other SSTables, for example because the archive got an overlapping segment. Applying all
+    /// of them again is correct, since together they contain every change up to the target.
+    /// </remarks>
     public int DoneOf(IReadOnlyList<PlanTable> tables) =>
         Tables <= tables.Count && HashOf(tables.Take(Tables)) == Applied ? Tables : 0;
 
-    /// <summary>A hash over the names of tables, in their order.</summary>
+    /// <summary>Hashes the names of SSTables in order.</summary>
     private static string HashOf(IEnumerable<PlanTable> tables)
     {
         XxHash128 hash = new();

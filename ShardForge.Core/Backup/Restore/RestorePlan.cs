@@ -2,23 +2,24 @@ using ShardForge.Backup.Catalog;
 
 namespace ShardForge.Backup.Restore;
 
-/// <summary>What has to be applied, one after the other, to have a moment again. Decides only.</summary>
+/// <summary>The backups and archive segments to apply, in order, to restore one timestamp. Finding a plan does no I/O.</summary>
 /// <remarks><code>
-/// full ─► increment ─► increment ─► changes of the archive up to the moment
+/// full ─► incremental ─► incremental ─► archived changes up to the target
 /// </code>
-/// A moment can be had if it is that of a backup, or if the archive has every change between a backup and it.</remarks>
-/// <param name="Target">The moment.</param>
-/// <param name="Backups">A full one and the increments that follow it.</param>
-/// <param name="Spans">Of the archive, in the order of their moments.</param>
+/// A timestamp is restorable if it is that of a backup, or if the archive has every change between a backup and it.
+/// </remarks>
+/// <param name="Target">The timestamp to restore.</param>
+/// <param name="Backups">A full backup and the incremental backups after it.</param>
+/// <param name="Spans">The archive segments, in timestamp order.</param>
 internal sealed record RestorePlan(Timestamp Target, IReadOnlyList<BackupManifest> Backups, IReadOnlyList<ArchiveSpan> Spans)
 {
-    /// <summary>Finds the way to a moment.</summary>
-    /// <param name="chain">Named in errors.</param>
-    /// <param name="backups">Of the chain, in the order of their moments.</param>
-    /// <param name="spans">Of its archive, in the order in which they begin.</param>
-    /// <param name="target">Null: the newest moment that can be had.</param>
-    /// <param name="last">The last backup of the way; null: whichever.</param>
-    /// <exception cref="HistoryGoneException">It cannot be had; the message names the nearest ones that can.</exception>
+    /// <summary>Finds the plan for a target.</summary>
+    /// <param name="chain">The chain's name, for error messages.</param>
+    /// <param name="backups">The chain's backups, oldest first.</param>
+    /// <param name="spans">The archive segments, ordered by their start.</param>
+    /// <param name="target">The target, or null for the newest restorable timestamp.</param>
+    /// <param name="last">The backup that must be the plan's last, or null for any.</param>
+    /// <exception cref="HistoryGoneException">The target is not restorable. The message names the nearest times that are.</exception>
     public static RestorePlan Find(string chain, IReadOnlyList<BackupManifest> backups, ArchiveSpan[] spans, RestoreMoment? target,
         string? last = null)
     {
@@ -36,13 +37,13 @@ internal sealed record RestorePlan(Timestamp Target, IReadOnlyList<BackupManifes
                 reachable.Add(new RestorePlan(Timestamp.Earlier(until, wanted.Last), steps, covered));
         }
 
-        // Of several ways, the one with the least to do after the last backup.
+        // Among several plans, choose the one with the least archive to replay.
         return reachable.MaxBy(static plan => (plan.Target.Value, plan.Backups[^1].Timestamp)) ?? throw NotReachable(
             chain, backups, spans, target);
     }
 
-    // Spans that have every change from the backup on, as far as that goes, and no further than is wanted. Two owners of an archive may
-    // have written some changes twice. Spans of another cluster, e.g. one that was restored from here, say nothing of this one.
+    // Returns the segments that cover the time after the backup without a gap, up to the target or as far as possible. Segments from two
+    // lease holders may overlap. Those of another cluster, such as one restored from this chain, are ignored.
     private static List<ArchiveSpan> Cover(ArchiveSpan[] spans, BackupManifest from, Timestamp wanted)
     {
         List<ArchiveSpan> covered = [];
@@ -70,7 +71,7 @@ internal sealed record RestorePlan(Timestamp Target, IReadOnlyList<BackupManifes
         if (backups.Count == 0)
             return new ConfigurationException("Chain", $"The store has no backup of the chain '{chain}'. Nothing was restored.");
         if (target is not { } wanted)
-            return new CorruptionException(chain, 0, "none of its increments has its full backup any more.");
+            return new CorruptionException(chain, 0, "it has only incremental backups whose full backup is gone.");
         List<Timestamp> ends = [];
         foreach (BackupManifest backup in backups)
         {
@@ -84,7 +85,7 @@ internal sealed record RestorePlan(Timestamp Target, IReadOnlyList<BackupManifes
         string before = Describe(ends.Where(end => end < wanted.First), static all => all.Max(static it => it.Value)), after = Describe(
             ends.Where(end => end > wanted.Last), static all => all.Min(static it => it.Value));
         return new HistoryGoneException(
-            $"{wanted.Last.Time:O} cannot be restored from the chain '{chain}': no backup is of that moment, and no archive has all "
+            $"{wanted.Last.Time:O} cannot be restored from the chain '{chain}': no backup has that time, and no archive has all "
                 + $"changes up to it. Nearest before: {before}; nearest after: {after}. Nothing was restored.");
 
         static string Describe(IEnumerable<Timestamp> ends, Func<IEnumerable<Timestamp>, ulong> choose) =>
@@ -92,9 +93,9 @@ internal sealed record RestorePlan(Timestamp Target, IReadOnlyList<BackupManifes
     }
 }
 
-/// <summary>The moment that is asked for. A time means any timestamp of its millisecond, best the last.</summary>
-/// <param name="First">The earliest timestamp that will do.</param>
-/// <param name="Last">The latest one.</param>
+/// <summary>The target of a restore. A wall-clock time matches any timestamp in its millisecond, preferably the last.</summary>
+/// <param name="First">The earliest acceptable timestamp.</param>
+/// <param name="Last">The latest acceptable timestamp.</param>
 internal readonly record struct RestoreMoment(Timestamp First, Timestamp Last)
 {
     public static RestoreMoment Of(DateTimeOffset time)

@@ -8,14 +8,16 @@ using ShardForge.Transactions.History;
 
 namespace ShardForge.Backup.Restore;
 
-/// <summary>What the cluster keeps of the unfinished restore of one range or set of tables: a note for the call that goes on with it, and
-/// a notice among the problems of every node.</summary>
-/// <remarks>The note is written first and removed last. Used under <see cref="WithLeaseAsync"/> only.</remarks>
+/// <summary>
+/// The cluster's record of an unfinished restore of one range or set of tables: a note for resuming it, and a notice that every node
+/// reports as a problem.
+/// </summary>
+/// <remarks>The note is written first and removed last. Use this class only inside <see cref="WithLeaseAsync"/>.</remarks>
 internal sealed class RestoreRecord(StoreClient client, string name)
 {
     public const string NamePrefix = "restore/";
 
-    /// <summary>For a transaction that may hold the definitions of thousands of tables.</summary>
+    /// <summary>The options for the final transaction, which may write the catalog rows of thousands of tables.</summary>
     public static readonly TransactionOptions Publishing = new() { Timeout = TransactionOptions.TimeoutMax, IsPatient = true };
 
     private readonly SystemNotes _notes = new(client);
@@ -29,8 +31,10 @@ internal sealed class RestoreRecord(StoreClient client, string name)
         return $"{NamePrefix}{XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(scope)):x16}";
     }
 
-    /// <summary>One restore at a time, over all nodes: a second one would still write old values when the first has ended and the range
-    /// is in use.</summary>
+    /// <summary>
+    /// Runs one restore at a time in the whole cluster. A second one could still be writing old values after the first has finished and the
+    /// range is in use.
+    /// </summary>
     public static async Task<T> WithLeaseAsync<T>(
         StoreClient client, Func<CancellationToken, Task<T>> work, CancellationToken cancellationToken)
     {
@@ -45,7 +49,7 @@ internal sealed class RestoreRecord(StoreClient client, string name)
             catch (OperationCanceledException error) when (lease.Lost.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
             {
                 throw new ShardUnavailableException(
-                    "The cluster did not answer for so long that another node may go on with the restore. Repeat the call.", error);
+                    "The cluster was unavailable for so long that another node may have taken over the restore. Repeat the call.", error);
             }
         }
     }
@@ -53,10 +57,11 @@ internal sealed class RestoreRecord(StoreClient client, string name)
     public async Task<RestoreNote?> ReadAsync(CancellationToken cancellationToken) =>
         Decode(await _notes.ReadAsync(name, cancellationToken).ConfigureAwait(false));
 
-    /// <summary>Replaces the note, together with whatever else a transaction writes.</summary>
-    /// <param name="known">What the caller last read or wrote: a call that has lost its lease unawares changes nothing.</param>
+    /// <summary>Replaces the note, optionally with other writes in the same transaction.</summary>
+    /// <param name="known">The note that the caller last read or wrote. It fences off a caller that has lost its lease without
+    /// noticing.</param>
     /// <param name="next">The new note.</param>
-    /// <param name="with">Writes the rest.</param>
+    /// <param name="with">The other writes, or null.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
     public Task<RestoreNote> ReplaceAsync(
         RestoreNote? known, RestoreNote next, Func<ClientTransaction, CancellationToken, Task>? with,
@@ -66,7 +71,7 @@ internal sealed class RestoreRecord(StoreClient client, string name)
             {
                 byte[] key = SystemNotes.KeyOf(name);
                 if (Decode(await transaction.GetAsync(key, token).ConfigureAwait(false))?.Revision != known?.Revision)
-                    throw new InvalidOperationException("Another call has gone on with the restore, or has given it up.");
+                    throw new InvalidOperationException("Another call has resumed or abandoned the restore.");
                 RestoreNote written = next with { Revision = transaction.Start.Value };
                 transaction.Put(key, JsonSerializer.SerializeToUtf8Bytes(written, RestoreJson.Default.RestoreNote));
                 if (with is not null)
@@ -81,14 +86,14 @@ internal sealed class RestoreRecord(StoreClient client, string name)
         + $"If it does not run any more, repeat the call to go on with it, or drop the hold '{name}' to give it up.",
         cancellationToken);
 
-    /// <summary>Takes away the rows of tables that were not published, and then the record. The user's keys stay.</summary>
+    /// <summary>Deletes the rows of unpublished SQL tables, and then the record. Restored user keys are kept.</summary>
     /// <returns>Whether there was a note.</returns>
     public async Task<bool> RemoveAsync(CancellationToken cancellationToken)
     {
         RestoreNote? note = await ReadAsync(cancellationToken).ConfigureAwait(false);
         if (note is { IsEnded: false, Moves.Count: > 0 })
         {
-            // Whoever goes on with it after a crash here must not take any table for applied.
+            // Reset the progress first, so that a call which resumes after a crash here skips no SSTable.
             await ReplaceAsync(note, note.After([]), with: null, cancellationToken).ConfigureAwait(false);
             await DeleteRowsAsync(note.Moves, cancellationToken).ConfigureAwait(false);
         }

@@ -1,11 +1,11 @@
 namespace ShardForge.Backup.Restore;
 
-/// <summary>Keys of a backup that begin with one prefix are restored with another in its place.</summary>
+/// <summary>A prefix mapping: keys of the backup that start with one prefix are restored under the other.</summary>
 internal sealed record PrefixMove(byte[] From, byte[] To);
 
-/// <summary>Which keys of a backup a restore writes, and under which keys.</summary>
-/// <param name="keys">Of the user's; null: none.</param>
-/// <param name="moves">For rows of tables. No prefix is the beginning of another.</param>
+/// <summary>Selects the keys of a backup that a restore writes, and maps them to their target keys.</summary>
+/// <param name="keys">The range of user keys to restore, or null for none.</param>
+/// <param name="moves">The prefix mappings for SQL rows. No prefix is a prefix of another.</param>
 internal sealed class RestoreScope(KeyRange? keys, IEnumerable<PrefixMove> moves)
 {
     private readonly PrefixMove[] _moves = [.. moves.OrderBy(static move => move.From, ByteOrder.Instance)];
@@ -16,7 +16,7 @@ internal sealed class RestoreScope(KeyRange? keys, IEnumerable<PrefixMove> moves
     public bool Needs(PlanTable table) =>
         (keys is { } range && table.MayHave(range)) || Array.Exists(_moves, move => table.MayHave(KeyRange.Prefix(move.From)));
 
-    /// <summary>Null: the key is left out.</summary>
+    /// <summary>Returns the key under which a backup's key is restored, or null if it is skipped.</summary>
     public byte[]? Place(byte[] key)
     {
         if (!NamespaceKey.IsReserved(key))

@@ -6,10 +6,10 @@ using ShardForge.Transactions.Commits;
 
 namespace ShardForge.Backup.Restore;
 
-/// <summary>Writes the rows of a backup's tables into the cluster, one table at a time. One caller.</summary>
+/// <summary>Writes the rows of a backup into the cluster, one SSTable at a time. Not thread-safe.</summary>
 internal sealed class RestoreWriter(TransactionContext context, RestoreScope scope, ProgressReport progress, long? keysExpected)
 {
-    // A leader that is lost is back long before that. What is not costs the call, and the next one goes on.
+    // These retries outlast a leader election. A longer outage fails the call, and the next call resumes the restore.
     private const int FailuresMax = 3;
     private static readonly Backoff s_retries = new(TimeSpan.FromMilliseconds(500), TimeSpan.FromSeconds(5));
 
@@ -17,13 +17,13 @@ internal sealed class RestoreWriter(TransactionContext context, RestoreScope sco
 
     public long Bytes { get; private set; }
 
-    /// <summary>Some of <see cref="Keys"/> were deleted, or have expired.</summary>
+    /// <summary>Whether any of the <see cref="Keys"/> was a tombstone or had expired.</summary>
     public bool HasDeletes { get; private set; }
 
-    /// <summary>One of the user's keys was among them.</summary>
+    /// <summary>Whether any user key was written.</summary>
     public bool HasUserKeys { get; private set; }
 
-    /// <summary>All rows are acknowledged when the task ends. They are enumerated again after an error that may pass.</summary>
+    /// <summary>Writes the rows, and completes when all are acknowledged. After a transient error they are enumerated again.</summary>
     public async Task WriteAsync(IEnumerable<VersionRow> rows, CancellationToken cancellationToken)
     {
         (long, long) before = (Keys, Bytes);
@@ -70,7 +70,7 @@ internal sealed class RestoreWriter(TransactionContext context, RestoreScope sco
         }
     }
 
-    // The restore's notice has raised the feature level to one that knows expiry and name spaces.
+    // The restore's notice has already raised the feature level to one that supports expiry and namespaces.
     private KeyWrite WriteOf(byte[] key, VersionRow row)
     {
         if (row.Version.IsDeleted)

@@ -6,19 +6,19 @@ using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Backup.Runs;
 
-/// <summary>A table of a backup in memory, as it was written.</summary>
-/// <param name="path">Of its object, for errors.</param>
-/// <param name="buffer">From the shared pool; owned.</param>
-/// <param name="bytes">So much of it is the table.</param>
+/// <summary>A downloaded, decrypted SSTable of a backup, in memory.</summary>
+/// <param name="path">The object's name, for error messages.</param>
+/// <param name="buffer">An array from the shared pool, which this instance owns.</param>
+/// <param name="bytes">The length of the SSTable in the buffer.</param>
 internal sealed class FetchedTable(string path, byte[] buffer, int bytes) : IDisposable
 {
-    // Blocks are read once, so none is kept.
+    // Blocks are read only once, so a small cache is enough.
     private const long CacheBytes = 1024 * 1024;
 
     private byte[]? _buffer = buffer;
 
-    /// <summary>Its versions in the order of their keys, of each key the newest first.</summary>
-    /// <exception cref="CorruptionException">It is no table, or holds what is no version.</exception>
+    /// <summary>Returns the versions in key order, and newest first for each key.</summary>
+    /// <exception cref="CorruptionException">The bytes are not a valid SSTable of MVCC versions.</exception>
     public IEnumerable<VersionRow> Rows()
     {
         ObjectDisposedException.ThrowIf(_buffer is null, this);
@@ -60,13 +60,13 @@ internal sealed class FetchedTable(string path, byte[] buffer, int bytes) : IDis
             key = new byte[2 * (engineKey.Length + NamespaceKey.HeadBytes)];
         if (!MvccKey.TryReadVersion(engineKey, key, out int keyBytes, out Timestamp commit))
             throw new CorruptionException(
-                path, 0, $"a key in it is none: {Convert.ToHexString(engineKey[..Math.Min(engineKey.Length, 32)])}.");
+                path, 0, $"it contains an invalid MVCC key: {Convert.ToHexString(engineKey[..Math.Min(engineKey.Length, 32)])}.");
         VersionHeader header = VersionHeader.Read(engineValue, out int headerBytes);
         StoredVersion version = new() { Commit = commit, Expiry = header.Expiry, IsDeleted = header.IsDeleted };
         return new VersionRow(key.AsSpan(0, keyBytes).ToArray(), version, room.Copy(engineValue[headerBytes..]));
     }
 
-    /// <summary>Bytes in memory, to be read as a file.</summary>
+    /// <summary>A read-only file over bytes in memory.</summary>
     private sealed class BufferFile(string path, byte[] buffer, int bytes) : IFile
     {
         public string Path => path;

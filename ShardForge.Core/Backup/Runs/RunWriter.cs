@@ -7,21 +7,21 @@ using ShardForge.Storage;
 
 namespace ShardForge.Backup.Runs;
 
-/// <summary>Writes versions, sorted by their keys, as tables into a store: one is filled while the one before is sent.</summary>
-/// <remarks><code>
-/// table | as of the LSM engine, with keys and values as its shards have them: see MvccKey and VersionHeader |
-/// </code>
-/// So a table depends on neither engine nor shards. Memory: two tables. One caller.</remarks>
+/// <summary>Writes sorted versions to a store as SSTables, filling the next while the previous one is uploaded. Not thread-safe.</summary>
+/// <remarks>
+/// The files have the LSM engine's SSTable format, with keys and values encoded as in a shard (<c>MvccKey</c>, <c>VersionHeader</c>). They
+/// do not depend on the cluster's storage engine or shard layout. Memory use is two SSTables.
+/// </remarks>
 internal sealed class RunWriter : IAsyncDisposable
 {
     public const long TableBytesMax = 64 * 1024 * 1024;
 
-    // Small tables take little memory and are sent while the next one is filled. They grow with the backup, which lists them all.
+    // Small SSTables need little memory and overlap well with uploads. They grow with the backup, because its manifest lists them all.
     private const long TableBytesMin = 8 * 1024 * 1024, TablesBeforeGrowth = 512;
 
     private const string TablePath = "/table";
 
-    // Read from its beginning to its end and never asked for one key: without a filter, and in blocks as a network and a disk like them.
+    // A backup is only read sequentially, so it has no Bloom filter and uses large blocks.
     private static readonly LsmOptions s_format = new() { BloomBitsPerKey = 0, BlockBytes = 32 * 1024 };
 
     private readonly IObjectStore _store;
@@ -37,17 +37,17 @@ internal sealed class RunWriter : IAsyncDisposable
     private ulong _lowest, _highest;
     private Task _sending = Task.CompletedTask;
 
-    /// <param name="store">Where it goes.</param>
-    /// <param name="folder">What names of objects begin with, without the last separator.</param>
-    /// <param name="key">Null: in clear.</param>
-    /// <param name="tableBytesMax">When a table is full.</param>
+    /// <param name="store">The destination.</param>
+    /// <param name="folder">The prefix of the object names, without a trailing separator.</param>
+    /// <param name="key">The data key, or null for no encryption.</param>
+    /// <param name="tableBytesMax">The largest size at which an SSTable is closed.</param>
     public RunWriter(IObjectStore store, string folder, BackupKey? key, long tableBytesMax = TableBytesMax) =>
         (_store, _folder, _key, _tableBytesMax) = (store, folder, key, tableBytesMax);
 
-    /// <summary>Called with each table that is durable in the store, one after the other, before the next is sent.</summary>
+    /// <summary>A callback for each SSTable that is durable in the store. It completes before the next upload starts.</summary>
     public Func<StoredTable, CancellationToken, Task>? Stored { get; init; }
 
-    /// <summary>What lies in the store.</summary>
+    /// <summary>The SSTables that have been uploaded.</summary>
     public IReadOnlyList<StoredTable> Tables => _tables;
 
     /// <summary>The key that was added last.</summary>
@@ -59,9 +59,10 @@ internal sealed class RunWriter : IAsyncDisposable
 
     private long FullBytes => Math.Min(_tableBytesMax, Math.Max(TableBytesMin, Bytes / TablesBeforeGrowth));
 
-    /// <summary>Adds a version; it comes behind the one before: of a higher key, or an earlier one of the same.</summary>
-    /// <remarks>All versions of a key are in one table: who applies table after table would end with the earliest of them
-    /// otherwise.</remarks>
+    /// <summary>Adds a version, which must have a higher key than the previous one, or the same key and an earlier timestamp.</summary>
+    /// <remarks>
+    /// All versions of a key go into one SSTable. Otherwise a restore, which applies them in order, would end with an older version.
+    /// </remarks>
     public ValueTask AddAsync(VersionRow row, CancellationToken cancellationToken)
     {
         if (_table is { } full && full.EstimatedBytes >= FullBytes && !row.Key.AsSpan().SequenceEqual(_last))
@@ -70,7 +71,7 @@ internal sealed class RunWriter : IAsyncDisposable
         return default;
     }
 
-    /// <summary>Sends what is left. Everything is durable in the store when the task ends.</summary>
+    /// <summary>Uploads the last SSTable, and completes when everything is durable in the store.</summary>
     public async Task FinishAsync(CancellationToken cancellationToken)
     {
         if (_table is { Count: > 0 })
@@ -147,7 +148,7 @@ internal sealed class RunWriter : IAsyncDisposable
 
     private async Task SendAsync(InMemoryFileSystem files, TableDetails details, CancellationToken cancellationToken)
     {
-        // On another thread: a store that does not wait would be done before the next table is begun.
+        // Yield first, because a store that completes synchronously would otherwise delay filling the next SSTable.
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         string name = $"tables/{Guid.NewGuid():N}.sst", path = $"{_folder}/{name}";
         Stream plain = new FileContent(files.Open(TablePath, FileOpenMode.Read));
@@ -163,7 +164,5 @@ internal sealed class RunWriter : IAsyncDisposable
     }
 }
 
-/// <summary>A table that lies in the store.</summary>
-/// <param name="Object">As it lies there.</param>
-/// <param name="Details">What it holds.</param>
+/// <summary>An uploaded SSTable: its stored <paramref name="Object"/>, and a summary of its content.</summary>
 internal sealed record StoredTable(ManifestObject Object, TableDetails Details);

@@ -3,7 +3,7 @@ using ShardForge.Mvcc;
 namespace ShardForge.Backup.Runs;
 
 /// <summary>A version of a key in a backup.</summary>
-/// <param name="Key">As it is asked for in a cluster, with its name space.</param>
-/// <param name="Version">When it was committed, when it expires, whether it deletes the key.</param>
-/// <param name="Value">Empty for a delete.</param>
+/// <param name="Key">The key as a cluster addresses it, including its namespace.</param>
+/// <param name="Version">The commit timestamp, the expiry, and whether the version is a tombstone.</param>
+/// <param name="Value">The value, which is empty for a tombstone.</param>
 internal readonly record struct VersionRow(byte[] Key, StoredVersion Version, ReadOnlyMemory<byte> Value);

@@ -2,27 +2,30 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup;
 
-/// <summary>How a backup is encrypted: with AES-256-GCM, under a random key that lies beside it, wrapped.</summary>
-/// <remarks>Names, times and sizes of backups stay readable without it; keys and values do not. Thread-safe.</remarks>
+/// <summary>
+/// The encryption of a backup or archive: AES-256-GCM with a random data key, which is stored with the backup, wrapped by your passphrase
+/// or key (envelope encryption).
+/// </summary>
+/// <remarks>Keys and values are encrypted. The names, times and sizes of backups are not. Thread-safe.</remarks>
 public sealed class BackupEncryption
 {
     private BackupEncryption(IKeyWrapper wrapper) => Wrapper = wrapper;
 
     internal IKeyWrapper Wrapper { get; }
 
-    /// <summary>To have a node encrypt: over the local pipe, or TLS.</summary>
+    /// <summary>The passphrase, to be sent to a node that encrypts. It must travel only over the local pipe or TLS.</summary>
     internal string PassphraseToSend => (Wrapper as PassphraseWrapper)?.Passphrase
         ?? throw new NotSupportedException("A key service of this process cannot be used by a node. Nothing was done.");
 
-    /// <summary>By a passphrase. Who has lost it has lost the backup.</summary>
-    /// <param name="passphrase">Any text; a long one, since whoever has the files can try as often as they like.</param>
+    /// <summary>Encrypts with a passphrase. Without the passphrase, the backup cannot be restored.</summary>
+    /// <param name="passphrase">Any non-empty text. Choose a long one, because anyone who has the files can guess offline.</param>
     public static BackupEncryption FromPassphrase(string passphrase)
     {
         ArgumentException.ThrowIfNullOrEmpty(passphrase);
         return new BackupEncryption(new PassphraseWrapper(passphrase));
     }
 
-    /// <summary>By a key service of yours.</summary>
+    /// <summary>Encrypts with a key from your key management service (KMS), through an <c>IKeyWrapper</c>.</summary>
     public static BackupEncryption FromKeyWrapper(IKeyWrapper wrapper)
     {
         ArgumentNullException.ThrowIfNull(wrapper);

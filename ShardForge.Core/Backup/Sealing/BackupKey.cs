@@ -4,7 +4,7 @@ using ShardForge.Backup.Catalog;
 
 namespace ShardForge.Backup.Sealing;
 
-/// <summary>The random key of one backup, from which each of its objects has a key of its own.</summary>
+/// <summary>The random data key of one backup, from which a separate key is derived for each object.</summary>
 internal sealed class BackupKey
 {
     public const int Bytes = 32;
@@ -13,10 +13,10 @@ internal sealed class BackupKey
 
     private BackupKey(byte[] key, string wrapper, byte[] wrapped) => (_key, KeyName, Wrapped) = (key, wrapper, wrapped);
 
-    /// <summary>Which key it is wrapped with.</summary>
+    /// <summary>The name of the key that wraps this one.</summary>
     public string KeyName { get; }
 
-    /// <summary>What lies beside the backup.</summary>
+    /// <summary>The wrapped (encrypted) key, which is stored in the manifest.</summary>
     public byte[] Wrapped { get; }
 
     public static async ValueTask<BackupKey> NewAsync(BackupEncryption encryption, CancellationToken cancellationToken)
@@ -26,13 +26,13 @@ internal sealed class BackupKey
             key, encryption.Wrapper.KeyName, await encryption.Wrapper.WrapAsync(key, cancellationToken).ConfigureAwait(false));
     }
 
-    /// <summary>The key of a backup; null: it is in clear.</summary>
-    /// <exception cref="ConfigurationException">Another passphrase or key, or none was given.</exception>
+    /// <summary>Unwraps the data key of a backup, or returns null if the backup is not encrypted.</summary>
+    /// <exception cref="ConfigurationException">The passphrase or key is wrong or missing.</exception>
     public static async ValueTask<BackupKey?> OfAsync(
         BackupEncryption? encryption, string backup, ManifestKey? key, CancellationToken cancellationToken) =>
         key is null ? null : await UnwrapAsync(encryption, backup, key.WrappedBy, key.Wrapped, cancellationToken).ConfigureAwait(false);
 
-    /// <summary>Whether the caller encrypts as a backup or segment was encrypted: with the same key, or both not at all.</summary>
+    /// <summary>Whether the caller's encryption matches that of a backup or segment: the same key, or none on both sides.</summary>
     public static async ValueTask<bool> FitsAsync(BackupEncryption? encryption, ManifestKey? key, CancellationToken cancellationToken)
     {
         if (encryption is null || key is null)
@@ -47,7 +47,7 @@ internal sealed class BackupKey
         }
     }
 
-    /// <exception cref="ConfigurationException">Another passphrase or key, or none was given.</exception>
+    /// <exception cref="ConfigurationException">The passphrase or key is wrong or missing.</exception>
     public static async ValueTask<BackupKey> UnwrapAsync(
         BackupEncryption? encryption, string backup, string keyName, byte[] wrapped, CancellationToken cancellationToken)
     {
@@ -73,7 +73,7 @@ internal sealed class BackupKey
                 + $"{encryption.Wrapper.KeyName} here). Nothing was read.", error);
     }
 
-    /// <summary>The key of an object. The name is part of it, so no object can be put in the place of another.</summary>
+    /// <summary>Derives an object's key from its name, so that no object can be substituted for another.</summary>
     public byte[] Of(string objectName) =>
         HKDF.DeriveKey(HashAlgorithmName.SHA256, _key, Bytes, salt: [], info: Encoding.UTF8.GetBytes(objectName));
 }

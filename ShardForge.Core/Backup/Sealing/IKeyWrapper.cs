@@ -1,15 +1,20 @@
 namespace ShardForge.Backup;
 
-/// <summary>Encrypts the random key of a backup with a key that is kept elsewhere: in a key service, or in a module of hardware.</summary>
+/// <summary>
+/// Wraps (encrypts) a backup's random data key with a key that is kept elsewhere, such as in a key management service (KMS) or a hardware
+/// security module.
+/// </summary>
 public interface IKeyWrapper
 {
-    /// <summary>Stands in clear beside the wrapped key, so that somebody who restores in three years knows which key it was.</summary>
+    /// <summary>
+    /// The name of the wrapping key. It is stored unencrypted with the backup, so that whoever restores it knows which key is needed.
+    /// </summary>
     string KeyName { get; }
 
-    /// <summary>Wraps 32 bytes.</summary>
+    /// <summary>Encrypts a 32-byte data key, and returns the bytes to store with the backup.</summary>
     ValueTask<byte[]> WrapAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default);
 
-    /// <summary>Gives back what was wrapped.</summary>
-    /// <exception cref="System.Security.Cryptography.CryptographicException">It was wrapped with another key.</exception>
+    /// <summary>Decrypts a wrapped data key, and returns its 32 bytes.</summary>
+    /// <exception cref="System.Security.Cryptography.CryptographicException">The data key was wrapped with another key.</exception>
     ValueTask<byte[]> UnwrapAsync(ReadOnlyMemory<byte> wrapped, CancellationToken cancellationToken = default);
 }

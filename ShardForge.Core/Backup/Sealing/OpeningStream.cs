@@ -4,11 +4,11 @@ using System.Security.Cryptography;
 namespace ShardForge.Backup.Sealing;
 
 /// <summary>
-/// Decrypts an object of <see cref="SealedFormat"/> while it is read. Nothing is given out before its frame is authenticated.
+/// Decrypts an object in <see cref="SealedFormat"/> as it is read. No byte is returned before its frame is authenticated.
 /// </summary>
-/// <param name="sealedObject">Owned.</param>
-/// <param name="key">Of the backup.</param>
-/// <param name="objectName">Under which it was written.</param>
+/// <param name="sealedObject">The encrypted stream, which this stream disposes.</param>
+/// <param name="key">The backup's data key.</param>
+/// <param name="objectName">The name under which the object was written.</param>
 internal sealed class OpeningStream(Stream sealedObject, BackupKey key, string objectName) : ReadOnlyStream
 {
     private readonly byte[] _frame = new byte[SealedFormat.FrameBytesMax + SealedFormat.TagBytes], _plain = new byte[SealedFormat.FrameBytesMax];
@@ -17,7 +17,7 @@ internal sealed class OpeningStream(Stream sealedObject, BackupKey key, string o
     private long _frameCount, _offset;
     private bool _isLast;
 
-    /// <exception cref="CorruptionException">It is not what was written.</exception>
+    /// <exception cref="CorruptionException">The object is corrupt or was tampered with.</exception>
     public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
         while (_at == _end && !_isLast)
@@ -46,7 +46,7 @@ internal sealed class OpeningStream(Stream sealedObject, BackupKey key, string o
             byte[] header = new byte[SealedFormat.HeaderBytes];
             await FillAsync(header, cancellationToken).ConfigureAwait(false);
             if (!header.AsSpan().StartsWith(SealedFormat.Magic) || header[4] != SealedFormat.Version)
-                throw Damaged("it does not begin as an encrypted object of a version that this build reads.");
+                throw Damaged("its header is not that of a supported encryption format.");
             _cipher = SealedFormat.OpenCipher(key, objectName, header.AsSpan(5));
         }
 
@@ -60,7 +60,7 @@ internal sealed class OpeningStream(Stream sealedObject, BackupKey key, string o
         Open(length, bytes);
         _isLast = (stated & SealedFormat.LastFlag) != 0;
         if (_isLast && await sealedObject.ReadAsync(new byte[1], cancellationToken).ConfigureAwait(false) != 0)
-            throw Damaged("it goes on behind its last frame.");
+            throw Damaged("it has extra bytes after its last frame.");
     }
 
     private void Open(ReadOnlySpan<byte> length, int bytes)
@@ -74,7 +74,7 @@ internal sealed class OpeningStream(Stream sealedObject, BackupKey key, string o
         catch (AuthenticationTagMismatchException error)
         {
             throw new CorruptionException(
-                objectName, _offset, $"frame {_frameCount:N0} of the encrypted object is not what was written.", error);
+                objectName, _offset, $"frame {_frameCount:N0} of the encrypted object failed authentication.", error);
         }
 
         (_at, _end) = (0, bytes);

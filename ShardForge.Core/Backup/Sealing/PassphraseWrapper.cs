@@ -5,20 +5,21 @@ using System.Text;
 
 namespace ShardForge.Backup.Sealing;
 
-/// <summary>Wraps a key by one that is derived from a passphrase.</summary>
+/// <summary>Wraps a data key with a key that is derived from a passphrase.</summary>
 /// <remarks><code>
 /// wrapped | version 1 | rounds 4 | salt 16 | nonce 12 | key 32, encrypted | tag 16 |       little-endian
 ///   PBKDF2 with HMAC-SHA-256 over the passphrase (UTF-8, normalised to form C) gives the wrapping key
 /// </code>
-/// The derivation takes a tenth of a second and more on purpose, so all keys that one object wraps share a salt, and what was derived is
-/// kept. Versions of the format: 1 (this one).</remarks>
+/// The derivation is deliberately slow (0.1 s or more), so all keys that one instance wraps share a salt, and derived keys are cached. The
+/// only format version is 1.
+/// </remarks>
 internal sealed class PassphraseWrapper(string passphrase) : IKeyWrapper
 {
     private const byte Version = 1;
     private const int SaltBytes = 16, NonceBytes = 12, TagBytes = 16, HeaderBytes = 1 + 4 + SaltBytes, WrappedBytes = HeaderBytes
         + NonceBytes + BackupKey.Bytes + TagBytes;
 
-    // OWASP's advice for PBKDF2 with HMAC-SHA-256. More than the upper bound is somebody's joke at the expense of who restores.
+    // The rounds follow OWASP's advice for PBKDF2 with HMAC-SHA-256. The upper bound keeps a forged header from stalling a restore.
     private const int Rounds = 600_000, RoundsMax = 10_000_000;
 
     private readonly byte[] _bytes = Encoding.UTF8.GetBytes(passphrase.Normalize(NormalizationForm.FormC));

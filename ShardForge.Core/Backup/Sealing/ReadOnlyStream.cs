@@ -1,6 +1,6 @@
 namespace ShardForge.Backup.Sealing;
 
-/// <summary>What streams that are read once, forwards, have in common.</summary>
+/// <summary>The base class of forward-only, read-only streams.</summary>
 internal abstract class ReadOnlyStream : Stream
 {
     public sealed override bool CanRead => true;
@@ -18,8 +18,10 @@ internal abstract class ReadOnlyStream : Stream
     public sealed override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
         ReadAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
 
-    /// <summary>For stores that read what they are given so: it lies in memory, and so is there without a wait.</summary>
-    /// <exception cref="NotSupportedException">It comes from a store, and no thread is blocked for it.</exception>
+    /// <summary>
+    /// Reads synchronously, for stores that upload that way. This works because the uploaded content is already in memory.
+    /// </summary>
+    /// <exception cref="NotSupportedException">The read would have to wait, as for a download.</exception>
     public sealed override int Read(byte[] buffer, int offset, int count)
     {
         Task<int> read = ReadAsync(buffer.AsMemory(offset, count)).AsTask();

@@ -1,6 +1,8 @@
 namespace ShardForge.Backup.Sealing;
 
-/// <summary>Small pieces in memory, encrypted as objects are; as they are where there is no key.</summary>
+/// <summary>
+/// Encrypts and decrypts small byte arrays in the same format as objects. Without a key, the bytes pass through unchanged.
+/// </summary>
 internal static class SealedBytes
 {
     public static async ValueTask<byte[]> SealAsync(byte[] plain, BackupKey? key, string name, CancellationToken cancellationToken)
@@ -13,7 +15,7 @@ internal static class SealedBytes
             return await ReadAllAsync(sealing, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <exception cref="CorruptionException">It is not what was written.</exception>
+    /// <exception cref="CorruptionException">The bytes are corrupt or were tampered with.</exception>
     public static async ValueTask<byte[]> OpenAsync(byte[] stored, BackupKey? key, string name, CancellationToken cancellationToken)
     {
         if (key is null)

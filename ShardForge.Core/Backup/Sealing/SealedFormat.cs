@@ -3,15 +3,15 @@ using System.Security.Cryptography;
 
 namespace ShardForge.Backup.Sealing;
 
-/// <summary>An object that is encrypted: frames of at most 1 MiB, each with its tag.</summary>
+/// <summary>The format of an encrypted object: AES-GCM frames of at most 1 MiB, each with an authentication tag.</summary>
 /// <remarks><code>
 /// object | magic 4 "SFBE" | version 1 | random 16 | frame | frame | … |
-/// frame  | length 4, highest bit: it is the last one | encrypted bytes | tag 16 |          little-endian
-///   key    of the object's name and the random bytes: never used for two contents, so a counter is a fresh nonce
+/// frame  | length 4, the highest bit marks the last frame | encrypted bytes | tag 16 |          little-endian
+///   key    derived from the object's name and the random bytes; it is never reused, so a counter is a safe nonce
 ///   nonce  | number of the frame 8 | zeros 4 |; the length is authenticated with the frame
 /// </code>
-/// A frame that is changed, missing, doubled or out of its place fails, and so does an object that ends before its last frame.
-/// Versions of the format: 1 (this one).</remarks>
+/// Decryption fails if a frame is changed, missing, repeated or reordered, or if the object is truncated. The only format version is 1.
+/// </remarks>
 internal static class SealedFormat
 {
     public const int HeaderBytes = 4 + 1 + RandomBytes, FrameBytesMax = 1024 * 1024, TagBytes = 16, LengthBytes = 4, RandomBytes = 16;
@@ -20,7 +20,7 @@ internal static class SealedFormat
 
     public static ReadOnlySpan<byte> Magic => "SFBE"u8;
 
-    /// <summary>Bytes that an object of so many takes when it is encrypted.</summary>
+    /// <summary>Returns the encrypted size of an object with the given plaintext size.</summary>
     public static long SealedBytes(long bytes)
     {
         long frames = Math.Max(1, (bytes + FrameBytesMax - 1) / FrameBytesMax);

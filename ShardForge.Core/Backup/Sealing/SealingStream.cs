@@ -4,7 +4,7 @@ using System.Security.Cryptography;
 namespace ShardForge.Backup.Sealing;
 
 /// <summary>
-/// Encrypts what is read through it: a plain stream goes in, an object of <see cref="SealedFormat"/> comes out. Read once, forwards.
+/// A forward-only stream that reads plaintext from another stream and returns it encrypted in <see cref="SealedFormat"/>.
 /// </summary>
 internal sealed class SealingStream : ReadOnlyStream
 {
@@ -16,9 +16,9 @@ internal sealed class SealingStream : ReadOnlyStream
     private long _frameCount;
     private bool _isLast;
 
-    /// <param name="plain">Read to its end; stays open.</param>
-    /// <param name="key">Of the backup.</param>
-    /// <param name="objectName">Under which it is going to be read.</param>
+    /// <param name="plain">The plaintext, which is read to its end and left open.</param>
+    /// <param name="key">The backup's data key.</param>
+    /// <param name="objectName">The name under which the object will be read.</param>
     public SealingStream(Stream plain, BackupKey key, string objectName)
     {
         _plain = plain;
@@ -47,7 +47,7 @@ internal sealed class SealingStream : ReadOnlyStream
         base.Dispose(disposing);
     }
 
-    // One frame ahead, since the last one says that it is.
+    // Reads one frame ahead, because the last frame must be marked as the last.
     private async ValueTask SealNextAsync(CancellationToken cancellationToken)
     {
         if (_nextBytes < 0)

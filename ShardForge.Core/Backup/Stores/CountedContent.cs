@@ -3,15 +3,16 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup.Stores;
 
-/// <summary>Passes a stream on, and knows afterwards how long it was and what its SHA-256 is.</summary>
-/// <param name="inner">Owned.</param>
+/// <summary>
+/// A stream that passes <paramref name="inner"/> through, and computes its length and SHA-256. It disposes the inner stream.
+/// </summary>
 internal sealed class CountedContent(Stream inner) : ReadOnlyStream
 {
     private readonly IncrementalHash _hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
 
     public long Bytes { get; private set; }
 
-    /// <summary>Of what was read so far. Once.</summary>
+    /// <summary>Returns the hash of the bytes read so far. Call it only once.</summary>
     public string FinishHash() => Convert.ToHexStringLower(_hash.GetHashAndReset());
 
     public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)

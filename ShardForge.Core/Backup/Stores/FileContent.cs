@@ -2,10 +2,10 @@ using ShardForge.Common;
 
 namespace ShardForge.Backup.Stores;
 
-/// <summary>A file, or a part of it, as a stream.</summary>
-/// <param name="file">Owned.</param>
-/// <param name="offset">Where it begins.</param>
-/// <param name="length">How much at most; null: to the end of the file.</param>
+/// <summary>A read-only stream over a file or a part of it.</summary>
+/// <param name="file">The file, which the stream disposes.</param>
+/// <param name="offset">The start of the part.</param>
+/// <param name="length">The maximum length of the part, or null for the rest of the file.</param>
 internal sealed class FileContent(IFile file, long offset = 0, long? length = null) : Stream
 {
     private readonly IFile _file = file;

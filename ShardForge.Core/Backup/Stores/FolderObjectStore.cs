@@ -5,12 +5,14 @@ using ShardForge.Storage;
 
 namespace ShardForge.Backup;
 
-/// <summary>Objects as files below a folder: a disk of its own, or a share of another machine.</summary>
+/// <summary>
+/// A backup store that keeps objects as files in a directory, for example on a separate disk or a network share. Thread-safe.
+/// </summary>
 /// <remarks>
-/// An object is written beside its place, flushed, and then given its name, so a crash leaves nothing half written. What a crash leaves in
-/// <c>.incoming</c> is removed by a later write, a day afterwards.
+/// An object is written to a temporary file, synced to disk and then renamed, so a crash leaves no partial object. Temporary files that a
+/// crash leaves in <c>.incoming</c> are removed by a write at least a day later.
 /// </remarks>
-/// <param name="directory">Made at the first write.</param>
+/// <param name="directory">The directory, which is created at the first write.</param>
 public sealed class FolderObjectStore(string directory) : IObjectStore
 {
     private const int BufferBytes = 256 * 1024, FlushBytes = 8 * 1024 * 1024, NameCharactersMax = 512;
@@ -46,7 +48,7 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         string written = Path.Combine(incoming, Guid.NewGuid().ToString("N"));
         try
         {
-            // On a thread of its own, since a flush blocks.
+            // An fsync blocks, so it runs on a dedicated thread.
             StorageThreads threads = new();
             await using (threads.ConfigureAwait(false))
             {
@@ -115,7 +117,7 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         return Task.CompletedTask;
     }
 
-    // In small steps to the disk: a large one would hold up every flush of a database on the same disk.
+    // Syncs in small steps, because one large fsync would stall every fsync of a database on the same disk.
     private static async Task WriteAsync(
         IFileSystem files, string path, Stream content, StorageThreads threads, CancellationToken cancellationToken)
     {
@@ -148,7 +150,7 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         _files.FlushDirectory(Path.GetDirectoryName(path)!);
     }
 
-    // A hard link fails where the name is taken, in one step.
+    // Creating a hard link fails atomically if the name is taken.
     private void Claim(string written, string path, string name)
     {
         try
@@ -162,8 +164,8 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         }
     }
 
-    // For volumes without links (exFAT, some shares): of several who want one name, the one that has made a file for it beside goes on.
-    // What a crash leaves of that file keeps others off the name for a day, and is no object.
+    // The fallback for volumes without hard links (exFAT, some shares): a lock file decides which of several writers gets the name. A lock
+    // file that a crash leaves blocks the name for a day, and is not listed as an object.
     private void RenameAlone(string written, string path)
     {
         byte[] name = System.Text.Encoding.UTF8.GetBytes(Path.GetRelativePath(_root, path));
@@ -194,7 +196,7 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         }
     }
 
-    // Ages by the clock of the volume, which may be another machine's: beside the file that was written just now.
+    // Ages are measured against the file that was just written, because the volume's clock may be another machine's.
     private void RemoveLeftOvers(string incoming, string written)
     {
         if (_files is not PhysicalFileSystem)
@@ -213,7 +215,7 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         {
             string name = under + Path.GetFileName(path);
 
-            // File managers and shares leave files of their own, such as "manifest (1).json" or "@eaDir/x". They are no objects.
+            // File managers and shares leave their own files, such as "manifest (1).json" or "@eaDir/x", which are ignored.
             if (name.StartsWith(prefix, StringComparison.Ordinal) && IsName(name))
                 names.Add(name);
         }
@@ -227,13 +229,13 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         }
     }
 
-    // No name leads out of the folder.
+    // Validates the name, so that it cannot escape the directory.
     private string PathOf(string name)
     {
         ArgumentException.ThrowIfNullOrEmpty(name);
         if (!IsName(name))
             throw new ArgumentException(
-                $"'{name}' is no name of an object: parts of letters, digits, '-', '_' and '.', with '/' between them.", nameof(name));
+                $"'{name}' is not a valid object name: use parts of letters, digits, '-', '_' and '.', with '/' between them.", nameof(name));
         return Path.Combine([_root, .. name.Split('/')]);
     }
 

@@ -27,10 +27,10 @@ public interface IObjectStore
     /// <exception cref="FileNotFoundException">There is no such object.</exception>
     Task<Stream> OpenReadAsync(string name, long offset = 0, long? length = null, CancellationToken cancellationToken = default);
 
-    /// <summary>The objects whose names begin with a prefix, in the order of their names (as bytes).</summary>
+    /// <summary>Lists the objects whose names start with a prefix, in byte order of their names.</summary>
     IAsyncEnumerable<StoredObject> ListAsync(string prefix = "", CancellationToken cancellationToken = default);
 
-    /// <summary>Removes an object; nothing happens where it is absent.</summary>
+    /// <summary>Deletes an object. Does nothing if the object does not exist.</summary>
     Task DeleteAsync(string name, CancellationToken cancellationToken = default);
 }
 

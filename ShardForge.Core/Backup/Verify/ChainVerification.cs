@@ -5,12 +5,12 @@ using ShardForge.Backup.Sealing;
 
 namespace ShardForge.Backup.Verify;
 
-/// <summary>Says whether a chain is whole and as it was written, and gives all that is wrong, not the first of it.</summary>
+/// <summary>Verifies that a backup chain is complete and intact, and reports all problems instead of stopping at the first.</summary>
 internal sealed class ChainVerification(ChainState state, BackupCheck check, BackupEncryption? encryption)
 {
     private readonly List<string> _problems = [], _warnings = [];
 
-    // Whatever was saved in plain text after this backup was saved without the chain's key.
+    // Anything that was stored unencrypted after this backup was written without the chain's key, which is a problem.
     private readonly BackupManifest? _firstEncrypted = state.Backups.FirstOrDefault(static backup => backup.Key is not null);
 
     public static async Task<BackupVerification> RunAsync(
@@ -77,7 +77,7 @@ internal sealed class ChainVerification(ChainState state, BackupCheck check, Bac
                 ArchiveSegment segment = await state.Catalog.ReadSegmentAsync(state.Chain, span, cancellationToken).ConfigureAwait(false);
                 await CheckObjectsAsync(state.ArchivePath, segment.Objects, cancellationToken).ConfigureAwait(false);
 
-                // An archive that checks the key (and writes IsFirst) stays plain only until the first encrypted backup is finished.
+                // Newer versions, which write IsFirst, check the key and stop archiving unencrypted once an encrypted backup has finished.
                 if (segment is { Key: null, IsFirst: null, Objects.Count: > 0 } && segment.After >= _firstEncrypted?.Timestamp)
                     _problems.Add($"{state.ArchivePath}/{span.Name} is plain text in an encrypted chain.");
             }).ConfigureAwait(false);
@@ -89,7 +89,7 @@ internal sealed class ChainVerification(ChainState state, BackupCheck check, Bac
             await CheckMarkersAsync(BackupCatalog.KnownSegmentsFolder, cancellationToken).ConfigureAwait(false);
     }
 
-    // A period in which the archive did not run is a problem only until a backup makes the changes after it usable.
+    // A gap from a time when archiving was off is a problem only until a backup makes the later changes restorable.
     private async Task CheckGapsAsync(CancellationToken cancellationToken)
     {
         foreach (IGrouping<string, ulong> moments in state.Backups.GroupBy(static it => it.Cluster, static it => it.Timestamp))
@@ -120,7 +120,7 @@ internal sealed class ChainVerification(ChainState state, BackupCheck check, Bac
         }
         catch (ConfigurationException error) when (error.Setting == "Encryption" && encryption is not null)
         {
-            // The key opens the newest backup, but not a segment after it.
+            // The key decrypts the newest backup, but not a segment after it.
             _problems.Add(error.Message);
         }
     }

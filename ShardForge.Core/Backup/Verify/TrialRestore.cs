@@ -6,9 +6,10 @@ using ShardForge.Storage;
 
 namespace ShardForge.Backup.Verify;
 
-/// <summary>Restores the newest moment of a chain into an engine of its own, and compares what is there with what was saved.</summary>
-/// <remarks>The engine's files are in the folder for temporary files, and go afterwards: as much room as the data takes in a cluster of
-/// one.</remarks>
+/// <summary>Restores a chain's newest state into a temporary storage engine, and compares the result with the manifests.</summary>
+/// <remarks>
+/// The engine's files are in the temporary directory and are deleted afterwards. They need as much space as a single-node cluster.
+/// </remarks>
 internal static class TrialRestore
 {
     private const int BatchRows = 1_000;

@@ -5,7 +5,7 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.SystemCatalog;
 
-/// <summary>Values of the types that system relations have.</summary>
+/// <summary>Creates SQL values of the types that system relations use.</summary>
 internal static class Cell
 {
     public static SqlValue Number(long value) => SqlValue.From(value);
@@ -14,7 +14,7 @@ internal static class Cell
 
     public static SqlValue Text(string? value) => value is null ? SqlValue.Null : SqlValue.From(value);
 
-    /// <summary>yes_or_no of the standard.</summary>
+    /// <summary>Returns a value of the SQL standard's <c>yes_or_no</c> domain.</summary>
     public static SqlValue Word(bool value) => SqlValue.From(value ? "YES" : "NO");
 
     public static SqlValue Digits(long? value) => Text(value?.ToString(CultureInfo.InvariantCulture));

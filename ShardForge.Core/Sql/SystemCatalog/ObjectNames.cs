@@ -15,7 +15,7 @@ namespace ShardForge.Sql.SystemCatalog;
 /// <summary>Finds oids by names and names by oids, as <c>'users'::regclass</c> and <c>1259::regclass</c> do.</summary>
 internal readonly struct ObjectNames(CatalogObjects objects)
 {
-    /// <exception cref="SqlException">There is none of that name.</exception>
+    /// <exception cref="SqlException">No object has that name.</exception>
     public uint Get(NamedKind kind, string text, EvaluationContext context) => Find(kind, text, context) ?? throw Missing(kind, text);
 
     private static SqlException Missing(NamedKind kind, string text) => kind switch
@@ -26,7 +26,7 @@ internal readonly struct ObjectNames(CatalogObjects objects)
         _ => new SqlException(SqlState.UndefinedObject, $"{kind.ToString().ToLowerInvariant()} \"{text}\" does not exist"),
     };
 
-    /// <returns>Null: there is none of that name.</returns>
+    /// <returns>The oid, or null if no object has that name.</returns>
     public uint? Find(NamedKind kind, string text, EvaluationContext context)
     {
         if (kind == NamedKind.Type)
@@ -70,10 +70,10 @@ internal readonly struct ObjectNames(CatalogObjects objects)
     private static IEnumerable<string> PathOf(EvaluationContext context) => context.SearchPath.Contains(SystemRelation.PgCatalog)
         ? context.SearchPath : context.SearchPath.Prepend(SystemRelation.PgCatalog);
 
-    /// <summary>The name alone means the relation, and no other one of a schema before its own.</summary>
+    /// <summary>Whether the unqualified name resolves to this relation, and not to one that is earlier on the search path.</summary>
     public bool IsVisible(RelationEntry relation, EvaluationContext context) => FindRelation([relation.Name], context) == relation;
 
-    /// <returns>Null: nothing has the oid.</returns>
+    /// <returns>The object's name, or null if no object has the oid.</returns>
     public string? Write(NamedKind kind, uint oid, EvaluationContext context) => kind switch
     {
         NamedKind.Relation => objects.TryGetRelation(oid, out RelationEntry? relation) ? Write(relation, context) : null,
