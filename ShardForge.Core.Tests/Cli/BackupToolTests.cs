@@ -103,7 +103,7 @@ public sealed class BackupToolTests
         }
     }
 
-    [TestCase("ftp://a", "is no store")]
+    [TestCase("ftp://a", "is not a valid store")]
     [TestCase("s3://", "names no bucket")]
     [TestCase("azure:///a", "names no container")]
     public async Task An_invalid_store_is_a_usage_error(string store, string why)

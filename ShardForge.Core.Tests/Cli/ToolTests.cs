@@ -89,7 +89,7 @@ public sealed class ToolTests
         Assert.That(await ToolRun.ReadAsync("shard", "split", "1", "--data", data),
             Is.EqualTo("Shard 1 was split; the new one is shard 3.\n"));
         Assert.That((await ToolRun.CallAsync("node", "remove", "n1", "--data", data)).Code, Is.EqualTo(ExitCode.Usage),
-            "nobody can be asked");
+            "no terminal to confirm");
         ToolRun refused = await ToolRun.CallAsync("node", "remove", "n1", "--yes", "--data", data);
         Assert.That((refused.Code, refused.Error), Is.EqualTo((ExitCode.Failed,
             "shardforge: Node n1 is the only one of cluster 'shardforge': there is none to take its data. Nothing was changed.\n")));
@@ -101,7 +101,7 @@ public sealed class ToolTests
     [TestCase("--data <directory>", "status")]
     [TestCase("not both", "status", "--data", ".", "--node", "a:1")]
     [TestCase("--certificate", "status", "--node", "a:1")]
-    [TestCase("is no time", "get", "a", "--at", "01/02/2026", "--data", ".")]
+    [TestCase("is not a valid time", "get", "a", "--at", "01/02/2026", "--data", ".")]
     [TestCase("in seconds", "put", "a", "b", "--expires-in", "soon", "--data", ".")]
     [TestCase("'--separator'|--separator", "import", "x", "--separator", "ab", "--data", ".")]
     public async Task Wrong_usage_has_an_exit_code_of_its_own(string message, params string[] arguments)

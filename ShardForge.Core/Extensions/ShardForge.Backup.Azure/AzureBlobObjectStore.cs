@@ -9,9 +9,9 @@ namespace ShardForge.Backup;
 
 /// <summary>Stores backups in an Azure Blob Storage container.</summary>
 /// <remarks>
-/// The client retries transient errors, as its options say (<c>BlobClientOptions.Retry</c>: five times, in about half a minute). An object
-/// has 390 GiB at most. The store needs the role <c>Storage Blob Data Contributor</c>, or a signature that allows to read, write, list and
-/// delete.
+/// The client retries transient errors, according to <c>BlobClientOptions.Retry</c> (by default five times, in about half a minute). The
+/// maximum object size is 390 GiB. The store needs the role <c>Storage Blob Data Contributor</c>, or a shared access signature (SAS) with
+/// read, write, list and delete permissions.
 /// </remarks>
 public sealed class AzureBlobObjectStore : IObjectStore
 {
@@ -20,14 +20,14 @@ public sealed class AzureBlobObjectStore : IObjectStore
     /// </summary>
     private const string FolderMark = "hdi_isfolder";
 
-    // More than all tries of a client with its defaults take together, each of which has a limit of its own.
+    // This is longer than all attempts of a client with default options together, each of which has its own timeout.
     private static readonly TimeSpan s_timeLimit = TimeSpan.FromMinutes(15);
 
     private readonly BlobContainerClient _container;
     private readonly ObjectNames _names;
     private readonly StoreRequests _requests;
 
-    /// <summary>Keeps backups in a container, through a client of your own.</summary>
+    /// <summary>Creates a store that uses your own container client.</summary>
     /// <param name="container">The container, which must exist.</param>
     /// <param name="prefix">The folder within the container, or empty for none.</param>
     public AzureBlobObjectStore(BlobContainerClient container, string prefix = "")
@@ -35,7 +35,7 @@ public sealed class AzureBlobObjectStore : IObjectStore
         ArgumentNullException.ThrowIfNull(container);
         (_container, _names) = (container, new ObjectNames(prefix));
 
-        // Without the query, which can be a shared access signature.
+        // The query string is left out, because it can contain a shared access signature.
         string address = container.Uri.GetComponents(UriComponents.SchemeAndServer | UriComponents.Path, UriFormat.UriEscaped);
         string store = $"{address}/{_names.Folder}".TrimEnd('/');
         _requests = new StoreRequests(store, AzureErrors.Explain, triesMax: 1, s_timeLimit, firstDelay: TimeSpan.Zero);
@@ -72,7 +72,7 @@ public sealed class AzureBlobObjectStore : IObjectStore
     }
 
     /// <inheritdoc/>
-    /// <remarks>The whole list is fetched before the first object is given out.</remarks>
+    /// <remarks>The whole list is fetched before the first object is returned.</remarks>
     public async IAsyncEnumerable<StoredObject> ListAsync(
         string prefix = "", [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {

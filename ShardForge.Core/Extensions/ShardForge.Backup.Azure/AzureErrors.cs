@@ -3,12 +3,12 @@ using ShardForge.Backup.ObjectStores;
 
 namespace ShardForge.Backup;
 
-/// <summary>What the errors of the client for Azure mean.</summary>
+/// <summary>Classifies the errors of the Azure Blob Storage client.</summary>
 internal static class AzureErrors
 {
     public static StoreError Explain(Exception error)
     {
-        // The client throws the errors of all its tries together.
+        // The client aggregates the errors of all its attempts, and the last one decides.
         if (error is AggregateException { InnerExceptions: [.., Exception last] })
             return Explain(last);
         if (error is not RequestFailedException { Status: not 0 } answer)

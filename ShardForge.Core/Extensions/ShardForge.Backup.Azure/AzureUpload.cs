@@ -5,7 +5,7 @@ using ShardForge.Backup.ObjectStores;
 
 namespace ShardForge.Backup;
 
-/// <summary>Writes one object into a container.</summary>
+/// <summary>Uploads one object as an Azure block blob.</summary>
 internal sealed class AzureUpload(BlockBlobClient blob, StoreRequests requests, string name, bool onlyIfAbsent)
     : Upload(requests, name, onlyIfAbsent)
 {
@@ -24,7 +24,7 @@ internal sealed class AzureUpload(BlockBlobClient blob, StoreRequests requests, 
 
     protected override async Task PutPartAsync(int number, Stream content, CancellationToken cancellationToken)
     {
-        // Blocks belong to the name of the blob, not to an upload: those of two writers must not have the same ids.
+        // Staged blocks belong to the blob's name and not to an upload, so two writers must use different block ids.
         string block = Convert.ToBase64String(System.Text.Encoding.ASCII.GetBytes($"{Id}-{number:D6}"));
         await blob.StageBlockAsync(block, content, options: null, cancellationToken).ConfigureAwait(false);
         _blocks.Add(block);
@@ -33,7 +33,7 @@ internal sealed class AzureUpload(BlockBlobClient blob, StoreRequests requests, 
     protected override Task CommitAsync(CancellationToken cancellationToken) =>
         blob.CommitBlockListAsync(_blocks, new CommitBlockListOptions { Metadata = Metadata, Conditions = Conditions }, cancellationToken);
 
-    /// <summary>Azure removes blocks that nobody has committed, after a week. No request does.</summary>
+    /// <summary>Does nothing: Azure has no request to remove uncommitted blocks, and deletes them itself after a week.</summary>
     protected override Task AbandonAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
     protected override async Task<string?> ReadIdAsync(CancellationToken cancellationToken)

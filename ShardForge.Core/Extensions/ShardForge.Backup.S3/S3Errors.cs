@@ -4,7 +4,7 @@ using ShardForge.Backup.ObjectStores;
 
 namespace ShardForge.Backup;
 
-/// <summary>What the errors of the client for S3 mean.</summary>
+/// <summary>Classifies the errors of the Amazon S3 client.</summary>
 internal static class S3Errors
 {
     public static StoreError Explain(Exception error)

@@ -8,9 +8,9 @@ namespace ShardForge.Backup;
 
 /// <summary>Stores backups in an Amazon S3 bucket, or in an S3-compatible store such as MinIO, Ceph or Cloudflare R2.</summary>
 /// <remarks>
-/// A request with a transient error is sent five times, within a quarter of a minute, besides what the client repeats by itself. A request
-/// times out after two minutes. An object has 78 GiB at most. The store needs the permissions <c>s3:PutObject</c>, <c>s3:GetObject</c>,
-/// <c>s3:ListBucket</c>, <c>s3:DeleteObject</c> and <c>s3:AbortMultipartUpload</c>.
+/// A request is attempted up to five times within about 15 seconds after transient errors, in addition to the client's own retries. A
+/// request times out after two minutes. The maximum object size is 78 GiB. The store needs the permissions <c>s3:PutObject</c>,
+/// <c>s3:GetObject</c>, <c>s3:ListBucket</c>, <c>s3:DeleteObject</c> and <c>s3:AbortMultipartUpload</c>.
 /// </remarks>
 public sealed class S3ObjectStore : IObjectStore, IDisposable
 {
@@ -24,9 +24,9 @@ public sealed class S3ObjectStore : IObjectStore, IDisposable
     private readonly StoreRequests _requests;
     private readonly bool _isOwner;
 
-    /// <summary>Keeps backups in a bucket, through a client of your own.</summary>
-    /// <param name="client">Stays yours. For a store that is not Amazon's, <c>RequestChecksumCalculation</c> and
-    /// <c>ResponseChecksumValidation</c> of its configuration are best <c>WHEN_REQUIRED</c>: many refuse newer checksums.</param>
+    /// <summary>Creates a store that uses your own S3 client.</summary>
+    /// <param name="client">The client, which the store does not dispose. For a non-Amazon store, set <c>RequestChecksumCalculation</c> and
+    /// <c>ResponseChecksumValidation</c> to <c>WHEN_REQUIRED</c>, because many reject the newer checksums.</param>
     /// <param name="bucket">The bucket, which must exist.</param>
     /// <param name="prefix">The folder within the bucket, or empty for none.</param>
     public S3ObjectStore(IAmazonS3 client, string bucket, string prefix = "")
@@ -34,10 +34,12 @@ public sealed class S3ObjectStore : IObjectStore, IDisposable
     {
     }
 
-    /// <summary>Keeps backups at an address such as <c>s3://bucket/prefix</c>.</summary>
-    /// <remarks>Credentials, region and endpoint are found as by all tools of AWS: in the environment (<c>AWS_ACCESS_KEY_ID</c>,
-    /// <c>AWS_REGION</c>, <c>AWS_ENDPOINT_URL</c>), in the profile, or by the role of the machine.</remarks>
-    /// <param name="address">Without credentials.</param>
+    /// <summary>Creates a store with its own client, for an address such as <c>s3://bucket/prefix</c>.</summary>
+    /// <remarks>
+    /// Credentials, region and endpoint are found as in all AWS tools: in the environment (<c>AWS_ACCESS_KEY_ID</c>, <c>AWS_REGION</c>,
+    /// <c>AWS_ENDPOINT_URL</c>), in the profile, or from the machine's IAM role.
+    /// </remarks>
+    /// <param name="address">The address, which must not contain credentials.</param>
     public S3ObjectStore(string address)
         : this(ParseAddress(address))
     {
@@ -85,7 +87,7 @@ public sealed class S3ObjectStore : IObjectStore, IDisposable
     }
 
     /// <inheritdoc/>
-    /// <remarks>The whole list is fetched before the first object is given out.</remarks>
+    /// <remarks>The whole list is fetched before the first object is returned.</remarks>
     public async IAsyncEnumerable<StoredObject> ListAsync(
         string prefix = "", [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
@@ -107,7 +109,7 @@ public sealed class S3ObjectStore : IObjectStore, IDisposable
         }
         while (request.ContinuationToken is not null);
 
-        // Directory buckets, and some stores that are not Amazon's, list in an order of their own.
+        // Directory buckets and some non-Amazon stores do not list in key order.
         found.Sort(static (a, b) => string.CompareOrdinal(a.Name, b.Name));
         foreach (StoredObject it in found)
             yield return it;
@@ -124,7 +126,7 @@ public sealed class S3ObjectStore : IObjectStore, IDisposable
         }
         catch (StoreException error) when (error.Kind == StoreErrorKind.Absent)
         {
-            // Amazon's answer is that it is deleted; others say that it was not there.
+            // Amazon reports success for a missing object, but other stores report an error.
         }
     }
 

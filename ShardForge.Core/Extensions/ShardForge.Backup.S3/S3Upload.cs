@@ -4,7 +4,7 @@ using ShardForge.Backup.ObjectStores;
 
 namespace ShardForge.Backup;
 
-/// <summary>Writes one object into a bucket.</summary>
+/// <summary>Uploads one object to an S3 bucket.</summary>
 internal sealed class S3Upload(IAmazonS3 client, string bucket, string key, StoreRequests requests, string name, bool onlyIfAbsent)
     : Upload(requests, name, onlyIfAbsent)
 {
@@ -17,7 +17,7 @@ internal sealed class S3Upload(IAmazonS3 client, string bucket, string key, Stor
 
     protected override Task PutAsync(Stream content, CancellationToken cancellationToken)
     {
-        // In one piece: chunks that are signed one by one are refused by many stores that are not Amazon's.
+        // Chunked encoding is off, because many non-Amazon stores reject individually signed chunks.
         PutObjectRequest request = new()
         {
             BucketName = bucket,

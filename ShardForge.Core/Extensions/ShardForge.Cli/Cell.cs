@@ -2,7 +2,7 @@ using System.Globalization;
 
 namespace ShardForge.Cli;
 
-/// <summary>Numbers and times in a table, the same in every country.</summary>
+/// <summary>Formats numbers and times for table cells, independently of the culture.</summary>
 internal static class Cell
 {
     public static string? Of(long? number) => number?.ToString(CultureInfo.InvariantCulture);

@@ -7,7 +7,7 @@ using ShardForge.Cli.Commands;
 
 namespace ShardForge.Cli;
 
-/// <summary>A key with its value, as every command writes it.</summary>
+/// <summary>A key and its value, in the JSON form that all commands use.</summary>
 internal sealed record Entry(string Key, string? Value)
 {
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
@@ -18,7 +18,7 @@ internal sealed record Entry(string Key, string? Value)
     public static Entry Of(ScanEntry entry) => Of(entry.Key, entry.Value) with { ExpiresAt = entry.ExpiresAt };
 }
 
-/// <summary>What a commit made of a key; a value of null: it was deleted.</summary>
+/// <summary>A committed change of a key. The value is null for a delete.</summary>
 internal sealed record Change(DateTimeOffset At, string Key, string? Value);
 
 /// <summary>A version of a key.</summary>
@@ -38,7 +38,7 @@ internal sealed record Lock(string Key, int Shard, string Transaction, DateTimeO
         held.ProcessId, held.Node, held.IsWaiting, held.WaitsFor);
 }
 
-/// <summary>A backup, or what was restored.</summary>
+/// <summary>A backup, or the result of a restore.</summary>
 internal sealed record Backup(string Chain, string Name, bool IsFull, DateTimeOffset At, string Timestamp, long Keys, long Bytes)
 {
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
@@ -54,15 +54,15 @@ internal sealed record Backup(string Chain, string Name, bool IsFull, DateTimeOf
         };
 }
 
-/// <summary>How many backups were taken off the list.</summary>
+/// <summary>The number of backups that pruning has unlisted.</summary>
 internal sealed record PruneResult(int Removed);
 
-/// <summary>What an import did.</summary>
+/// <summary>The result of an import.</summary>
 internal sealed record ImportResult(long Imported, long Skipped, int LastLine);
 
 internal sealed class HealthConverter() : JsonStringEnumConverter<ClusterHealth>(JsonNamingPolicy.CamelCase);
 
-/// <summary>The documents of <c>--json</c>. Fields are added, and never renamed.</summary>
+/// <summary>The JSON documents of <c>--json</c>. Scripts depend on them, so fields may be added but never renamed.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, Converters = [typeof(HealthConverter)])]
 [JsonSerializable(typeof(ClusterOverview))]
 [JsonSerializable(typeof(IReadOnlyList<NodeOverview>))]
@@ -96,10 +96,10 @@ internal sealed class HealthConverter() : JsonStringEnumConverter<ClusterHealth>
 [JsonSerializable(typeof(JsonElement))]
 internal sealed partial class CliJson : JsonSerializerContext
 {
-    /// <summary>With letters of all languages as they are, and not as <c>\u</c> and digits.</summary>
+    /// <summary>The context that writes non-ASCII characters as they are, instead of as <c>\u</c> escapes.</summary>
     public static CliJson Plain => PlainHolder.Context;
 
-    // Apart, so that it is made after the generated default, whatever the order of the files.
+    // A separate class, so that it is initialized after the generated default context regardless of file order.
     private static class PlainHolder
     {
         public static readonly CliJson Context =

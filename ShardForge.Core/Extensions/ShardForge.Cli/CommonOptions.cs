@@ -2,7 +2,7 @@ using System.CommandLine;
 
 namespace ShardForge.Cli;
 
-/// <summary>Options of every command: which node, how the result is written, how long it may take.</summary>
+/// <summary>The options that every command has: the target node, the output format and the timeout.</summary>
 internal sealed class CommonOptions
 {
     private const double TimeoutSecondsMax = 1_000_000;
@@ -30,7 +30,7 @@ internal sealed class CommonOptions
 
     public Option<string?> Key { get; } = new("--key-file")
     {
-        Description = "For --node: the PEM file with its key, where the certificate's file has none.",
+        Description = "For --node: the PEM file with the private key, if the certificate's file has none.",
         HelpName = "file",
         Recursive = true,
     };
@@ -44,11 +44,11 @@ internal sealed class CommonOptions
 
     public Option<bool> Json { get; } = new("--json") { Description = "Write the result as JSON.", Recursive = true };
 
-    public Option<bool> Table { get; } = new("--table") { Description = "Write a table, though this is no terminal.", Recursive = true };
+    public Option<bool> Table { get; } = new("--table") { Description = "Write a table, even to a file or pipe.", Recursive = true };
 
     public Option<double?> Timeout { get; } = new("--timeout")
     {
-        Description = "Give up after so many seconds.",
+        Description = "Give up after this many seconds.",
         HelpName = "seconds",
         Recursive = true,
         CustomParser = Typed.AsNumber<double>(

@@ -3,23 +3,22 @@ using System.Globalization;
 
 namespace ShardForge.Cli;
 
-/// <summary>Cells of a CSV file: quoted where needed, and never a formula.</summary>
+/// <summary>Quotes CSV cells where needed, and protects against formula injection.</summary>
 /// <remarks>
-/// A spreadsheet calculates a cell that begins with <c>=</c>, <c>+</c>, <c>-</c> or <c>@</c>, whoever wrote it. Such a text gets an
-/// apostrophe in front, which the import takes away again. Exactly that, and no more: a text that has apostrophes there already gets one as
-/// well.
+/// A spreadsheet evaluates any cell that starts with <c>=</c>, <c>+</c>, <c>-</c> or <c>@</c>. Such a text gets a leading apostrophe, which
+/// the import removes. To keep the round trip exact, it gets one even if apostrophes already precede it.
 /// <code>
 /// stored      exported    imported
 /// =1+1        '=1+1       =1+1
 /// '=1+1       ''=1+1      '=1+1
-/// -5          -5          -5          a number is no formula
+/// -5          -5          -5          a number is not a formula
 /// 'tis        'tis        'tis
 /// </code></remarks>
 internal static class CsvCell
 {
     private static readonly SearchValues<char> s_quoted = SearchValues.Create(",;\t|\"\r\n");
 
-    /// <summary>A text as it stands in the file.</summary>
+    /// <summary>Escapes and quotes a text for the file.</summary>
     public static string Write(string text)
     {
         string cell = IsFormula(text) ? $"'{text}" : text;
@@ -28,7 +27,7 @@ internal static class CsvCell
         return isQuoted ? $"\"{cell.Replace("\"", "\"\"", StringComparison.Ordinal)}\"" : cell;
     }
 
-    /// <summary>The text that a cell stands for, once its quotes are gone.</summary>
+    /// <summary>Removes the protective apostrophe from an unquoted cell.</summary>
     public static string Read(string cell) => cell.StartsWith('\'') && IsFormula(cell[1..]) ? cell[1..] : cell;
 
     private static bool IsFormula(string text)

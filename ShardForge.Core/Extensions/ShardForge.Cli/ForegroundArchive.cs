@@ -6,12 +6,12 @@ namespace ShardForge.Cli;
 /// <summary>Runs continuous archiving through this process, reconnecting after node restarts, until it is stopped or interrupted.</summary>
 internal sealed class ForegroundArchive(Session session, IObjectStore store, string storeName, ArchiveOptions options)
 {
-    /// <summary>How long the node may take to send what is pending, after an interruption.</summary>
+    /// <summary>How long the node may take to upload the pending changes after an interrupt.</summary>
     public static readonly TimeSpan EndLimit = TimeSpan.FromSeconds(40);
 
     private static readonly TimeSpan s_pause = TimeSpan.FromSeconds(1);
 
-    /// <returns>How far it came.</returns>
+    /// <returns>The archive's final status.</returns>
     public async Task<ArchiveStatus> RunAsync(IClusterAdmin node, CancellationToken interrupted)
     {
         for (bool wasLost = false; ; wasLost = true)

@@ -4,11 +4,12 @@ using System.Text;
 namespace ShardForge.Cli;
 
 /// <summary>
-/// Keys and values as text: what is printable text is itself, everything else is <c>\x</c> and hexadecimal digits, as a whole.
+/// Converts keys and values to text and back. Printable text is shown as it is, and anything else as <c>\x</c> followed by all its bytes in
+/// hexadecimal.
 /// </summary>
 /// <remarks>
-/// What is shown is taken back exactly, so a text that reads like the hexadecimal form is shown in that form, too: <c>\x41</c>, stored as
-/// four characters, is shown as <c>\x5c783431</c>.
+/// The round trip is exact, so text that looks like the hexadecimal form is itself shown in hexadecimal: the four characters <c>\x41</c>
+/// are shown as <c>\x5c783431</c>.
 /// </remarks>
 internal static class KeyText
 {
@@ -16,10 +17,10 @@ internal static class KeyText
 
     private static readonly UTF8Encoding s_strict = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
 
-    /// <summary>For a line of a terminal or a pipe: without tabs and ends of lines.</summary>
+    /// <summary>Formats bytes for a single line of output. Text with tabs or line breaks is shown in hexadecimal.</summary>
     public static string Show(ReadOnlySpan<byte> bytes) => Show(bytes, mayHaveLines: false);
 
-    /// <summary>For JSON and quoted cells, which can hold several lines.</summary>
+    /// <summary>Formats bytes for JSON or a quoted cell, where tabs and line breaks are allowed.</summary>
     public static string ShowLines(ReadOnlySpan<byte> bytes) => Show(bytes, mayHaveLines: true);
 
     /// <exception cref="UsageException">The text contains an unpaired surrogate.</exception>
@@ -47,7 +48,7 @@ internal static class KeyText
         }
         catch (DecoderFallbackException)
         {
-            // No text.
+            // The bytes are not valid UTF-8.
         }
 
         return Prefix + Convert.ToHexStringLower(bytes);

@@ -8,7 +8,7 @@ internal static class Moment
 {
     private const double SecondsMax = 1_000 * 365.0 * 86_400;
 
-    // Years first: 01/02/2026 is two days, depending on who reads it.
+    // Only year-first formats are accepted, because 01/02/2026 is ambiguous.
     private static readonly string[] s_forms =
     [
         "yyyy-MM-dd", "yyyy-MM-dd'T'HH:mmK", "yyyy-MM-dd HH:mmK", "yyyy-MM-dd'T'HH:mm:ss.FFFFFFFK", "yyyy-MM-dd HH:mm:ss.FFFFFFFK",
@@ -16,7 +16,7 @@ internal static class Moment
 
     public static Option<DateTimeOffset?> CreateOption(ToolHost host) => new("--at")
     {
-        Description = "As of an earlier moment: 2026-05-04T10:00:00Z, or 30s, 10m, 2h ago.",
+        Description = "As of an earlier time: 2026-05-04T10:00:00Z, or 30s, 10m, 2h ago.",
         HelpName = "time",
         CustomParser = Typed.As<DateTimeOffset?>(text => Parse(text, host.Console.Time)),
     };
@@ -35,6 +35,6 @@ internal static class Moment
         if (DateTimeOffset.TryParseExact(text, s_forms, culture, DateTimeStyles.AssumeLocal, out DateTimeOffset moment))
             return moment;
         throw new UsageException(
-            $"'{text}' is no time. Write 2026-05-04T10:00:00Z (without the Z: local time), or how long ago: 30s, 10m, 2h, 1d.");
+            $"'{text}' is not a valid time. Write 2026-05-04T10:00:00Z (without the Z: local time), or how long ago: 30s, 10m, 2h, 1d.");
     }
 }

@@ -3,7 +3,7 @@ using ShardForge.Backup;
 
 namespace ShardForge.Cli;
 
-/// <summary>One line on a terminal that says how far a backup or restore is. Disposing wipes it.</summary>
+/// <summary>A terminal line that shows the progress of a backup or restore. Disposing clears it.</summary>
 internal sealed class ProgressLine(TextWriter terminal) : IProgress<BackupProgress>, IDisposable
 {
     private int _width;

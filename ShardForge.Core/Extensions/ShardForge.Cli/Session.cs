@@ -16,7 +16,7 @@ internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOpt
 
     public T Get<T>(Argument<T> argument) => parsed.GetRequiredValue(argument);
 
-    /// <summary>An argument that may be left out.</summary>
+    /// <summary>Returns the value of an optional argument.</summary>
     public T? Find<T>(Argument<T?> argument) => parsed.GetValue(argument);
 
     /// <summary>The value of <c>--data</c>, or null for a remote node.</summary>
@@ -33,14 +33,14 @@ internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOpt
         await console.Error.WriteLineAsync(message.ToString(CultureInfo.InvariantCulture));
     }
 
-    /// <summary>Says why the command failed. Only a bug of the command has a stack trace, for the report.</summary>
+    /// <summary>Prints why the command failed. A stack trace is printed only for exceptions that indicate a bug.</summary>
     public async Task TellFailureAsync(Exception error)
     {
         string why = error switch
         {
             OperationCanceledException =>
                 (_interrupted.IsCancellationRequested ? "it was interrupted." : "it was not done in the time of --timeout.")
-                + " What was begun may still happen.",
+                + " The operation may still complete.",
             NullReferenceException or IndexOutOfRangeException or InvalidCastException or KeyNotFoundException => error.ToString(),
             _ => error.Message,
         };

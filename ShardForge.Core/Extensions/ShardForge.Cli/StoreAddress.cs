@@ -3,11 +3,12 @@ using ShardForge.Backup;
 
 namespace ShardForge.Cli;
 
-/// <summary>Where backups are, as it is typed. Credentials are in the environment, as the stores' own tools take them.</summary>
+/// <summary>Parses and opens the address of a backup store. Credentials come from the environment, as in the vendors' own tools.</summary>
 /// <remarks><code>
 /// /mnt/backup                a folder
-/// s3://bucket/prefix         AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, a profile;
-///                            AWS_ENDPOINT_URL for another store than Amazon's azure://container/prefix   AZURE_STORAGE_CONNECTION_STRING
+/// s3://bucket/prefix         AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, or a profile;
+///                            AWS_ENDPOINT_URL for a non-Amazon store
+/// azure://container/prefix   AZURE_STORAGE_CONNECTION_STRING
 /// </code></remarks>
 internal sealed class StoreAddress(string text) : IDisposable
 {
@@ -24,13 +25,13 @@ internal sealed class StoreAddress(string text) : IDisposable
         string? scheme = text.StartsWith(S3, StringComparison.Ordinal) ? S3 : text.StartsWith(Azure, StringComparison.Ordinal)
             ? Azure : null;
         if (scheme is null && text.Contains("://", StringComparison.Ordinal))
-            throw new UsageException($"'{text}' is no store. Give a folder, s3://bucket/prefix or azure://container/prefix.");
+            throw new UsageException($"'{text}' is not a valid store. Give a folder, s3://bucket/prefix or azure://container/prefix.");
         if (text.Length == 0 || (scheme is not null && (text.Length == scheme.Length || text[scheme.Length] == '/')))
             throw new UsageException($"'{text}' names no {(scheme is null ? "folder" : scheme == S3 ? "bucket" : "container")}.");
         return text;
     }
 
-    /// <summary>Opens a store that is only read or pruned: a folder that is not there is a typing error or a lost mount.</summary>
+    /// <summary>Opens a store for reading or pruning. A missing folder is an error, because it means a typo or a lost mount.</summary>
     public IObjectStore OpenExisting() => Folder is { } folder && !Directory.Exists(folder)
         ? throw new DirectoryNotFoundException($"There is no folder '{folder}'.")
         : Open();
@@ -47,7 +48,7 @@ internal sealed class StoreAddress(string text) : IDisposable
         }
 
         if (Environment.GetEnvironmentVariable(AzureVariable) is not { Length: > 0 } connection)
-            throw new UsageException($"For {Azure} the variable {AzureVariable} says which account, and has its key.");
+            throw new UsageException($"For {Azure}, set the variable {AzureVariable} to the account's connection string.");
         string[] parts = text[Azure.Length..].Split('/', 2);
         return new AzureBlobObjectStore(new BlobContainerClient(connection, parts[0]), parts.Length > 1 ? parts[1] : "");
     }

@@ -3,7 +3,7 @@ using ShardForge.Admin;
 
 namespace ShardForge.Cli;
 
-/// <summary>What a command works on: a running node, or the directory of a stopped one.</summary>
+/// <summary>The target of a command: a running node, or the directory of a stopped one.</summary>
 internal sealed class Target : IAsyncDisposable
 {
     private readonly string _name;
@@ -43,7 +43,7 @@ internal sealed class Target : IAsyncDisposable
     public IAsyncEnumerable<ScanEntry> ScanAsync(KeyRange range, ScanOptions options, CancellationToken cancellationToken) =>
         Stopped is { } stopped ? stopped.ScanAsync(range, options, cancellationToken) : Node.ScanAsync(range, options, cancellationToken);
 
-    /// <summary>Says what the directory of a stopped node does not have.</summary>
+    /// <summary>Warns about the data that a stopped node's directory may lack.</summary>
     public async Task WarnAsync(Session session, CancellationToken cancellationToken)
     {
         if (Stopped is not { } stopped)
@@ -73,7 +73,7 @@ internal sealed class Target : IAsyncDisposable
     {
         int colon = text.LastIndexOf(':');
         if (colon <= 0 || !ushort.TryParse(text.AsSpan(colon + 1), out ushort port) || port == 0)
-            throw new UsageException($"'{text}' is no address of a node. Write 10.0.0.5:7400, [::1]:7400 or node-1.example:7400.");
+            throw new UsageException($"'{text}' is not a valid node address. Write 10.0.0.5:7400, [::1]:7400 or node-1.example:7400.");
         return IPAddress.TryParse(text[..colon].Trim('[', ']'), out IPAddress? address) ? new IPEndPoint(address, port)
             : new DnsEndPoint(text[..colon], port);
     }

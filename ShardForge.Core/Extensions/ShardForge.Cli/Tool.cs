@@ -6,14 +6,16 @@ using ShardForge.Cli.Commands;
 
 namespace ShardForge.Cli;
 
-/// <summary>The command <c>shardforge</c>: what it can do, and how a call ends.</summary>
+/// <summary>
+/// The entry point of the <c>shardforge</c> command: builds the command tree, parses the arguments and returns the exit code.
+/// </summary>
 /// <remarks>
-/// In the order of a call: <see cref="Tool"/> → a file of <c>Commands</c> → <see cref="Target"/> (the running node, or the directory of a
-/// stopped one) → <see cref="ToolOutput"/>. What is done to the cluster is decided by <see cref="Admin.IClusterAdmin"/>, never here.
+/// A call goes from <see cref="Tool"/> to a file in <c>Commands</c>, then to a <see cref="Target"/> (a running node or a stopped node's
+/// directory), and to <see cref="ToolOutput"/>. The logic of cluster operations is in <see cref="Admin.IClusterAdmin"/>, never here.
 /// </remarks>
 internal static class Tool
 {
-    /// <summary>A key may begin with '@' or '-': neither is the name of a file with arguments, nor several options in one.</summary>
+    /// <summary>The parser settings. Response files and option bundling are off, because a key may start with '@' or '-'.</summary>
     public static ParserConfiguration Parser { get; } = new() { ResponseFileTokenReplacer = null, EnablePosixBundling = false };
 
     public static async Task<int> RunAsync(string[] args, ToolConsole console)
@@ -43,7 +45,7 @@ internal static class Tool
     public static RootCommand Build(ToolConsole console)
     {
         ToolHost host = new(console);
-        RootCommand root = new("Looks after a ShardForge cluster, by the data directory of a node or by its address.")
+        RootCommand root = new("Administers a ShardForge cluster, through a node's data directory or its address.")
         {
             ClusterCommands.Status(host),
             ClusterCommands.Nodes(host),
@@ -79,7 +81,7 @@ internal static class Tool
         };
         host.Options.AddTo(root);
 
-        // The library's own would also take /h and /?, which are keys.
+        // System.CommandLine's own help option would also match /h and /?, which are valid keys.
         foreach (HelpOption found in root.Options.OfType<HelpOption>().ToArray())
             root.Options.Remove(found);
         HelpOption help = new("--help", "-h") { Recursive = true };

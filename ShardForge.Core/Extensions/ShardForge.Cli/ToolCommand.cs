@@ -10,7 +10,7 @@ internal sealed class ToolCommand(string name, string description, params string
     public IReadOnlyList<string> Examples => examples;
 }
 
-/// <summary>The help of the library, and below it the examples of the command.</summary>
+/// <summary>Prints System.CommandLine's help, followed by the command's examples.</summary>
 internal sealed class HelpWithExamples(HelpAction help) : SynchronousCommandLineAction
 {
     public override bool ClearsParseErrors => true;

@@ -2,21 +2,21 @@ using System.Text;
 
 namespace ShardForge.Cli;
 
-/// <summary>Where the command reads and writes: results to one side, messages to the other.</summary>
+/// <summary>The command's standard streams. Results go to standard output, and messages to standard error.</summary>
 internal sealed class ToolConsole : IAsyncDisposable
 {
     private static readonly UTF8Encoding s_utf8 = new(encoderShouldEmitUTF8Identifier: false);
 
-    /// <summary>Results are for people: a table, and not for another program.</summary>
+    /// <summary>Whether standard output is a terminal, so that results are formatted for people.</summary>
     public bool IsTerminal { get; init; }
 
-    /// <summary>Somebody can answer a question.</summary>
+    /// <summary>Whether a user can be asked for confirmation.</summary>
     public bool CanAsk { get; init; }
 
-    /// <summary>Messages are seen while the command runs.</summary>
+    /// <summary>Whether standard error is a terminal, so that progress is worth showing.</summary>
     public bool ShowsProgress { get; init; }
 
-    /// <summary>What "ten minutes ago" is counted from.</summary>
+    /// <summary>The clock for relative times such as <c>10m</c>.</summary>
     public TimeProvider Time { get; init; } = TimeProvider.System;
 
     public required Stream Input { get; init; }

@@ -7,10 +7,10 @@ using Spectre.Console;
 
 namespace ShardForge.Cli;
 
-/// <summary>Writes results: a table on a terminal, lines with tabs in a pipe, JSON on request.</summary>
+/// <summary>Writes results: a table on a terminal, tab-separated lines in a pipe, or JSON with <c>--json</c>.</summary>
 internal sealed class ToolOutput(ToolConsole console, bool isJson, bool isTable)
 {
-    /// <summary>A table is as wide as its content: a terminal wraps what a narrower one would cut off.</summary>
+    /// <summary>Tables are effectively unlimited in width, so that the terminal wraps long lines and nothing is truncated.</summary>
     private const int TableWidthMax = 100_000;
 
     private static readonly JsonWriterOptions s_compact = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
@@ -18,12 +18,12 @@ internal sealed class ToolOutput(ToolConsole console, bool isJson, bool isTable)
 
     public bool IsJson => isJson;
 
-    /// <summary>Tables, and sizes with units.</summary>
+    /// <summary>Whether the output is for people, with tables and sizes in readable units.</summary>
     public bool IsForPeople { get; } = console.IsTerminal || isTable;
 
     public Task WriteLineAsync(string text) => console.Output.WriteLineAsync(text);
 
-    /// <summary>One document.</summary>
+    /// <summary>Writes one JSON document.</summary>
     public async Task WriteJsonAsync<T>(T document, JsonTypeInfo<T> type)
     {
         using MemoryStream stream = new();
@@ -32,16 +32,13 @@ internal sealed class ToolOutput(ToolConsole console, bool isJson, bool isTable)
         await console.Output.WriteLineAsync(Encoding.UTF8.GetString(stream.GetBuffer().AsSpan(0, (int)stream.Length)));
     }
 
-    /// <summary>A list: as JSON, as a table, or as lines for awk, without a header and with nothing where something is not known.</summary>
-    /// <typeparam name="T">Of its items.</typeparam>
-    /// <param name="items">The items.</param>
-    /// <param name="type">How they become JSON.</param>
-    /// <param name="columns">Names above the table.</param>
-    /// <param name="row">The cells of an item.</param>
+    /// <summary>
+    /// Writes <paramref name="items"/> as JSON, as a table, or as tab-separated lines without a header. Unknown values are empty cells.
+    /// </summary>
     public Task WriteListAsync<T>(IReadOnlyList<T> items, JsonTypeInfo<IReadOnlyList<T>> type, string[] columns, Func<T, string?[]> row) =>
         isJson ? WriteJsonAsync(items, type) : WriteRowsAsync(columns, items.Select(row));
 
-    /// <summary>The same without JSON.</summary>
+    /// <summary>Writes rows as a table or as tab-separated lines.</summary>
     public async Task WriteRowsAsync(string[] columns, IEnumerable<string?[]> rows)
     {
         if (IsForPeople)
@@ -54,7 +51,7 @@ internal sealed class ToolOutput(ToolConsole console, bool isJson, bool isTable)
             await console.Output.WriteLineAsync(string.Join('\t', row));
     }
 
-    /// <summary>A size: with its unit for people, in bytes for programs.</summary>
+    /// <summary>Formats a size: with a unit for people, and in bytes for programs.</summary>
     public string? Size(long? bytes)
     {
         if (bytes is not { } count || !IsForPeople)
@@ -79,7 +76,7 @@ internal sealed class ToolOutput(ToolConsole console, bool isJson, bool isTable)
         screen.Profile.Width = TableWidthMax;
         screen.Write(table);
 
-        // Without the blanks that fill it up, and the empty lines around it.
+        // Remove the trailing padding and the surrounding empty lines.
         IEnumerable<string> lines = writer.ToString().Split('\n').Select(static line => line.TrimEnd());
         return string.Join('\n', lines.Where(static line => line.Length > 0)) + "\n";
     }

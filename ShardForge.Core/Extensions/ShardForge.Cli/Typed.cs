@@ -7,7 +7,9 @@ namespace ShardForge.Cli;
 /// <summary>Parsers that validate options and arguments before a node is contacted, so that a typo is reported as a usage error.</summary>
 internal static class Typed
 {
-    /// <summary>A parser for an option or an argument; what it throws as wrong usage becomes the message of the command line.</summary>
+    /// <summary>
+    /// Creates a parser for an option or argument. A usage exception from <paramref name="parse"/> becomes a command-line error.
+    /// </summary>
     public static Func<ArgumentResult, T?> As<T>(Func<string, T> parse) => result =>
     {
         try
@@ -21,7 +23,7 @@ internal static class Typed
         }
     };
 
-    /// <summary>A parser for a number that <paramref name="isValid"/> lets through; anything else gets the message.</summary>
+    /// <summary>Creates a parser for a number that satisfies <paramref name="isValid"/>. Any other input fails with the message.</summary>
     public static Func<ArgumentResult, T?> AsNumber<T>(Func<T, bool> isValid, string message)
         where T : struct, INumber<T> =>
         As<T?>(text => T.TryParse(text, CultureInfo.InvariantCulture, out T number) && isValid(number)

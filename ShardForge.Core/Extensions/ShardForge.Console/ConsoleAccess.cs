@@ -15,8 +15,10 @@ internal static class ConsoleAccess
         "The console is closed. Give it a policy: MapShardForgeConsole(...).RequireAuthorization(...).",
             statusCode: StatusCodes.Status403Forbidden);
 
-    /// <remarks>With a policy the application has checked it before this is asked: ASP.NET Core refuses to run an endpoint that has one
-    /// where nobody checks it.</remarks>
+    /// <remarks>
+    /// If the endpoint has a policy, it has already been checked, because ASP.NET Core refuses to run such an endpoint without the
+    /// authorization middleware.
+    /// </remarks>
     public static bool IsOpen(HttpContext context)
     {
         EndpointMetadataCollection? metadata = context.GetEndpoint()?.Metadata;

@@ -7,19 +7,19 @@ using ShardForge.Admin;
 
 namespace ShardForge.WebConsole;
 
-/// <summary>The page, its files, and the data that it asks for again and again.</summary>
+/// <summary>Serves the console's page, its static files, and the data that the page polls.</summary>
 internal static class ConsolePages
 {
     private const int ChangesShown = 100;
 
-    /// <summary>Nothing from elsewhere, nothing inline, in nobody's frame.</summary>
+    /// <summary>The content security policy, which allows no external resources, no inline code and no framing.</summary>
     private const string ContentPolicy =
         "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; base-uri 'none'; "
         + "form-action 'none'; frame-ancestors 'none'";
 
     public static IResult GetPage(HttpContext context)
     {
-        // The address may end with a slash or not, so that nothing can be relative to it.
+        // Links use an absolute root, because relative ones would depend on whether the address ends with a slash.
         string root = WebUtility.HtmlEncode($"{context.Request.PathBase}{context.Request.Path}".TrimEnd('/'));
         SetHeaders(context);
         return Results.Text(Read("console.html").Replace("{root}", root, StringComparison.Ordinal), "text/html; charset=utf-8");
@@ -61,7 +61,7 @@ internal static class ConsolePages
     }
 }
 
-/// <summary>All that the pages show. Without keys and values.</summary>
+/// <summary>The data that the console shows. It contains no user keys or values.</summary>
 internal sealed record ConsoleData(
     ClusterOverview Status, IReadOnlyList<SettingValue> Settings, IReadOnlyList<SettingChange> Changes,
     IReadOnlyList<ArchiveStatus> Archives);

@@ -4,7 +4,7 @@ using ShardForge.WebConsole;
 
 namespace Microsoft.AspNetCore.Builder;
 
-/// <summary>Shows a cluster in the browser.</summary>
+/// <summary>Adds ShardForge's read-only web console to an ASP.NET Core application.</summary>
 public static class ShardForgeConsoleExtensions
 {
     /// <summary>Maps the read-only web console. The application must have registered a node with <c>AddShardForge</c>.</summary>

@@ -4,14 +4,14 @@ using ShardForge.Admin;
 namespace ShardForge.Cli.Commands;
 
 /// <summary>
-/// What changes the cluster: <c>leader move</c>, <c>shard split</c>, <c>node drain|remove</c>. Each can say first what it would do.
+/// The commands that change the cluster: <c>leader move</c>, <c>shard split</c> and <c>node drain|remove</c>. All support <c>--dry-run</c>.
 /// </summary>
 internal static class ActionCommands
 {
     public static Command Leader(ToolHost host)
     {
         Argument<int> shard = ShardArgument();
-        Argument<string> node = new("node") { Description = "A node that has a replica of it." };
+        Argument<string> node = new("node") { Description = "A node that has a replica of the shard." };
         Option<bool> dryRun = DryRunOption();
         ToolCommand move = new("move", "Transfers the leadership of a shard to a node.",
             "shardforge leader move 3 n2 --data /var/lib/orders --dry-run")
@@ -27,7 +27,7 @@ internal static class ActionCommands
     {
         Argument<int> shard = ShardArgument();
         Option<bool> dryRun = DryRunOption();
-        ToolCommand split = new("split", "Splits a shard in two, while it serves.", "shardforge shard split 3 --data /var/lib/orders")
+        ToolCommand split = new("split", "Splits a shard in two, online.", "shardforge shard split 3 --data /var/lib/orders")
         {
             shard, dryRun,
         };
@@ -40,8 +40,8 @@ internal static class ActionCommands
     {
         Argument<string> node = new("node") { Description = "The id of the node." };
         Option<bool> dryRun = DryRunOption();
-        Option<bool> yes = new("--yes", "-y") { Description = "Do not ask. Needed where nobody can answer." };
-        ToolCommand remove = new("remove", "Takes a node out of the cluster, once its data is on others.",
+        Option<bool> yes = new("--yes", "-y") { Description = "Do not ask for confirmation. Required in scripts." };
+        ToolCommand remove = new("remove", "Removes a node from the cluster, after moving its data to other nodes.",
             "shardforge node remove n3 --data /var/lib/orders --dry-run",
             "shardforge node remove n3 --data /var/lib/orders --yes")
         {
@@ -51,21 +51,21 @@ internal static class ActionCommands
         {
             bool isDry = session.Get(dryRun), asks = !isDry && !session.Get(yes);
             if (asks && !session.Console.CanAsk)
-                throw new UsageException("This cannot be taken back, and nobody can be asked here: give --yes, or --dry-run.");
+                throw new UsageException("This cannot be undone, and there is no terminal to confirm it: give --yes, or --dry-run.");
             await using Target target = await session.OpenTargetAsync(token);
             string nodeId = session.Get(node);
             if (asks && !await ConfirmAsync(session, await target.Node.RemoveNodeAsync(nodeId, dryRun: true, token), token))
                 return ExitCode.Failed;
             return await TellAsync(session, await target.Node.RemoveNodeAsync(nodeId, isDry, token));
         });
-        return new Command("node", "Drains nodes, and takes them out of the cluster.") { Drain(host), remove };
+        return new Command("node", "Drains and removes nodes.") { Drain(host), remove };
     }
 
     private static ToolCommand Drain(ToolHost host)
     {
         Argument<string> node = new("node") { Description = "The id of the node." };
         Option<bool> dryRun = DryRunOption(), end = new("--end") { Description = "End the drain, so that the node may lead again." };
-        ToolCommand drain = new("drain", "Has other nodes lead the shards of a node, so that it can be stopped without a pause.",
+        ToolCommand drain = new("drain", "Moves all leaderships off a node, so that it can be stopped without a pause.",
             "shardforge node drain n3 --data /var/lib/orders",
             "shardforge node drain n3 --end --data /var/lib/orders")
         {
@@ -77,9 +77,9 @@ internal static class ActionCommands
 
     private static Argument<int> ShardArgument() => new("shard") { Description = "The number of the shard." };
 
-    public static Option<bool> DryRunOption() => new("--dry-run") { Description = "Say what would happen, and change nothing." };
+    public static Option<bool> DryRunOption() => new("--dry-run") { Description = "Show what would happen, and change nothing." };
 
-    /// <summary>What was done, or would be.</summary>
+    /// <summary>Prints what an action did or would do, and returns the exit code.</summary>
     public static async Task<int> TellAsync(Session session, AdminAction action)
     {
         if (session.Output.IsJson)
@@ -96,7 +96,7 @@ internal static class ActionCommands
         await session.TellAsync($"{planned.Text}");
         if (!planned.IsPossible)
             return false;
-        await session.Console.Error.WriteAsync("This cannot be taken back. Go on? [y/N] ");
+        await session.Console.Error.WriteAsync("This cannot be undone. Continue? [y/N] ");
         using StreamReader input = new(session.Console.Input, leaveOpen: true);
         return (await input.ReadLineAsync(cancellationToken))?.Trim() is "y" or "Y" or "yes";
     }

@@ -19,9 +19,9 @@ internal static class ArchiveCommands
         Option<string> chain = BackupCommands.ChainOption();
         Option<bool> stay = new("--stay")
         {
-            Description = "Run until Ctrl+C or 'archive stop', and go on after restarts of the node. Always so for S3 and Azure.",
+            Description = "Run until Ctrl+C or 'archive stop', and resume after node restarts. Always on for S3 and Azure.",
         };
-        ToolCommand start = new("start", "Begins to send every change. Do so on each node: one sends, the others stand by.",
+        ToolCommand start = new("start", "Starts archiving. Run it on each node: one uploads, and the others stand by.",
             "shardforge archive start /mnt/backup --chain nightly --data /var/lib/orders",
             "shardforge archive start s3://backups/orders --chain nightly --data /var/lib/orders")
         {
@@ -60,7 +60,7 @@ internal static class ArchiveCommands
     private static ToolCommand Stop(ToolHost host)
     {
         Option<string> chain = BackupCommands.ChainOption();
-        ToolCommand stop = new("stop", "Sends what is pending, and ends.", "shardforge archive stop --chain nightly --data /var/lib/orders")
+        ToolCommand stop = new("stop", "Uploads the rest, and stops.", "shardforge archive stop --chain nightly --data /var/lib/orders")
         {
             chain,
         };

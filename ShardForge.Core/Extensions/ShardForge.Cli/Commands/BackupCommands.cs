@@ -4,23 +4,26 @@ using ShardForge.Backup;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>Backups in a folder or an object store: <c>backup create|list|verify|prune</c>, <c>restore</c>; and who keeps history for
-/// them, <c>holds</c>.</summary>
-/// <remarks>The node writes and reads a folder itself; to an object store it goes through this program. The others need no node.</remarks>
+/// <summary>
+/// The commands <c>backup create|list|verify|prune</c>, <c>restore</c>, and <c>holds</c>, which shows the holds on history.
+/// </summary>
+/// <remarks>
+/// The node accesses a folder itself, but reaches an object store through this process. Listing, verifying and pruning need no node.
+/// </remarks>
 internal static class BackupCommands
 {
     private const string PassphraseVariable = "SHARDFORGE_PASSPHRASE";
     private const double DaysMax = 100_000;
 
     public static Command Backup(ToolHost host) =>
-        new("backup", "Makes backups, lists, checks and removes them.") { Create(host), List(host), Verify(host), Prune(host) };
+        new("backup", "Creates, lists, verifies and prunes backups.") { Create(host), List(host), Verify(host), Prune(host) };
 
     public static Command Restore(ToolHost host)
     {
         Argument<string> store = StoreArgument();
         Option<string> chain = ChainOption();
         Option<DateTimeOffset?> at = Moment.CreateOption(host);
-        Option<string?> prefix = new("--prefix") { Description = "Only keys that begin so. The range must be empty." };
+        Option<string?> prefix = new("--prefix") { Description = "Only keys with this prefix. The range must be empty." };
         Option<string[]> tables = new("--tables")
         {
             Description = "Only these SQL tables, which the cluster must not have.",
@@ -65,7 +68,7 @@ internal static class BackupCommands
     public static Command Holds(ToolHost host)
     {
         ToolCommand list = new(
-            "list", "Lists who keeps old values beyond the history window.", "shardforge holds list --data /var/lib/orders");
+            "list", "Lists the holds that keep old versions beyond the history window.", "shardforge holds list --data /var/lib/orders");
         host.RunOnNode(list, static async (session, admin, token) =>
         {
             IReadOnlyList<HoldStatus> holds = (await admin.GetStatusAsync(token)).Holds;
@@ -78,9 +81,9 @@ internal static class BackupCommands
                 ]);
             return ExitCode.Done;
         });
-        Argument<string> name = new("name") { Description = "As holds list says it." };
+        Argument<string> name = new("name") { Description = "The hold's name, from 'holds list'." };
         Option<bool> dryRun = ActionCommands.DryRunOption();
-        ToolCommand drop = new("drop", "Ends a hold: what it keeps may go, and a backup that needs it fails.",
+        ToolCommand drop = new("drop", "Drops a hold. Its versions may be deleted, and a backup that needs them fails.",
             "shardforge holds drop archive/nightly --data /var/lib/orders")
         {
             name, dryRun,
@@ -145,7 +148,7 @@ internal static class BackupCommands
     private static ToolCommand List(ToolHost host)
     {
         Argument<string> store = StoreArgument();
-        Option<string?> chain = new("--chain") { Description = "Only this one." };
+        Option<string?> chain = new("--chain") { Description = "List only this chain." };
         ToolCommand list = new("list", "Lists backups. Needs no node and no passphrase.", "shardforge backup list /mnt/backup")
         {
             store, chain,
@@ -161,7 +164,7 @@ internal static class BackupCommands
             }
             catch (CorruptionException)
             {
-                // The other backups are what somebody who has lost one needs to see.
+                // Still list the other backups, which a user who has lost one needs to see.
                 await WriteListAsync(session, backups);
                 throw;
             }
@@ -218,9 +221,9 @@ internal static class BackupCommands
     {
         Argument<string> store = StoreArgument();
         Option<string> chain = ChainOption();
-        Option<int?> count = new("--keep-count") { Description = "So many full backups stay, with what belongs to them." };
-        Option<double?> days = new("--keep-for") { Description = "Every moment of so many days can still be restored.", HelpName = "days" };
-        Option<bool> force = new("--force") { Description = "Delete at once, also the last backup of a cluster and damaged ones." };
+        Option<int?> count = new("--keep-count") { Description = "Keep this many full backups and all that depends on them." };
+        Option<double?> days = new("--keep-for") { Description = "Keep every time in this many days restorable.", HelpName = "days" };
+        Option<bool> force = new("--force") { Description = "Delete immediately, even corrupt backups and a cluster's last one." };
         ToolCommand prune = new("prune", "Deletes old backups, but never the last restorable one. Needs no node.",
             "shardforge backup prune /mnt/backup --chain nightly --keep-for 30")
         {
@@ -270,12 +273,12 @@ internal static class BackupCommands
 
     public static Argument<string> StoreArgument() => new("store")
     {
-        Description = "A folder (where a node is needed, one that the node sees), s3://bucket/prefix or azure://container/prefix.",
+        Description = "A folder (as the node sees it, if a node is needed), s3://bucket/prefix or azure://container/prefix.",
         CustomParser = Typed.As<string>(StoreAddress.Check),
     };
 
     public static Option<string> ChainOption() =>
-        new("--chain") { Description = "Backups that belong together, e.g. nightly.", Required = true };
+        new("--chain") { Description = "The name of the backup chain, e.g. nightly.", Required = true };
 
     // The passphrase is not an option, because arguments appear in the shell history and the process list.
     public static BackupEncryption? FindEncryption() =>

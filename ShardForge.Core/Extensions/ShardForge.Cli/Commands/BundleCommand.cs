@@ -9,12 +9,12 @@ namespace ShardForge.Cli.Commands;
 /// <summary>The machine that the command runs on.</summary>
 internal sealed record MachineFacts(string Tool, string System, string Architecture, int Processors, string Runtime, DateTimeOffset At);
 
-/// <summary>The command <c>debug bundle</c>: what somebody who is to help needs to know, in one file, without keys and values.</summary>
+/// <summary>The command <c>debug bundle</c>, which collects diagnostics for a bug report in one file, without any keys or values.</summary>
 internal static class BundleCommand
 {
     public static Command Create(ToolHost host)
     {
-        Argument<string> file = new("file") { Description = "The zip file; it must not be there yet." };
+        Argument<string> file = new("file") { Description = "The zip file, which must not exist yet." };
         ToolCommand bundle = new(
             "bundle", "Puts status, settings, transactions and versions into a zip file. No keys and no values are in it.",
             "shardforge debug bundle orders.zip --data /var/lib/orders")
@@ -29,7 +29,7 @@ internal static class BundleCommand
             await session.TellAsync($"{path} is written.");
             return ExitCode.Done;
         });
-        return new Command("debug", "Collects what is needed to find a fault.") { bundle };
+        return new Command("debug", "Collects diagnostics for troubleshooting.") { bundle };
     }
 
     private static async Task FillAsync(FileStream stream, Target target, DateTimeOffset now, CancellationToken cancellationToken)

@@ -4,15 +4,16 @@ using ShardForge.Admin;
 namespace ShardForge.Cli.Commands;
 
 /// <summary>
-/// What is known of the cluster: <c>status</c>, <c>nodes</c>, <c>shards</c>, <c>ping</c>, <c>transactions</c>, <c>locks</c>.
+/// The commands that show the cluster's state: <c>status</c>, <c>nodes</c>, <c>shards</c>, <c>ping</c>, <c>transactions</c> and
+/// <c>locks</c>.
 /// </summary>
 internal static class ClusterCommands
 {
-    /// <summary>Entries behind the leader that are more than a moment's work.</summary>
+    /// <summary>The replication lag, in log entries, above which a replica counts as a problem.</summary>
     private const int FarBehind = 1_000;
 
     public static Command Status(ToolHost host) => host.RunOnNode(
-        new("status", "Says in one sentence how the cluster is, and what is wrong.",
+        new("status", "Summarizes the cluster's health, and lists its problems.",
             "shardforge status --data /var/lib/orders",
             "shardforge status --data /var/lib/orders --json | jq -r '.problems[]'"),
         static async (session, admin, token) =>
@@ -38,7 +39,7 @@ internal static class ClusterCommands
         });
 
     public static Command Nodes(ToolHost host) => host.RunOnNode(
-        new("nodes", "Lists the nodes: whether they are connected, what they lead and hold.", "shardforge nodes --data /var/lib/orders"),
+        new("nodes", "Lists the nodes with their connection state, leaders and replicas.", "shardforge nodes --data /var/lib/orders"),
         static async (session, admin, token) =>
         {
             string[] columns = ["node", "address", "connected", "version", "leads", "replicas", "data", "disk used", "round trip, ms"];
@@ -53,10 +54,10 @@ internal static class ClusterCommands
 
     public static Command Shards(ToolHost host)
     {
-        Option<bool> hot = new("--hot") { Description = "Those with the most reads and writes first." };
+        Option<bool> hot = new("--hot") { Description = "Sort by reads and writes, busiest first." };
         Option<bool> problems = new("--problems")
         {
-            Description = "Only those without a leader, or with a replica that has stopped or is far behind.",
+            Description = "Only shards without a leader, or with a stopped or lagging replica.",
         };
         ToolCommand command = new("shards", "Lists the shards: their slots, leaders and replicas.",
             "shardforge shards --data /var/lib/orders --problems")
@@ -82,8 +83,8 @@ internal static class ClusterCommands
 
     public static Command Ping(ToolHost host)
     {
-        Option<bool> write = new("--write") { Description = "Commit something in each shard, instead of asking its leader." };
-        ToolCommand command = new("ping", "Asks the leader of each shard, and says how long it took.",
+        Option<bool> write = new("--write") { Description = "Commit a write in each shard, instead of pinging its leader." };
+        ToolCommand command = new("ping", "Pings the leader of each shard, and shows the latency.",
             "shardforge ping --data /var/lib/orders --write")
         {
             write,
@@ -134,7 +135,7 @@ internal static class ClusterCommands
     public static Command Locate(ToolHost host)
     {
         Argument<byte[]> key = EntryCommands.KeyArgument();
-        ToolCommand command = new("locate", "Tells in which shard a key is, and which node leads it.",
+        ToolCommand command = new("locate", "Shows the shard of a key, and the node that leads it.",
             "shardforge locate user/17 --data /var/lib/orders")
         {
             key,

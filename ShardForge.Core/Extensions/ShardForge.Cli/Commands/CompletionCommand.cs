@@ -2,7 +2,7 @@ using System.CommandLine;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>The command <c>completion</c>: a script that makes a shell ask the command itself what can follow.</summary>
+/// <summary>The command <c>completion</c>, which prints a tab-completion script that asks this program for suggestions.</summary>
 internal static class CompletionCommand
 {
     private const string Bash = """
@@ -40,7 +40,7 @@ internal static class CompletionCommand
         shell.AcceptOnlyFromAmong("bash", "zsh", "powershell");
         ToolCommand command = new("completion", "Prints a script that completes commands and options in a shell.",
             "eval \"$(shardforge completion bash)\"                                    # in ~/.bashrc",
-            "eval \"$(shardforge completion zsh)\"                                     # in ~/.zshrc, behind compinit",
+            "eval \"$(shardforge completion zsh)\"                                     # in ~/.zshrc, after compinit",
             "shardforge completion powershell | Out-String | Invoke-Expression       # in $PROFILE") { shell };
         command.SetAction(parsed => host.Console.Output.Write(
             parsed.GetRequiredValue(shell) switch { "bash" => Bash, "zsh" => Zsh, _ => PowerShell }));

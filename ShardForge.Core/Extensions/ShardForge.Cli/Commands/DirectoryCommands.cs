@@ -4,7 +4,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>What is done to the files of a node: <c>verify</c>, <c>repair</c>, <c>inspect</c>.</summary>
+/// <summary>The commands that work on a node's files: <c>verify</c>, <c>compact</c>, <c>repair</c> and <c>inspect</c>.</summary>
 internal static class DirectoryCommands
 {
     public static Command Verify(ToolHost host) => host.RunOn(
@@ -27,7 +27,7 @@ internal static class DirectoryCommands
         });
 
     public static Command Compact(ToolHost host) => host.RunOnNode(
-        new("compact", "Rewrites the files of a running node without what was deleted or overwritten.",
+        new("compact", "Compacts the files of a running node, removing deleted and overwritten data.",
             "shardforge compact --data /var/lib/orders"),
         static async (session, admin, token) => await ActionCommands.TellAsync(session, await admin.CompactAsync(token)));
 
@@ -106,8 +106,8 @@ internal static class DirectoryCommands
 
     private static ToolCommand Log(ToolHost host)
     {
-        Argument<int> shard = new("shard") { Description = "The shard; 0: the cluster's metadata." };
-        Option<int?> limit = EntryCommands.LimitOption("The newest so many; 100 without it.");
+        Argument<int> shard = new("shard") { Description = "The shard, or 0 for the metadata group." };
+        Option<int?> limit = EntryCommands.LimitOption("The number of entries. Default 100.");
         ToolCommand command = new("log", "Lists the newest entries of a shard's log on a stopped node.",
             "shardforge inspect log 1 --limit 20 --data /var/lib/orders")
         {

@@ -3,10 +3,10 @@ using System.Text.Json;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>Keys and values: <c>get</c>, <c>scan</c>, <c>put</c>, <c>delete</c>.</summary>
+/// <summary>The key-value commands: <c>get</c>, <c>scan</c>, <c>put</c> and <c>delete</c>.</summary>
 internal static class EntryCommands
 {
-    /// <summary>What a terminal shows where nobody said how many.</summary>
+    /// <summary>The number of rows that a table shows without <c>--limit</c>.</summary>
     private const int TableRows = 100;
 
     private const double LifeSecondsMax = 36_500.0 * 86_400;
@@ -40,7 +40,7 @@ internal static class EntryCommands
     public static Command Scan(ToolHost host)
     {
         Argument<KeyRange> prefix = PrefixArgument();
-        Option<int?> limit = LimitOption($"At most so many; a table has {TableRows} without it.");
+        Option<int?> limit = LimitOption($"The maximum number of keys. A table shows {TableRows} by default.");
         Option<bool> reverse = new("--reverse", "-r") { Description = "From the last key to the first." };
         Option<DateTimeOffset?> at = Moment.CreateOption(host);
         ToolCommand command = new("scan", "Lists keys and values in the order of the keys.",
@@ -69,7 +69,7 @@ internal static class EntryCommands
         Argument<byte[]> key = KeyArgument(), value = BytesArgument("value", "The value");
         Option<double?> life = new("--expires-in")
         {
-            Description = "The value is gone after so many seconds.",
+            Description = "The time to live (TTL) in seconds.",
             HelpName = "seconds",
             CustomParser = Typed.AsNumber<double>(
                 static seconds => seconds is > 0 and < LifeSecondsMax, "--expires-in is in seconds, above zero and at most 100 years."),
@@ -96,7 +96,7 @@ internal static class EntryCommands
     public static Command Delete(ToolHost host)
     {
         Argument<byte[]> key = KeyArgument();
-        ToolCommand command = new("delete", "Deletes a key, whether it is there or not.",
+        ToolCommand command = new("delete", "Deletes a key. An absent key is not an error.",
             "shardforge delete user/17 --data /var/lib/orders")
         {
             key,
@@ -115,7 +115,7 @@ internal static class EntryCommands
 
     public static Argument<KeyRange> PrefixArgument() => new("prefix")
     {
-        Description = "Only keys that begin so: text, or \\x and hexadecimal digits.",
+        Description = "Only keys with this prefix: text, or \\x and hexadecimal digits.",
         Arity = ArgumentArity.ZeroOrOne,
         DefaultValueFactory = static _ => KeyRange.All,
         CustomParser = Typed.As(static text => KeyRange.Prefix(KeyText.Parse(text))),
@@ -135,7 +135,7 @@ internal static class EntryCommands
         CustomParser = Typed.As(KeyText.Parse),
     };
 
-    // Written as they come: there may be more than memory holds.
+    // The entries are streamed, because they may not fit in memory.
     private static async Task WriteJsonAsync(Session session, IAsyncEnumerable<ScanEntry> entries)
     {
         TextWriter output = session.Console.Output;

@@ -3,16 +3,18 @@ using System.Text.Json;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>The command <c>export</c>: all keys and values as of one moment, in a form that <c>import</c> takes.</summary>
+/// <summary>
+/// The command <c>export</c>, which writes a consistent snapshot of keys and values in a format that <c>import</c> reads.
+/// </summary>
 internal static class ExportCommand
 {
     public static Command Create(ToolHost host)
     {
         Argument<KeyRange> prefix = EntryCommands.PrefixArgument();
         Option<bool> csv = new("--csv") { Description = "Write CSV with the columns key and value, instead of JSON lines." };
-        Option<bool> mark = new("--bom") { Description = "Begin with a byte-order mark: Excel takes CSV for UTF-8 only with one." };
+        Option<bool> mark = new("--bom") { Description = "Write a byte order mark, which Excel needs to read CSV as UTF-8." };
         Option<DateTimeOffset?> at = Moment.CreateOption(host);
-        ToolCommand command = new("export", "Writes keys and values as JSON lines or CSV, all as of one moment.",
+        ToolCommand command = new("export", "Writes keys and values as JSON lines or CSV, from one snapshot.",
             "shardforge export --data /var/lib/orders > orders.jsonl",
             "shardforge export user/ --csv --bom --data /var/lib/orders > users.csv")
         {
@@ -46,7 +48,7 @@ internal static class ExportCommand
 
     private static string Row(ScanEntry entry)
     {
-        // A cell without anything would be a key that somebody forgot.
+        // An empty key is written as \x, because the import treats an empty cell as a missing key.
         string key = entry.Key.Length == 0 ? "\\x" : CsvCell.Write(KeyText.ShowLines(entry.Key));
         return $"{key},{CsvCell.Write(KeyText.ShowLines(entry.Value))}\r\n";
     }

@@ -5,33 +5,31 @@ using ShardForge.Cli.Input;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>
-/// The command <c>import</c>: reads the whole file before it writes anything, so that what is unclear is said while it can still be mended.
-/// </summary>
+/// <summary>The command <c>import</c>. It validates the whole file before it writes anything, so that errors can be fixed first.</summary>
 internal static class ImportCommand
 {
     public static Command Create(ToolHost host)
     {
-        Argument<string> file = new("file") { Description = "CSV or JSON lines; '-': from standard input." };
+        Argument<string> file = new("file") { Description = "A CSV or JSON lines file, or '-' for standard input." };
         Option<string> key = ColumnOption("key"), value = ColumnOption("value");
-        Option<bool> csv = new("--csv") { Description = "It is CSV, even where it begins like JSON." };
-        Option<bool> noHeader = new("--no-header") { Description = "CSV: the first line is data; a key and a value in each." };
+        Option<bool> csv = new("--csv") { Description = "Read the file as CSV, even if it starts like JSON." };
+        Option<bool> noHeader = new("--no-header") { Description = "CSV: there is no header; each line has a key and a value." };
         Option<char?> separator = new("--separator")
         {
-            Description = "CSV: between two cells; 'tab' for a tab.",
+            Description = "CSV: the cell separator, or 'tab'.",
             HelpName = "character",
             CustomParser = Typed.As<char?>(static text => ParseSeparator(text)),
         };
         Option<string?> encoding = TextEncoding.CreateOption();
         Option<int?> from = new("--from")
         {
-            Description = "Go on at this line, after an import that was cut off.",
+            Description = "Resume an interrupted import at this line.",
             HelpName = "line",
             CustomParser = Typed.AsNumber<int>(static line => line > 0, "--from is the number of a line."),
         };
-        Option<bool> skip = new("--skip-errors") { Description = "Leave out lines that are not understood." };
+        Option<bool> skip = new("--skip-errors") { Description = "Skip invalid lines." };
         Option<bool> dryRun = new("--dry-run") { Description = "Print what would be written, and write nothing. Needs no node." };
-        ToolCommand command = new("import", "Writes the keys and values of a file, as spreadsheets and 'export' save them.",
+        ToolCommand command = new("import", "Imports keys and values from a spreadsheet's CSV file or from 'export'.",
             "shardforge import users.csv --key id --value name --data /var/lib/orders",
             "shardforge import orders.jsonl --from 20001 --data /var/lib/orders")
         {
@@ -68,13 +66,13 @@ internal static class ImportCommand
         DefaultValueFactory = _ => name,
     };
 
-    // Without a writer it is a dry run.
+    // A null writer means a dry run.
     private static async Task<int> ImportAsync(
         Session session, ImportCheck check, ImportWriter? writer, bool skipsErrors, CancellationToken cancellationToken)
     {
         if (check.Faults > 0 && !skipsErrors)
         {
-            await session.TellAsync($"Nothing was imported. Mend these lines, or give --skip-errors to leave them out.");
+            await session.TellAsync($"Nothing was imported. Fix these lines, or give --skip-errors to skip them.");
             return ExitCode.Failed;
         }
 

@@ -4,17 +4,17 @@ using ShardForge.Admin;
 namespace ShardForge.Cli.Commands;
 
 /// <summary>
-/// The command <c>recover</c>: makes a new cluster of what one stopped node has, where most of the others are gone for good.
+/// The command <c>recover</c>, which creates a new cluster from one stopped node's data after the majority (quorum) is permanently lost.
 /// </summary>
 internal static class RecoverCommand
 {
     public static Command Create(ToolHost host)
     {
         Argument<string> target = new("target") { Description = "The data directory of the new cluster's first node: absent, or empty." };
-        Option<string?> name = new("--cluster") { Description = "The cluster's name, as a sign that it is meant.", HelpName = "name" };
+        Option<string?> name = new("--cluster") { Description = "The cluster's name, as confirmation.", HelpName = "name" };
         Option<bool> dryRun = ActionCommands.DryRunOption();
         ToolCommand command = new("recover",
-            "The last resort where most nodes are gone for good: makes a new cluster of what a stopped node has. First try to bring nodes back, "
+            "The last resort after most nodes are permanently lost: creates a new cluster from a stopped node. First try the lost nodes, "
                 + "or a backup.",
             "shardforge recover /var/lib/orders-new --dry-run --data /var/lib/orders",
             "shardforge recover /var/lib/orders-new --cluster orders --data /var/lib/orders")
@@ -34,7 +34,7 @@ internal static class RecoverCommand
             if (session.Get(dryRun))
                 return ExitCode.Done;
             if (session.Get(name) != node.Cluster)
-                throw new UsageException($"What other nodes know is given up by this. If that is meant, give --cluster {node.Cluster}.");
+                throw new UsageException($"This discards data that only other nodes have. To confirm, give --cluster {node.Cluster}.");
             await using ShardForgeCluster created = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
             {
                 ClusterName = node.Cluster,

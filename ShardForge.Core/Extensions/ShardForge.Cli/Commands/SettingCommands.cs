@@ -2,7 +2,7 @@ using System.CommandLine;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>Settings of the whole cluster: <c>settings list|get|set|reset|history</c>.</summary>
+/// <summary>The commands for cluster-wide settings: <c>settings list|get|set|reset|history</c>.</summary>
 internal static class SettingCommands
 {
     public static Command Create(ToolHost host) =>
@@ -59,7 +59,7 @@ internal static class SettingCommands
         Argument<string> name = NameArgument();
         Option<bool> dryRun = ActionCommands.DryRunOption();
         ToolCommand reset = new(
-            "reset", "Gives a setting its default again.", "shardforge settings reset history.window --data /var/lib/orders")
+            "reset", "Resets a setting to its default.", "shardforge settings reset history.window --data /var/lib/orders")
         {
             name, dryRun,
         };
@@ -69,7 +69,7 @@ internal static class SettingCommands
 
     private static ToolCommand History(ToolHost host)
     {
-        Argument<string?> name = new("name") { Description = "Only of this one.", Arity = ArgumentArity.ZeroOrOne };
+        Argument<string?> name = new("name") { Description = "Only this setting.", Arity = ArgumentArity.ZeroOrOne };
         name.CompletionSources.Add(Names);
         ToolCommand history = new("history", "Lists who changed which setting, the newest change first.",
             "shardforge settings history --data /var/lib/orders")
@@ -91,7 +91,7 @@ internal static class SettingCommands
 
     private static Argument<string> NameArgument()
     {
-        Argument<string> name = new("name") { Description = "As settings list says it." };
+        Argument<string> name = new("name") { Description = "The setting's name, from 'settings list'." };
         name.CompletionSources.Add(Names);
         return name;
     }

@@ -7,7 +7,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>The command <c>sql</c>: a statement, a file of them, or a shell.</summary>
+/// <summary>The command <c>sql</c>, which runs a statement, a script file, or an interactive shell.</summary>
 internal static class SqlCommand
 {
     private static readonly string[] s_words =
@@ -23,15 +23,15 @@ internal static class SqlCommand
     {
         Argument<string?> statement = new("statement")
         {
-            Description = "One or more, separated by semicolons: together they are one transaction. Without it a shell begins.",
+            Description = "Statements separated by semicolons, run as one transaction. If omitted, a shell starts.",
             Arity = ArgumentArity.ZeroOrOne,
         };
         Option<string?> file = new("--file", "-f")
         {
-            Description = "Run the statements of a file, one after the other, up to the first that fails; '-': from standard input.",
+            Description = "Run a script file, or '-' for standard input, and stop at the first error.",
             HelpName = "file",
         };
-        Option<bool> single = new("--single-transaction", "-1") { Description = "For --file: all of it, or nothing." };
+        Option<bool> single = new("--single-transaction", "-1") { Description = "Run the whole --file as one transaction." };
         Option<string?> encoding = TextEncoding.CreateOption();
         ToolCommand command = new("sql", "Runs SQL.",
             "shardforge sql \"select * from users where id = 42\" --data /var/lib/orders",
@@ -90,7 +90,7 @@ internal static class SqlCommand
             throw new InvalidDataException(fault);
         await using IAdminSqlSession sql = await admin.OpenSqlAsync(cancellationToken);
 
-        // One document: that of the statement, or a list of them.
+        // The JSON output is one document: the single statement's result, or a list of results.
         ResultWriter writer = new(session) { IsInList = session.Output.IsJson && statements.Count > 1 };
         try
         {
@@ -134,7 +134,7 @@ internal static class SqlCommand
             if (isEdited)
             {
                 await shell.ReadNamesAsync(cancellationToken);
-                await session.TellAsync($"Cluster {database}. \\? helps, \\q leaves.");
+                await session.TellAsync($"Cluster {database}. Type \\? for help, \\q to quit.");
             }
 
             return await shell.RunAsync(cancellationToken);

@@ -3,7 +3,7 @@ using ShardForge.Admin;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>What a node does in a second; null where that is not known.</summary>
+/// <summary>A node's rates per second. A rate is null if it is unknown.</summary>
 internal sealed record NodeRates(string Id, int Leaders)
 {
     public double? Reads { get; init; }
@@ -30,11 +30,11 @@ internal static class TopCommand
         };
         Option<int?> count = new("--count")
         {
-            Description = "How many times; in a pipe once, on a terminal until Ctrl+C.",
+            Description = "The number of refreshes. Default 1 in a pipe, unlimited on a terminal.",
             HelpName = "n",
             CustomParser = Typed.AsNumber<int>(static times => times > 0, "--count is a whole number above zero."),
         };
-        ToolCommand command = new("top", "Shows what each node does in a second, and how much writers were held back.",
+        ToolCommand command = new("top", "Shows each node's reads, writes and write stalls per second.",
             "shardforge top --data /var/lib/orders",
             "shardforge top --data /var/lib/orders --count 1 --json")
         {

@@ -3,13 +3,13 @@ using System.Text.Json;
 
 namespace ShardForge.Cli.Commands;
 
-/// <summary>The command <c>watch</c>: changes of keys, as they are committed.</summary>
+/// <summary>The command <c>watch</c>, which prints the change feed as changes are committed.</summary>
 internal static class WatchCommand
 {
     public static Command Create(ToolHost host)
     {
         Argument<KeyRange> prefix = EntryCommands.PrefixArgument();
-        Option<int?> limit = EntryCommands.LimitOption("End after so many changes; without it, with Ctrl+C.");
+        Option<int?> limit = EntryCommands.LimitOption("Stop after this many changes, instead of at Ctrl+C.");
         ToolCommand command = new("watch", "Prints every change of keys, as it is committed. With --json one document in each line.",
             "shardforge watch user/ --data /var/lib/orders",
             "shardforge watch --json --data /var/lib/orders")

@@ -2,34 +2,32 @@ using ShardForge.Cli.Input;
 
 namespace ShardForge.Cli.Import;
 
-/// <summary>
-/// Which column of a CSV file is what. Found by the names of the columns, so that nothing has to be guessed from the data.
-/// </summary>
-/// <param name="Separator">Between two cells.</param>
-/// <param name="HeaderLine">The names stand there; data comes behind it. 0: there are no names.</param>
-/// <param name="Key">Column of the keys, from 0.</param>
-/// <param name="Value">Column of the values, from 0.</param>
-/// <param name="Columns">How many there are.</param>
+/// <summary>The separator and columns of a CSV file. They are found from the header, so that nothing is guessed from the data.</summary>
+/// <param name="Separator">The cell separator.</param>
+/// <param name="HeaderLine">The line number of the header, which the data follows, or 0 if there is none.</param>
+/// <param name="Key">The zero-based index of the key column.</param>
+/// <param name="Value">The zero-based index of the value column.</param>
+/// <param name="Columns">The number of columns.</param>
 internal sealed record CsvLayout(char Separator, int HeaderLine, int Key, int Value, int Columns)
 {
     private const int HeaderRowsMax = 20;
     private const string Separators = ",;\t|";
 
-    /// <summary>What is left out; null: nothing.</summary>
+    /// <summary>A message about the parts of the file that are ignored, or null.</summary>
     public string? Note { get; private init; }
 
-    /// <summary>The names are written with a blank behind each separator, and so the rows are taken to be.</summary>
+    /// <summary>Whether the header has a space after each separator. The same space is then skipped in the data rows.</summary>
     public bool HasBlanks { get; private init; }
 
     private string[] Names { get; init; } = [];
 
-    /// <summary>Whether a row repeats the names of the columns, as it does where two files were joined.</summary>
+    /// <summary>Whether a row repeats the header, as happens when two files were concatenated.</summary>
     public bool IsHeader(List<string> cells) => cells.Count == Names.Length && Normalize(cells[Key]) == Names[Key]
         && cells.Select(Normalize).SequenceEqual(Names, StringComparer.Ordinal);
 
     public CsvReader Open(TextReader text) => new(text, Separator, HasBlanks);
 
-    /// <exception cref="InvalidDataException">It is unclear; the message says what to add.</exception>
+    /// <exception cref="InvalidDataException">The layout is ambiguous. The message names the option to add.</exception>
     public static CsvLayout Find(InputText text, CsvChoices choices)
     {
         string separators = choices.Separator is { } given ? given.ToString() : DeclaredSeparator(text) ?? Separators;
@@ -80,7 +78,7 @@ internal sealed record CsvLayout(char Separator, int HeaderLine, int Key, int Va
         return null;
     }
 
-    /// <summary>Without names, the one separator that gives two cells in each of the first rows.</summary>
+    /// <summary>Finds the layout of a file without a header: the only separator that yields two cells in each of the first rows.</summary>
     private static CsvLayout FindByCount(InputText text, string separators)
     {
         string fitting = "";
@@ -100,7 +98,7 @@ internal sealed record CsvLayout(char Separator, int HeaderLine, int Key, int Va
             "Without names of columns, each line has a key and a value, and it is unclear what stands between them. Give --separator.");
     }
 
-    // Excel's own line, which it understands in every country.
+    // Excel understands a first line such as "sep=;" in every locale.
     private static string? DeclaredSeparator(InputText text)
     {
         using TextReader reader = text.Read();
@@ -111,5 +109,5 @@ internal sealed record CsvLayout(char Separator, int HeaderLine, int Key, int Va
     public static string Normalize(string name) => name.Trim().Trim('\uFEFF', '\u00A0').ToUpperInvariant();
 }
 
-/// <summary>What the user said of a file. Key and value name columns of CSV, or fields of JSON.</summary>
+/// <summary>The user's options for an import. The key and value are names of CSV columns or JSON fields.</summary>
 internal sealed record CsvChoices(string Key, string Value, char? Separator, bool HasNoHeader);

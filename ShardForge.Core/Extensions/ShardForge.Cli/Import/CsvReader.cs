@@ -2,26 +2,25 @@ using System.Text;
 
 namespace ShardForge.Cli.Import;
 
-/// <summary>Rows of a CSV file (RFC 4180), with the lines at which they begin.</summary>
+/// <summary>Reads the rows of a CSV file (RFC 4180), and tracks their line numbers.</summary>
 /// <remarks>
-/// Also taken, as people type it: blanks around quotes, and any end of line. A quote inside a cell that does not begin with one is a
-/// character like others.
+/// The reader is lenient: it accepts spaces around quotes and any line ending. A quote inside an unquoted cell is an ordinary character.
 /// </remarks>
 /// <param name="text">The file.</param>
-/// <param name="separator">What stands between two cells.</param>
-/// <param name="skipsBlank">A blank behind each separator is no part of the cell.</param>
+/// <param name="separator">The cell separator.</param>
+/// <param name="skipsBlank">Whether to skip one space after each separator.</param>
 internal sealed class CsvReader(TextReader text, char separator, bool skipsBlank = false)
 {
     private readonly StringBuilder _cell = new();
     private int _nextLine = 1;
 
-    /// <summary>Where the last row began.</summary>
+    /// <summary>The line on which the last row began.</summary>
     public int Line { get; private set; }
 
-    /// <summary>What is wrong with the last row; null: nothing.</summary>
+    /// <summary>The syntax error in the last row, or null.</summary>
     public string? Fault { get; private set; }
 
-    /// <summary>The next row; null: there is none.</summary>
+    /// <summary>Returns the next row, or null at the end of the file.</summary>
     public List<string>? Read()
     {
         if (text.Peek() < 0)
@@ -84,7 +83,7 @@ internal sealed class CsvReader(TextReader text, char separator, bool skipsBlank
         while ((end = text.Read()) >= 0 && !IsEnd(end))
         {
             if (!char.IsWhiteSpace((char)end))
-                Fault ??= "there is text behind the end of a quoted cell; a quote inside a cell is written twice";
+                Fault ??= "there is text after the end of a quoted cell; a quote inside a cell is written twice";
         }
 
         return _cell.ToString();

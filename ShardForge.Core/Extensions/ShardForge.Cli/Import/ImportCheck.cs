@@ -2,8 +2,8 @@ using System.IO.Hashing;
 
 namespace ShardForge.Cli.Import;
 
-/// <summary>Reads a whole file before anything is written, and names each line that will not be stored as it stands.</summary>
-/// <remarks>Memory: about 40 bytes for each key, to find those that come twice.</remarks>
+/// <summary>Validates a whole file before anything is written, and reports the lines that will not be stored exactly as written.</summary>
+/// <remarks>Finding duplicate keys takes about 40 bytes of memory per key.</remarks>
 internal sealed class ImportCheck(Session session, ImportFile source)
 {
     private const int LinesShown = 10;
@@ -12,10 +12,10 @@ internal sealed class ImportCheck(Session session, ImportFile source)
     private readonly HashSet<int> _replaced = [];
     private readonly Dictionary<string, (int First, long Count)> _notes = new(StringComparer.Ordinal);
 
-    /// <summary>The lines that are not understood.</summary>
+    /// <summary>The number of invalid lines.</summary>
     public long Faults { get; private set; }
 
-    /// <summary>The lines whose key comes again in a later line, which wins.</summary>
+    /// <summary>The number of lines that a later line with the same key overrides.</summary>
     public int Replaced => _replaced.Count;
 
     public async Task RunAsync(CancellationToken cancellationToken)
@@ -45,7 +45,7 @@ internal sealed class ImportCheck(Session session, ImportFile source)
             await session.TellAsync($"Line {first}{(count > 1 ? $" and {count - 1} more" : "")}: {note}.");
     }
 
-    /// <summary>The entries that are to be stored, each key once.</summary>
+    /// <summary>Returns the entries to store, with each key once.</summary>
     public IAsyncEnumerable<ImportRow> ReadEntriesAsync(CancellationToken cancellationToken) =>
         source.ReadAsync(cancellationToken).Where(row => row.Fault is null && !(row.ExpiresAt <= _now) && !_replaced.Contains(row.Line));
 

@@ -4,16 +4,16 @@ using ShardForge.Cli.Input;
 
 namespace ShardForge.Cli.Import;
 
-/// <summary>The entries of a file, whatever form it has: CSV, JSON lines, or one JSON array. It can be read more than once.</summary>
+/// <summary>The entries of an import file in CSV, JSON lines or a JSON array. It can be read more than once.</summary>
 internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray, CsvChoices choices, int firstLine)
 {
-    /// <summary>What had to be assumed, and what is left out; whole sentences.</summary>
+    /// <summary>Messages about the assumptions that were made and the parts that are ignored.</summary>
     public IEnumerable<string> Notes => new[] { text.Note, layout?.Note }.OfType<string>();
 
     /// <param name="text">The file.</param>
     /// <param name="isCsv">True to force CSV; false to detect the format from the first character.</param>
-    /// <param name="choices">What the user said of it.</param>
-    /// <param name="firstLine">What is above is left out, but for the names of the columns.</param>
+    /// <param name="choices">The user's options.</param>
+    /// <param name="firstLine">The first line to import. Earlier lines are skipped, except for the header.</param>
     /// <exception cref="InvalidDataException">The format is unclear.</exception>
     public static ImportFile Open(InputText text, bool isCsv, CsvChoices choices, int firstLine)
     {
@@ -132,11 +132,11 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
         if (fields.Remove("expiresAt", out JsonElement expiry) && expiry.ValueKind != JsonValueKind.Null)
         {
             if (expiry.ValueKind != JsonValueKind.String || !expiry.TryGetDateTimeOffset(out DateTimeOffset time))
-                return new ImportRow(number) { Fault = $"expiresAt is no time: {expiry}" };
+                return new ImportRow(number) { Fault = $"expiresAt is not a valid time: {expiry}" };
             expiresAt = time;
         }
 
-        // Who names the fields has chosen among them. Otherwise another field may be a misspelt one.
+        // Extra fields are fine if the user has named the fields. Otherwise one may be a misspelling, so it is an error.
         if (fields.Count > 0 && choices is { Key: "key", Value: "value" })
         {
             return new ImportRow(number)
@@ -151,7 +151,7 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
             .With(fields.Count > 0 ? $"not imported: the fields '{string.Join("', '", fields.Keys)}'" : null);
     }
 
-    // As with columns, case and blanks around a name do not matter, unless a field has exactly that name.
+    // As with CSV columns, names match regardless of case and surrounding spaces, but an exact match wins.
     private static string? Take(Dictionary<string, JsonElement> fields, string name)
     {
         string? found = fields.ContainsKey(name) ? name
@@ -159,7 +159,7 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
         return found is not null && fields.Remove(found, out JsonElement value) ? Text(value) : null;
     }
 
-    // A number, an object or a list is stored as the JSON that it is.
+    // A number, object or array is stored as its JSON text.
     private static string? Text(JsonElement value) => value.ValueKind switch
     {
         JsonValueKind.String => value.GetString(),

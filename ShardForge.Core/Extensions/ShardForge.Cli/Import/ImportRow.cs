@@ -1,7 +1,7 @@
 namespace ShardForge.Cli.Import;
 
-/// <summary>What a line of a file stands for: an entry, or something that is not understood.</summary>
-/// <param name="Line">Where it begins; in a JSON array its place there.</param>
+/// <summary>One row of an import file: an entry, or an error.</summary>
+/// <param name="Line">The line on which the row begins, or its position in a JSON array.</param>
 internal readonly record struct ImportRow(int Line)
 {
     public byte[] Key { get; init; } = [];
@@ -10,10 +10,10 @@ internal readonly record struct ImportRow(int Line)
 
     public DateTimeOffset? ExpiresAt { get; init; }
 
-    /// <summary>What is unclear; null: nothing.</summary>
+    /// <summary>The reason why the row is invalid, or null.</summary>
     public string? Fault { get; init; }
 
-    /// <summary>What is not stored as it stands in the file, or may not be meant; null if nothing is.</summary>
+    /// <summary>A warning that the row is stored differently from how it is written or may be unintended, or null.</summary>
     public string? Note { get; init; }
 
     public ScanEntry ToEntry() => new(Key, Value) { ExpiresAt = ExpiresAt };

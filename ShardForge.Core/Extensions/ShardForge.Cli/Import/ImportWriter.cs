@@ -3,9 +3,7 @@ using ShardForge.Admin;
 
 namespace ShardForge.Cli.Import;
 
-/// <summary>
-/// Writes the entries of an import in batches. A put can be done twice, so a batch that may have been written is written again.
-/// </summary>
+/// <summary>Writes the entries of an import in batches. Puts are idempotent, so a batch with an unknown outcome is retried.</summary>
 internal sealed class ImportWriter(IClusterAdmin admin, Session session)
 {
     private const int BatchEntriesMax = 1_000, BatchBytesMax = 1024 * 1024;
@@ -17,7 +15,7 @@ internal sealed class ImportWriter(IClusterAdmin admin, Session session)
 
     public long Count { get; private set; }
 
-    /// <summary>Everything up to here is written.</summary>
+    /// <summary>The line up to which all entries have been written.</summary>
     public int LastLine { get; private set; }
 
     public async Task RunAsync(IAsyncEnumerable<ImportRow> entries, CancellationToken cancellationToken)
@@ -52,7 +50,7 @@ internal sealed class ImportWriter(IClusterAdmin admin, Session session)
         }
     }
 
-    // What has expired since it was exported is gone, as it would be where it came from.
+    // An entry that has expired since the export is skipped, as it is gone from the source too.
     private void Add(WriteBatch batch, ImportRow row)
     {
         TimeSpan? life = row.ExpiresAt - session.Console.Time.GetUtcNow();

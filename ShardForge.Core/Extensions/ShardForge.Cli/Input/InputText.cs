@@ -2,8 +2,9 @@ using System.Text;
 
 namespace ShardForge.Cli.Input;
 
-/// <summary>A text file that somebody else saved, for <c>sql --file</c> and <c>import</c>. It can be read as often as needed.</summary>
-/// <remarks>All of it is known to be valid in its encoding, so no character is ever replaced. A pipe is first copied to a temporary file.
+/// <summary>A user's text file, for <c>sql --file</c> and <c>import</c>. It can be read repeatedly.</summary>
+/// <remarks>
+/// The whole file is validated against its encoding first, so no character is silently replaced. A pipe is copied to a temporary file.
 /// </remarks>
 internal sealed class InputText : IDisposable
 {
@@ -17,14 +18,14 @@ internal sealed class InputText : IDisposable
 
     public Encoding Encoding { get; }
 
-    /// <summary>What had to be assumed about its encoding, or null.</summary>
+    /// <summary>A message about the encoding that was assumed, or null.</summary>
     public string? Note { get; }
 
     /// <param name="path">The file, or <c>-</c> for standard input.</param>
     /// <param name="input">Standard input.</param>
     /// <param name="encoding">The name of its encoding, or null to detect it.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
-    /// <exception cref="InvalidDataException">It is no text, or its encoding is unclear.</exception>
+    /// <exception cref="InvalidDataException">The file is not text, or its encoding is unclear.</exception>
     public static async Task<InputText> OpenAsync(string path, Stream input, string? encoding, CancellationToken cancellationToken)
     {
         Encoding? given = encoding is null ? null : TextEncoding.Find(encoding);
@@ -42,14 +43,14 @@ internal sealed class InputText : IDisposable
         }
     }
 
-    /// <summary>Reads from the beginning. There is one reader at a time.</summary>
+    /// <summary>Returns a reader from the start of the file. Only one reader may be in use at a time.</summary>
     public TextReader Read()
     {
         _file.Position = _markBytes;
         return new StreamReader(_file, Encoding, detectEncodingFromByteOrderMarks: false, leaveOpen: true);
     }
 
-    /// <summary>The same as bytes of UTF-8.</summary>
+    /// <summary>Returns the content from the start as a UTF-8 stream.</summary>
     public Stream ReadUtf8()
     {
         _file.Position = _markBytes;
@@ -88,7 +89,7 @@ internal sealed class InputText : IDisposable
     {
         try
         {
-            // It is deleted while it is open, so that a command that is killed leaves no copy of the data.
+            // The file is deleted while it is open, so that a killed process leaves no copy of the data.
             string path = Path.GetTempFileName();
             FileStream file = new(path, FileMode.Open, FileAccess.ReadWrite, FileShare.Delete, BufferBytes);
             File.Delete(path);
@@ -96,7 +97,7 @@ internal sealed class InputText : IDisposable
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // A container may have no temporary folder that can be written.
+            // A container may have no writable temporary directory.
             return new MemoryStream();
         }
     }
@@ -121,7 +122,7 @@ internal sealed class InputText : IDisposable
 
     private int FindInvalidLine()
     {
-        // This noncharacter is in no text.
+        // This Unicode noncharacter does not occur in real text.
         const string Invalid = "\uFDD0";
         Encoding marking = (Encoding)Encoding.Clone();
         marking.DecoderFallback = new DecoderReplacementFallback(Invalid);

@@ -5,38 +5,38 @@ using System.Text.RegularExpressions;
 
 namespace ShardForge.Cli.Input;
 
-/// <summary>Finds out in which encoding somebody saved a file.</summary>
+/// <summary>Detects the encoding of a user's file. The first matching rule applies.</summary>
 /// <remarks><code>
-/// a byte-order mark                        says it: UTF-8, UTF-16, UTF-32
-/// every second byte of the beginning is 0  UTF-16 without a mark
-/// all of it is valid UTF-8                 UTF-8
-/// SET client_encoding near the beginning   says it, as in a dump of a LATIN1 database
-/// single bytes of other letters            Windows-1252, in which Excel saves CSV in western Europe and America; that is said
-/// anything else                            is asked for: other alphabets give readable nonsense in Windows-1252, and nobody would notice
+/// a byte order mark                        the encoding that it names: UTF-8, UTF-16 or UTF-32
+/// every second byte at the start is 0      UTF-16 without a mark
+/// the whole file is valid UTF-8            UTF-8
+/// SET client_encoding near the start       that encoding, as in a dump of a LATIN1 database
+/// isolated non-ASCII bytes                 Windows-1252, Excel's CSV encoding in western locales; the user is told
+/// anything else                            an error, because other alphabets would silently become nonsense in Windows-1252
 /// </code></remarks>
 internal static partial class TextEncoding
 {
     private const int SampleBytes = 4096;
 
-    /// <summary>So many letters in a row that are not ASCII are in no western word, but in most words of other alphabets.</summary>
+    /// <summary>A run of this many non-ASCII letters is rare in western words, but common in other alphabets.</summary>
     private const int ForeignRun = 4;
 
     private static ReadOnlySpan<byte> UnusedBytes => [0x81, 0x8D, 0x8F, 0x90, 0x9D];
 
     public static Option<string?> CreateOption() =>
-        new("--encoding") { Description = "Of the file, where it is not detected: windows-1251, gbk.", HelpName = "name" };
+        new("--encoding") { Description = "The file's encoding, if it is not detected, e.g. windows-1251 or gbk.", HelpName = "name" };
 
-    /// <exception cref="UsageException">There is none of that name.</exception>
+    /// <exception cref="UsageException">The encoding is unknown.</exception>
     public static Encoding Find(string name) => TryFind(name) ?? throw new UsageException(
-        $"'{name}' is no encoding that is known here. Write utf-8, utf-16, windows-1252, iso-8859-2 or the like.");
+        $"'{name}' is not a known encoding. Write utf-8, utf-16, windows-1252, iso-8859-2 or the like.");
 
-    /// <summary>The encoding that a line <c>SET client_encoding = 'LATIN1'</c> in a text names; null if there is none.</summary>
+    /// <summary>Returns the encoding named by a line such as <c>SET client_encoding = 'LATIN1'</c>, or null if there is none.</summary>
     public static Encoding? FindDeclared(string text) =>
         Declaration().Match(text) is { Success: true } declared ? TryFind(declared.Groups["name"].Value) : null;
 
     /// <param name="file">The file.</param>
     /// <param name="given">The encoding that the user has named, or null. A byte order mark overrides it.</param>
-    /// <exception cref="InvalidDataException">It is no text, or its encoding is unclear.</exception>
+    /// <exception cref="InvalidDataException">The file is not text, or its encoding is unclear.</exception>
     public static FoundEncoding Detect(Stream file, Encoding? given)
     {
         byte[] sample = Sample(file);
@@ -65,7 +65,7 @@ internal static partial class TextEncoding
         return DetectByLetters(file, FindDeclared(Encoding.Latin1.GetString(sample)));
     }
 
-    // Takes PostgreSQL's names too.
+    // PostgreSQL's encoding names are accepted too.
     private static Encoding? TryFind(string name)
     {
         Encoding.RegisterProvider(CodePagesEncodingProvider.Instance);
@@ -129,7 +129,7 @@ internal static partial class TextEncoding
         bool isForeign = false, hasUtf8Line = false;
         file.Position = 0;
 
-        // Each character is one byte here, and a line ends at the same bytes in all of these encodings.
+        // Latin-1 maps each byte to one character, and line endings are the same bytes in all candidate encodings.
         using StreamReader reader = new(file, Encoding.Latin1, detectEncodingFromByteOrderMarks: false, leaveOpen: true);
         while (reader.ReadLine() is { } text)
         {
@@ -155,8 +155,8 @@ internal static partial class TextEncoding
         return new(Find("windows-1252"), $"{where}: the file is read as Windows-1252. Where that is wrong, give --encoding.");
     }
 
-    /// <summary>Counts the characters of a line that are not ASCII: those that are whole in UTF-8, and bytes that are not.</summary>
-    /// <returns>Whether it cannot be Windows-1252 either.</returns>
+    /// <summary>Counts a line's valid non-ASCII UTF-8 characters, and its invalid bytes.</summary>
+    /// <returns>Whether the line is neither UTF-8 nor plausible as Windows-1252.</returns>
     private static bool Look(ReadOnlySpan<byte> line, ref int validCount, ref int invalidCount)
     {
         int run = 0, longest = 0;
@@ -187,7 +187,7 @@ internal static partial class TextEncoding
 }
 
 /// <summary>The encoding of a file.</summary>
-/// <param name="Encoding">It throws for bytes that are not valid.</param>
-/// <param name="Note">What had to be assumed, or null.</param>
+/// <param name="Encoding">The encoding, which throws for invalid bytes.</param>
+/// <param name="Note">A message about the assumption that was made, or null.</param>
 /// <param name="MarkBytes">The length of the byte order mark that the file begins with.</param>
 internal sealed record FoundEncoding(Encoding Encoding, string? Note = null, int MarkBytes = 0);

@@ -5,7 +5,8 @@ using ShardForge.Cli.Input;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Finds the statements of a script that are about its file or about the server that pg_dump read, and not about the data.
+/// <summary>
+/// Identifies the statements of a script to skip, because they concern the file's encoding or the server that pg_dump read.
 /// </summary>
 /// <param name="admin">The cluster that the script runs on.</param>
 /// <param name="encoding">The encoding in which the script is read.</param>
@@ -17,7 +18,7 @@ internal sealed partial class DumpStatements(IClusterAdmin admin, Encoding encod
     private string? _database;      // the database of a dump with --create
     private bool? _hasPostgresRole;
 
-    /// <summary>Why a statement is left out, as a sentence; null if it is run.</summary>
+    /// <summary>Returns the reason for skipping a statement, or null if it should run.</summary>
     /// <param name="statement">The statement.</param>
     /// <param name="isDump">Whether pg_dump wrote the script.</param>
     /// <param name="sql">The script's session.</param>
@@ -30,7 +31,7 @@ internal sealed partial class DumpStatements(IClusterAdmin admin, Encoding encod
             return null;
         if (AboutDatabase().Match(statement.Text) is { Success: true } about)
         {
-            // A new database is empty, so the cluster's only database can stand for it only while that is empty too.
+            // A new database is empty, so the cluster's only database can stand in for it only if it is empty too.
             string name = Unquote(about.Groups["name"].Value);
             if (_database is null && statement.Head[0] is "CREATE" or "DROP" && (await admin.GetTablesAsync(cancellationToken)).Count == 0)
                 _database = name;
@@ -45,8 +46,8 @@ internal sealed partial class DumpStatements(IClusterAdmin admin, Encoding encod
         return _hasPostgresRole.Value ? null : "OWNER TO postgres is left out: there is no such role, so the administrator is the owner.";
     }
 
-    /// <summary>Checks that <c>\connect</c> names the one database that there is, and no other user or server.</summary>
-    /// <exception cref="InvalidDataException">It names something else.</exception>
+    /// <summary>Checks that <c>\connect</c> names the cluster's database, and no other user or server.</summary>
+    /// <exception cref="InvalidDataException">The command names another database, user or server.</exception>
     public async Task CheckConnectAsync(ScriptItem command, CancellationToken cancellationToken)
     {
         Match connect = Connect().Match(command.Text);

@@ -3,7 +3,7 @@ using Spectre.Console;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Lines that are edited at a terminal, with completion and a history that outlives the shell.</summary>
+/// <summary>Reads lines from a terminal with line editing, completion and a persistent history.</summary>
 internal sealed class EditedLines : ILineSource
 {
     private static readonly TimeSpan s_keyLook = TimeSpan.FromMilliseconds(50);
@@ -11,8 +11,8 @@ internal sealed class EditedLines : ILineSource
     private readonly ITextCompletion _completion;
     private readonly StatementHistory _history;
 
-    /// <param name="words">What can be completed.</param>
-    /// <param name="history">Of earlier shells.</param>
+    /// <param name="words">Returns the words for tab completion.</param>
+    /// <param name="history">The history, including that of earlier shells.</param>
     public EditedLines(Func<IEnumerable<string>> words, StatementHistory history)
     {
         _completion = new WordCompletion(words);
@@ -47,7 +47,7 @@ internal sealed class EditedLines : ILineSource
         }
     }
 
-    // As a key, so that it ends the statement and not the shell.
+    // Ctrl+C is read as a key instead of a signal, so that it cancels the statement and not the shell.
     public async Task RunAsync(Func<CancellationToken, Task> statement, CancellationToken cancellationToken)
     {
         using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
@@ -70,7 +70,7 @@ internal sealed class EditedLines : ILineSource
         }
     }
 
-    /// <summary>Ctrl+D on an empty line.</summary>
+    /// <summary>Ends the input when Ctrl+D is pressed on an empty line.</summary>
     private sealed class EndCommand : LineEditorCommand
     {
         public override void Execute(LineEditorContext context)

@@ -2,20 +2,22 @@ using System.Text;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Where the SQL shell gets its lines: from a person at a terminal, or from a pipe.</summary>
+/// <summary>The SQL shell's input: a terminal, or a file or pipe.</summary>
 internal interface ILineSource
 {
-    /// <summary>Somebody reads what comes, and can go on after an error.</summary>
+    /// <summary>Whether a person is typing, so that the shell should continue after an error.</summary>
     bool IsInteractive { get; }
 
-    /// <summary>The next line, with its line end unless a person typed it; null at the end.</summary>
+    /// <summary>Returns the next line, or null at the end. The line ending is included unless the input is interactive.</summary>
     Task<string?> ReadAsync(string prompt, CancellationToken cancellationToken);
 
-    /// <summary>Runs a statement, and ends it where the person presses Ctrl+C.</summary>
+    /// <summary>Runs a statement, and cancels it if the user presses Ctrl+C.</summary>
     Task RunAsync(Func<CancellationToken, Task> statement, CancellationToken cancellationToken);
 }
 
-/// <summary>The lines of a file or a pipe. Each keeps its end (LF, CRLF or CR), because inside a string that is data.</summary>
+/// <summary>
+/// Reads lines from a file or pipe. Each keeps its ending (LF, CRLF or CR), because inside a string literal that is data.
+/// </summary>
 internal sealed class PlainLines(TextReader reader) : ILineSource
 {
     private readonly StringBuilder _line = new();

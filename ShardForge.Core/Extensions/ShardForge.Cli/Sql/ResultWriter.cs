@@ -5,10 +5,10 @@ using ShardForge.Admin;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Writes what statements give, as it comes: a table, lines with tabs, one value a line, or JSON.</summary>
+/// <summary>Streams statement results as a table, as tab-separated lines, in expanded form, or as JSON.</summary>
 internal sealed class ResultWriter(Session session)
 {
-    /// <summary>A longer result is several tables: it may be more than memory holds.</summary>
+    /// <summary>A longer result is printed as several tables, because it may not fit in memory.</summary>
     private const int TableRowsMax = 1_000;
 
     private static readonly JsonWriterOptions s_json = new()
@@ -23,10 +23,10 @@ internal sealed class ResultWriter(Session session)
     private long _count;
     private bool _isListOpen, _isResultOpen;
 
-    /// <summary>A row is a block, with a line for each column.</summary>
+    /// <summary>Whether each row is printed as a block with one line per column, like psql's <c>\x</c>.</summary>
     public bool IsExpanded { get; set; }
 
-    /// <summary>With JSON: there may be several results, which are the items of one list.</summary>
+    /// <summary>Whether JSON results are written as the items of one array, because there may be several.</summary>
     public bool IsInList { get; init; }
 
     /// <summary>Whether a transaction was open after the last statement.</summary>
@@ -35,7 +35,7 @@ internal sealed class ResultWriter(Session session)
     /// <summary>Whether a COMMIT was among the statements.</summary>
     public bool HasCommitted { get; private set; }
 
-    /// <summary>Writes one part after the other.</summary>
+    /// <summary>Writes the parts of the results as they arrive.</summary>
     public async Task WriteAsync(IAsyncEnumerable<SqlPart> parts, CancellationToken cancellationToken)
     {
         bool hasColumns = false;
@@ -61,7 +61,7 @@ internal sealed class ResultWriter(Session session)
         }
     }
 
-    /// <summary>Ends the JSON after the last result, also after one that an error has cut short.</summary>
+    /// <summary>Closes the JSON after the last result, even if an error cut that result short.</summary>
     public async Task EndListAsync()
     {
         if (_isResultOpen)
@@ -70,7 +70,7 @@ internal sealed class ResultWriter(Session session)
             await _output.WriteLineAsync(_isListOpen ? "]" : "[]");
     }
 
-    /// <summary>The session was lost, with what was open in it.</summary>
+    /// <summary>Forgets the open transaction and the buffered rows, after the transaction or session has ended.</summary>
     public void Reset()
     {
         IsInTransaction = false;

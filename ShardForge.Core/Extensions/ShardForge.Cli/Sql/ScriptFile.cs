@@ -4,10 +4,10 @@ using ShardForge.Sql;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Runs the script of <c>sql --file</c> up to its first error, and says what was committed.</summary>
-/// <param name="session">The call of the command.</param>
+/// <summary>Runs the script of <c>sql --file</c> up to its first error, and reports what was committed.</summary>
+/// <param name="session">The invocation of the command.</param>
 /// <param name="text">The script.</param>
-/// <param name="isSingle">All of it is one transaction, whatever COMMIT it has.</param>
+/// <param name="isSingle">Whether the whole script runs as one transaction, ignoring its own COMMITs.</param>
 internal sealed class ScriptFile(Session session, InputText text, bool isSingle)
 {
     private readonly ResultWriter _writer = new(session) { IsInList = session.Output.IsJson };
@@ -16,8 +16,8 @@ internal sealed class ScriptFile(Session session, InputText text, bool isSingle)
     private ScriptItem? _running, _begin;
     private bool _hasCommitted;
 
-    /// <summary>Reads the whole script before anything is run, so that a file that is cut off or cannot be run changes nothing.</summary>
-    /// <exception cref="InvalidDataException">It cannot be run.</exception>
+    /// <summary>Reads the whole script before anything runs, so that a truncated or unsupported file changes nothing.</summary>
+    /// <exception cref="InvalidDataException">The script cannot be run.</exception>
     public async Task CheckAsync(CancellationToken cancellationToken)
     {
         using TextReader lines = text.Read();
@@ -106,7 +106,7 @@ internal sealed class ScriptFile(Session session, InputText text, bool isSingle)
 
     private string DescribeOutcome(Exception? error)
     {
-        // An error of SQL means that the statement had no effect. After any other, a commit may have happened without its answer.
+        // A SQL error other than 40003 means that the statement had no effect. After any other error, a commit may have succeeded unseen.
         bool isUnknown = _running is { } sent && error is not ShardForgeSqlException { SqlState: not "40003" }
             && (sent.IsCommit || (!isSingle && _begin is null));
         if (isSingle)

@@ -24,13 +24,13 @@ internal sealed class ScriptReader(ILineSource lines)
     /// <summary>Whether a dump has begun whose last line has not been read.</summary>
     public bool IsInDump { get; private set; }
 
-    /// <summary>The next statement or command; null at the end. Data that the last COPY has not read is passed over.</summary>
-    /// <param name="prompt">For a person: the prompt, given whether a statement is open.</param>
+    /// <summary>Returns the next statement or command, or null at the end. Unread data of the previous COPY is skipped.</summary>
+    /// <param name="prompt">Returns the interactive prompt, given whether a statement is unfinished.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="InvalidDataException">The input ends inside a comment, a quote or the data of COPY.</exception>
     public async Task<ScriptItem?> ReadAsync(Func<bool, string>? prompt, CancellationToken cancellationToken)
     {
-        // A person who has seen COPY fail does not go on to type its data.
+        // Nothing is skipped interactively, because a user who saw COPY fail will not type its data.
         while (_copy is not null && !lines.IsInteractive)
             await ReadDataLineAsync(cancellationToken);
         while (_ready.Count == 0 && !_hasEnded)
@@ -46,7 +46,7 @@ internal sealed class ScriptReader(ILineSource lines)
         return item;
     }
 
-    /// <summary>The data of the COPY that was read last, in UTF-8.</summary>
+    /// <summary>Returns the data of the most recently read COPY, in UTF-8.</summary>
     public async IAsyncEnumerable<ReadOnlyMemory<byte>> ReadDataAsync([EnumeratorCancellation] CancellationToken cancellationToken)
     {
         StringBuilder chunk = new();
@@ -81,7 +81,7 @@ internal sealed class ScriptReader(ILineSource lines)
             _ready.Enqueue(last);
     }
 
-    // The end marker gives an empty text.
+    // Returns an empty string at the end marker.
     private async ValueTask<string> ReadDataLineAsync(CancellationToken cancellationToken)
     {
         string line = await ReadLineAsync(">>", cancellationToken) ?? throw new InvalidDataException(

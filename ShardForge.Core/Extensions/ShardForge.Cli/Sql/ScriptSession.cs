@@ -5,7 +5,7 @@ using ShardForge.Admin;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Carries out the statements and backslash commands of a script or of the shell, in one SQL session.</summary>
+/// <summary>Runs the statements and backslash commands of a script or of the shell, in one SQL session.</summary>
 internal sealed partial class ScriptSession(Session session, IClusterAdmin admin, ResultWriter writer, Encoding encoding) : IAsyncDisposable
 {
     public const string Help = """
@@ -20,7 +20,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
     private IAdminSqlSession? _sql;
     private bool _showsTime, _isSingle;
 
-    /// <summary>Says why an item cannot be carried out, whatever the database holds; null if it can.</summary>
+    /// <summary>Returns the reason why an item is unsupported regardless of the database's content, or null.</summary>
     public static string? FindFault(ScriptItem item)
     {
         if (item.ReadsStdin && OtherCopyEncoding().IsMatch(item.Text))
@@ -34,8 +34,8 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
     /// <summary>Whether the script has said <c>\set ON_ERROR_STOP on</c>.</summary>
     public bool StopsAtError { get; private set; }
 
-    /// <summary>Runs a statement and writes what it gives.</summary>
-    /// <returns>False if it was left out, which has been said.</returns>
+    /// <summary>Runs a statement and prints its result.</summary>
+    /// <returns>False if the statement was skipped, which has been reported to the user.</returns>
     public async Task<bool> RunStatementAsync(ScriptItem statement, ScriptReader reader, CancellationToken cancellationToken)
     {
         _sql ??= await admin.OpenSqlAsync(cancellationToken);
@@ -54,14 +54,14 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
         return true;
     }
 
-    /// <summary>Begins the transaction of <c>--single-transaction</c>. The session then outlasts <c>\connect</c>.</summary>
+    /// <summary>Begins the transaction of <c>--single-transaction</c>. From then on, <c>\connect</c> keeps the session.</summary>
     public Task BeginAsync(CancellationToken cancellationToken)
     {
         _isSingle = true;
         return RunQuietlyAsync("begin", cancellationToken);
     }
 
-    /// <summary>Runs a statement of the command's own, and writes only its notices.</summary>
+    /// <summary>Runs an internal statement, and prints only its notices.</summary>
     public async Task RunQuietlyAsync(string statement, CancellationToken cancellationToken)
     {
         _sql ??= await admin.OpenSqlAsync(cancellationToken);
@@ -69,7 +69,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
             _sql.RunAsync(statement, cancellationToken).Select(static part => new SqlPart { Notices = part.Notices }), cancellationToken);
     }
 
-    /// <summary>Carries out a command for which <see cref="FindFault"/> has nothing.</summary>
+    /// <summary>Runs a backslash command that has passed <see cref="FindFault"/>.</summary>
     /// <returns>False if the script ends here.</returns>
     public async Task<bool> RunCommandAsync(ScriptItem command, CancellationToken cancellationToken)
     {
@@ -116,7 +116,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
         return true;
     }
 
-    /// <summary>Says something that may apply to many lines, with the first of them.</summary>
+    /// <summary>Prints a message only for the first line that it applies to.</summary>
     public Task TellOnceAsync(ScriptItem item, string message) =>
         _told.Add(message) ? session.TellAsync($"Line {item.Line}: {message}") : Task.CompletedTask;
 

@@ -4,12 +4,11 @@ using System.Text.Json;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Values of a result, as they are shown.</summary>
+/// <summary>Formats result values for display.</summary>
 internal static class SqlCell
 {
     /// <summary>
-    /// For a line: ends of lines, tabs and signs that a terminal obeys are written as <c>\n</c>, <c>\t</c>, <c>\u001b</c>. JSON has the
-    /// value as it is.
+    /// Formats a value for one line. Line breaks, tabs and control characters are escaped as <c>\n</c>, <c>\t</c> or <c>\u001b</c>.
     /// </summary>
     public static string Show(string? value)
     {
@@ -38,7 +37,7 @@ internal static class SqlCell
         return shown?.ToString() ?? value;
     }
 
-    /// <summary>Numbers and truth as JSON has them, all else as text.</summary>
+    /// <summary>Writes numbers and booleans as JSON values, and everything else as a string.</summary>
     public static void WriteJson(Utf8JsonWriter writer, string? value, string type)
     {
         if (value is null)
@@ -51,7 +50,7 @@ internal static class SqlCell
             writer.WriteStringValue(value);
     }
 
-    // NaN and Infinity have no number in JSON.
+    // The caller also checks the digits, because JSON has no number for NaN and Infinity.
     private static bool IsNumber(string type) => type is "smallint" or "integer" or "bigint" or "real" or "double precision" or "oid"
         || (type.StartsWith("numeric", StringComparison.Ordinal) && !type.EndsWith(']'));
 }

@@ -3,18 +3,18 @@ using ShardForge.Sql;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>An error of a statement, as psql tells it.</summary>
+/// <summary>Formats a SQL error as psql does, with a caret under the error position.</summary>
 internal static class SqlErrorText
 {
-    /// <param name="error">What the node said.</param>
-    /// <param name="statement">Its text, in which the place is shown.</param>
-    /// <param name="firstLine">In which line of a file it begins; 0: in none.</param>
+    /// <param name="error">The error from the node.</param>
+    /// <param name="statement">The statement's text.</param>
+    /// <param name="firstLine">The line of the file on which the statement begins, or 0 if it is not from a file.</param>
     public static string Describe(ShardForgeSqlException error, string statement, int firstLine = 0)
     {
         string text = SqlCell.Show(error.Message);
         if (error.Position > 0 && error.Position <= statement.Length + 1)
         {
-            // A carriage return alone ends a line too. The length stays, so the position does.
+            // A lone carriage return ends a line too. The replacements keep the length, so the position stays valid.
             statement = statement.Replace("\r\n", " \n", StringComparison.Ordinal).Replace('\r', '\n');
             string before = statement[..Math.Min(error.Position - 1, statement.Length)];
             int begin = before.LastIndexOf('\n') + 1, end = statement.IndexOf('\n', begin), line = before.AsSpan().Count('\n') + 1;

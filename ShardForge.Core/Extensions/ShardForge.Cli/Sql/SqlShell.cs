@@ -4,7 +4,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Runs statements and commands as they are typed or arrive through a pipe, and goes on after an error of SQL.</summary>
+/// <summary>The SQL shell: runs statements and commands from a terminal or pipe, and continues after a SQL error.</summary>
 internal sealed class SqlShell : IAsyncDisposable
 {
     private readonly Session _session;
@@ -24,7 +24,7 @@ internal sealed class SqlShell : IAsyncDisposable
         _script = new ScriptSession(session, admin, _writer, Encoding.UTF8);
     }
 
-    /// <summary>Words that can be completed: of SQL, and names of tables and columns as they were when last looked at.</summary>
+    /// <summary>The table and column names for tab completion, as last read from the cluster.</summary>
     public IReadOnlyList<string> Names { get; private set; } = [];
 
     public async Task<int> RunAsync(CancellationToken cancellationToken)
@@ -73,13 +73,13 @@ internal sealed class SqlShell : IAsyncDisposable
         }
         catch (Exception error) when (error is ShardForgeException || (error is InvalidDataException && _lines.IsInteractive))
         {
-            // A node that does not answer now may do so for the next line. A script's next line may depend on this one.
+            // An interactive user can try again later, but a script stops, because its next line may depend on this one.
             await FailAsync(error.Message);
             return _lines.IsInteractive;
         }
     }
 
-    /// <returns>False if a script must not go on.</returns>
+    /// <returns>False if a script must stop.</returns>
     private async Task<bool> RunStatementAsync(ScriptItem statement, CancellationToken cancellationToken)
     {
         try
@@ -97,7 +97,7 @@ internal sealed class SqlShell : IAsyncDisposable
         catch (Exception error) when (error is ShardForgeException or OperationCanceledException or InvalidDataException
             && !cancellationToken.IsCancellationRequested)
         {
-            // With the session go its transaction and its settings. The rest of a script would run without them.
+            // Ending the session loses its transaction and settings, so the rest of a script must not run.
             await _script.DisposeAsync();
             string why = error is OperationCanceledException ? "It was cancelled." : error.Message;
             string lost = _writer.IsInTransaction && !statement.IsCommit ? " The transaction was rolled back." : "";

@@ -3,8 +3,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Where statements run: on a running node, or, where a stopped one is the whole cluster, on its database, opened for this
-/// call.</summary>
+/// <summary>The target of SQL statements: a running node, or a stopped single-node cluster that is opened in this process.</summary>
 internal sealed class SqlTarget : IAsyncDisposable
 {
     private readonly IAsyncDisposable _owned;
@@ -23,7 +22,7 @@ internal sealed class SqlTarget : IAsyncDisposable
         {
             node = await target.Directory.InspectAsync(cancellationToken);
             if (node.Nodes.Count != 1)
-                _ = target.Node;        // throws: one of several can do nothing alone
+                _ = target.Node;        // Throws, because one node of several cannot run alone.
         }
 
         ShardForgeCluster opened = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
@@ -34,7 +33,7 @@ internal sealed class SqlTarget : IAsyncDisposable
             StorageEngine = node.Engine == StorageEngines.Sqlite().Name ? StorageEngines.Sqlite() : StorageEngines.Lsm(),
             LocalAdministration = false,
         }, cancellationToken);
-        await session.TellAsync($"The node does not run: its database is opened for this call.");
+        await session.TellAsync($"The node is not running: its database is opened for this call.");
         return new SqlTarget(opened.Admin, opened);
     }
 

@@ -1,7 +1,6 @@
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Lines that were typed in the SQL shell, in a file of the user that nobody else reads. Those with a password are not
-/// kept.</summary>
+/// <summary>The SQL shell's history, in a file that only the user can read. Lines that contain "password" are not saved.</summary>
 internal sealed class StatementHistory
 {
     private const int LinesMax = 1_000;
@@ -57,7 +56,7 @@ internal sealed class StatementHistory
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // A shell without a history works all the same.
+            // The shell works without a history file.
         }
     }
 }

@@ -2,8 +2,10 @@ using System.Text;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Cuts SQL text, line by line, into statements and backslash commands. A statement ends at a semicolon that is in no string,
-/// quoted name, comment or <c>BEGIN ATOMIC</c> body.</summary>
+/// <summary>
+/// Splits SQL text, line by line, into statements and backslash commands. A statement ends at a semicolon outside any string, quoted name,
+/// comment or <c>BEGIN ATOMIC</c> body.
+/// </summary>
 internal sealed class StatementText
 {
     private const int HeadWordsMax = 4;
@@ -28,7 +30,7 @@ internal sealed class StatementText
     /// <summary>Whether a statement or a comment has begun and not ended.</summary>
     public bool IsOpen => _text.Length > 0 || _within != Within.Code;
 
-    /// <summary>A sentence about the string, name or comment that is open, or null if none is.</summary>
+    /// <summary>The error message for an unterminated string, name or comment, or null if there is none.</summary>
     public string? Unterminated => _within switch
     {
         Within.Code => null,
@@ -37,7 +39,7 @@ internal sealed class StatementText
         _ => $"The quoted string that begins in line {_openLine} is unterminated.",
     };
 
-    /// <summary>The statements of a text, each with the line in which it begins. What follows the last semicolon is one too.</summary>
+    /// <summary>Returns the statements of a text with their first line numbers. Text after the last semicolon is a statement too.</summary>
     public static IEnumerable<(string Statement, int Line)> Split(string text) =>
         ItemsOf(text).Select(static item => (item.Text, item.Line));
 
@@ -52,7 +54,7 @@ internal sealed class StatementText
         return statements.TakeStatement() is { } last ? [.. items, last] : items;
     }
 
-    /// <summary>Takes the next line, with its line end, and returns what ends in it.</summary>
+    /// <summary>Takes the next line, including its line ending, and returns the items that it completes.</summary>
     public List<ScriptItem> Add(string line, int number)
     {
         _line = number;
@@ -68,7 +70,7 @@ internal sealed class StatementText
                 break;
             }
 
-            // Blanks and comments before a statement are no part of it, and neither is the byte order mark of a file that was appended.
+            // White space and comments before a statement are not part of it, nor is the byte order mark of a concatenated file.
             bool isBlank = _within == Within.Comment
                 || (isCode && (char.IsWhiteSpace(line[at]) || line[at] == '\uFEFF' || line.AsSpan(at) is ['-', '-', ..] or ['/', '*', ..]));
             next = isCode ? ReadCode(line, at) : ReadQuoted(line, at);
@@ -84,7 +86,7 @@ internal sealed class StatementText
         return items;
     }
 
-    /// <summary>Ends the statement that is open; null if there is none.</summary>
+    /// <summary>Ends and returns the unfinished statement, or returns null if there is none.</summary>
     public ScriptItem? TakeStatement()
     {
         ScriptItem? statement = _text.Length == 0 ? null
@@ -148,7 +150,7 @@ internal sealed class StatementText
         return end;
     }
 
-    // Goes to the end of the string, name or comment that is open, or to the end of the line.
+    // Advances to the end of the open string, name or comment, or to the end of the line.
     private int ReadQuoted(string line, int at)
     {
         while (at < line.Length && _within != Within.Code)
@@ -174,7 +176,9 @@ internal sealed class StatementText
         return at;
     }
 
-    /// <summary><c>$$</c> or <c>$body$</c>; null for a parameter or a dollar sign alone.</summary>
+    /// <summary>
+    /// Returns the dollar-quote tag at a position, such as <c>$$</c> or <c>$body$</c>, or null for a parameter or a lone dollar sign.
+    /// </summary>
     private static string? FindTag(string line, int at)
     {
         int end = at + 1;
@@ -188,7 +192,7 @@ internal sealed class StatementText
 }
 
 /// <summary>A statement or a backslash command of a script.</summary>
-/// <param name="Text">As it stands there.</param>
+/// <param name="Text">The text as written.</param>
 /// <param name="Line">The line in which it begins, from 1.</param>
 internal sealed record ScriptItem(string Text, int Line)
 {

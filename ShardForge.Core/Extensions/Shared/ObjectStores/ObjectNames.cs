@@ -5,7 +5,7 @@ internal sealed class ObjectNames
 {
     private const int NameCharactersMax = 512, PrefixCharactersMax = 500;
 
-    /// <param name="prefix">With or without a slash at its end; empty: no folder.</param>
+    /// <param name="prefix">The folder, with or without a trailing slash, or empty for none.</param>
     public ObjectNames(string prefix)
     {
         ArgumentNullException.ThrowIfNull(prefix);
@@ -19,7 +19,7 @@ internal sealed class ObjectNames
         Folder = folder.Length == 0 ? "" : folder + "/";
     }
 
-    /// <summary>Empty, or with a slash at its end.</summary>
+    /// <summary>The prefix with a trailing slash, or an empty string.</summary>
     public string Folder { get; }
 
     /// <summary>The key of an object in the bucket.</summary>
@@ -30,7 +30,8 @@ internal sealed class ObjectNames
         if (IsName(name))
             return Folder + name;
         string rule = "parts of letters, digits, '-', '_' and '.', with '/' between them";
-        throw new ArgumentException($"'{name}' is no name of an object: {rule}, {NameCharactersMax} characters at most.", nameof(name));
+        throw new ArgumentException(
+            $"'{name}' is not a valid object name: use {rule}, {NameCharactersMax} characters at most.", nameof(name));
     }
 
     /// <summary>The object name for a key, or null if the key is not one of this store's objects, such as a folder marker.</summary>
@@ -41,6 +42,6 @@ internal sealed class ObjectNames
         name.Length <= NameCharactersMax && HasPlainParts(name)
         && name.All(static it => char.IsAsciiLetterOrDigit(it) || it is '-' or '_' or '.' or '/');
 
-    // A client or a proxy on the way would resolve these parts, and reach an object elsewhere.
+    // A client or proxy would normalize these path segments, and so reach an object outside the prefix.
     private static bool HasPlainParts(string path) => Array.TrueForAll(path.Split('/'), static part => part is not ("" or "." or ".."));
 }

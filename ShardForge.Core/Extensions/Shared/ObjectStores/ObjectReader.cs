@@ -1,12 +1,12 @@
 namespace ShardForge.Backup.ObjectStores;
 
-/// <summary>What a store answers to a request for an object.</summary>
-/// <param name="Content">Owned by who gets it.</param>
-/// <param name="Bytes">How much follows.</param>
+/// <summary>A store's response to a download request.</summary>
+/// <param name="Content">The body, which the receiver must dispose.</param>
+/// <param name="Bytes">The length of the body.</param>
 internal readonly record struct ObjectContent(Stream Content, long Bytes);
 
 /// <summary>A stream over an object that resumes from its current offset when the connection breaks.</summary>
-/// <remarks>A restore writes between its reads and lasts for hours: connections do end in the middle of an object.</remarks>
+/// <remarks>A restore can take hours, so some connections will break in the middle of an object.</remarks>
 internal sealed class ObjectReader : Stream
 {
     private readonly StoreRequests _requests;
@@ -68,7 +68,7 @@ internal sealed class ObjectReader : Stream
                 return read.Value;
             }
 
-            // An answer that ends early is as good as one that breaks.
+            // A response that ends early is treated like a broken connection.
             if (broken >= StoreRequests.BrokenReadsMax)
                 throw new IOException($"The store {_requests.Store} sends {_name} only up to byte {_at:N0} of {_bytes:N0}.");
             await _answer.DisposeAsync().ConfigureAwait(false);
@@ -81,7 +81,7 @@ internal sealed class ObjectReader : Stream
     public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
         ReadAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
 
-    /// <exception cref="NotSupportedException">Always: it would block a thread for as long as the network takes.</exception>
+    /// <exception cref="NotSupportedException">Always, because a synchronous read would block a thread on the network.</exception>
     public override int Read(byte[] buffer, int offset, int count) =>
         throw new NotSupportedException($"An object of the store {_requests.Store} is read by ReadAsync only.");
 

@@ -12,19 +12,19 @@ internal enum StoreErrorKind
     /// <summary>There is no such object, or no such upload.</summary>
     Absent,
 
-    /// <summary>A condition does not hold: an object is there that must not be, or is another one than before.</summary>
+    /// <summary>A precondition failed: the object already exists, or has been replaced since the first read.</summary>
     ConditionFailed,
 
     /// <summary>The object ends before the range that was asked for.</summary>
     BehindTheEnd,
 }
 
-/// <summary>An error of a vendor's client.</summary>
-/// <param name="Kind">What follows from it.</param>
-/// <param name="Cause">For the message: the store's code for it, never its text, in which requests can be quoted.</param>
+/// <summary>A classified error from a vendor's client.</summary>
+/// <param name="Kind">The classification, which decides whether to retry.</param>
+/// <param name="Cause">The store's error code, for the message. Its error text is never used, because it can quote requests.</param>
 internal readonly record struct StoreError(StoreErrorKind Kind, string Cause)
 {
-    /// <summary>An error for which no answer of the store is known: the connection failed, or what signs the requests.</summary>
+    /// <summary>Classifies an error without a response from the store, such as a failure to connect or to obtain credentials.</summary>
     public static StoreError WithoutAnswer(Exception error)
     {
         for (Exception? cause = error; cause is not null; cause = cause.InnerException)
@@ -38,7 +38,7 @@ internal readonly record struct StoreError(StoreErrorKind Kind, string Cause)
         return new StoreError(StoreErrorKind.Final, error.GetType().Name);
     }
 
-    /// <summary>What an answer means by its status alone.</summary>
+    /// <summary>Classifies a response by its HTTP status alone.</summary>
     public static StoreErrorKind KindOf(int status) => status switch
     {
         404 => StoreErrorKind.Absent,

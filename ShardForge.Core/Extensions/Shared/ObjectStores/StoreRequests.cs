@@ -3,22 +3,22 @@ namespace ShardForge.Backup.ObjectStores;
 /// <summary>
 /// Sends requests to an object store with a timeout, retries transient errors with backoff, and reports a clear final error.
 /// </summary>
-/// <param name="store">How the store is called in messages: its address without a query or a password.</param>
-/// <param name="explain">What an error of the vendor's client means.</param>
-/// <param name="triesMax">How often a request is sent, by this class; the client may repeat requests by itself as well.</param>
-/// <param name="timeLimit">For one try.</param>
-/// <param name="firstDelay">Before the second try. Doubled before each further one.</param>
+/// <param name="store">The store's name in messages: its address without a query or password.</param>
+/// <param name="explain">Classifies an error of the vendor's client.</param>
+/// <param name="triesMax">The number of attempts by this class. The client may also retry by itself.</param>
+/// <param name="timeLimit">The timeout of one attempt.</param>
+/// <param name="firstDelay">The delay before the second attempt, which doubles for each further one.</param>
 internal sealed class StoreRequests(
     string store, Func<Exception, StoreError> explain, int triesMax, TimeSpan timeLimit, TimeSpan firstDelay)
 {
-    /// <summary>Connections that may break one after the other while an object is read, without having brought a byte.</summary>
+    /// <summary>The number of consecutive connections that may break without delivering a byte while an object is read.</summary>
     public const int BrokenReadsMax = 5;
 
     public string Store => store;
 
-    /// <param name="action">What is done, for the message: "write".</param>
+    /// <param name="action">The verb for the error message, such as "write".</param>
     /// <param name="name">The object's name, for the message.</param>
-    /// <param name="request">May be called several times.</param>
+    /// <param name="request">The request, which may be called several times.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="StoreException">The request failed permanently or too often.</exception>
     public async Task<T> SendAsync<T>(
@@ -47,14 +47,11 @@ internal sealed class StoreRequests(
         }
     }
 
-    /// <summary>Reads a piece of an answer.</summary>
-    /// <param name="name">The object's name, for the message.</param>
-    /// <param name="answer">Where it is read from.</param>
-    /// <param name="buffer">For the piece.</param>
-    /// <param name="broken">How many connections have broken at this place.</param>
-    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <summary>
+    /// Reads from a response body. <paramref name="broken"/> is the number of connections that have already broken at this offset.
+    /// </summary>
     /// <returns>The number of bytes read, or null if the connection failed and the rest must be requested again.</returns>
-    /// <exception cref="StoreException">It failed, and would fail again.</exception>
+    /// <exception cref="StoreException">The read failed permanently or too often.</exception>
     public async ValueTask<int?> ReadAsync(string name, Stream answer, Memory<byte> buffer, int broken, CancellationToken cancellationToken)
     {
         try

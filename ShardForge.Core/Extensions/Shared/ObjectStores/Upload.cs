@@ -4,8 +4,8 @@ namespace ShardForge.Backup.ObjectStores;
 
 /// <summary>Writes one object: in one request if it is small, otherwise as a multipart upload.</summary>
 /// <remarks><code>
-/// content ─► 8 MiB ─► less than that: Put
-///                  └► Begin ─► PutPart … ─► Commit: now there is an object       an error: Abandon
+/// content ─► 8 MiB ─► smaller: Put
+///                  └► Begin ─► PutPart … ─► Commit, which creates the object      on an error: Abandon
 /// </code>
 /// Parts are kept in memory until they are stored, since the content can be read only once and a request may have to be repeated.
 /// </remarks>
@@ -50,9 +50,7 @@ internal abstract class Upload(StoreRequests requests, string name, bool onlyIfA
 
     protected abstract Task BeginAsync(CancellationToken cancellationToken);
 
-    /// <param name="number">From 1.</param>
-    /// <param name="content">The part.</param>
-    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <summary>Uploads one part of a multipart upload. <paramref name="number"/> starts at 1.</summary>
     protected abstract Task PutPartAsync(int number, Stream content, CancellationToken cancellationToken);
 
     protected abstract Task CommitAsync(CancellationToken cancellationToken);
@@ -60,7 +58,7 @@ internal abstract class Upload(StoreRequests requests, string name, bool onlyIfA
     /// <summary>Removes the parts of an upload that failed.</summary>
     protected abstract Task AbandonAsync(CancellationToken cancellationToken);
 
-    /// <summary>The <see cref="Id"/> with which the object that is there was written; null: with none.</summary>
+    /// <summary>Returns the <see cref="Id"/> that is stored with the existing object, or null if it has none.</summary>
     protected abstract Task<string?> ReadIdAsync(CancellationToken cancellationToken);
 
     private static MemoryStream ContentOf(byte[] part, int bytes) => new(part, 0, bytes, writable: false);
@@ -89,7 +87,7 @@ internal abstract class Upload(StoreRequests requests, string name, bool onlyIfA
         }
     }
 
-    // The error that led here is the one to tell, and a caller who has cancelled wants the parts gone as well.
+    // Aborts the upload even after a cancellation, and ignores failures so that the original error is reported.
     private async Task TryAbandonAsync()
     {
         try
@@ -99,7 +97,7 @@ internal abstract class Upload(StoreRequests requests, string name, bool onlyIfA
         }
         catch (Exception error) when (error is StoreException or OperationCanceledException)
         {
-            // The rules of the bucket remove what is left: see the package's readme.
+            // The bucket's lifecycle rules must remove the leftover parts. See the package's readme.
         }
     }
 
