@@ -235,7 +235,7 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         ArgumentException.ThrowIfNullOrEmpty(name);
         if (!IsName(name))
             throw new ArgumentException(
-                $"'{name}' is not a valid object name: use parts of letters, digits, '-', '_' and '.', with '/' between them.", nameof(name));
+                $"'{name}' is not a valid object name: use letters, digits, '-', '_' and '.', in parts separated by '/'.", nameof(name));
         return Path.Combine([_root, .. name.Split('/')]);
     }
 

@@ -126,7 +126,7 @@ public sealed record PostgresListenerOptions
 
     private void ValidateCertificate()
     {
-        Require(ServerCertificate is null || CertificateFile is null, nameof(CertificateFile), "is set together with ServerCertificate; set only one");
+        Require(ServerCertificate is null || CertificateFile is null, nameof(CertificateFile), "conflicts with ServerCertificate");
         Require(KeyFile is null || CertificateFile is not null, nameof(KeyFile), "is set without a CertificateFile");
         Require(ServerCertificateChain is null || ServerCertificate is not null, nameof(ServerCertificateChain),
             "is set without a ServerCertificate");
@@ -138,7 +138,7 @@ public sealed record PostgresListenerOptions
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException or ArgumentException or CryptographicException)
         {
-            Require(false, nameof(CertificateFile), $"{CertificateFile} gives no certificate with a private key: {error.Message.TrimEnd('.')}");
+            Require(false, nameof(CertificateFile), $"{CertificateFile} gives no certificate with its key: {error.Message.TrimEnd('.')}");
         }
     }
 

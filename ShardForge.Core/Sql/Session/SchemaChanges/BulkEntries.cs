@@ -51,7 +51,7 @@ internal static class BulkEntries
         }
         catch (OutcomeUnknownException error)
         {
-            throw new ShardUnavailableException("A shard became unavailable while a table or index was being built. Nothing was committed.", error);
+            throw new ShardUnavailableException("A shard became unavailable during a bulk write. Nothing was committed.", error);
         }
     }
 

@@ -38,6 +38,7 @@ internal sealed partial class JobRecovery(SchemaChangeService service, ILogger l
         }
     }
 
-    [LoggerMessage(EventId = 10101, Level = LogLevel.Warning, Message = "Schema change {Job}: its node has stopped responding, so it is rolled back")]
+    [LoggerMessage(EventId = 10101, Level = LogLevel.Warning,
+        Message = "Schema change {Job}: its node has stopped responding, so it is rolled back")]
     private static partial void LogRolledBack(ILogger logger, Guid job);
 }

@@ -112,7 +112,7 @@ internal sealed class TableLoad(SchemaWork work, TransactionStore store)
     public async ValueTask SettleAsync(CancellationToken cancellationToken)
     {
         if (_isBroken)
-            throw new TransactionConflictException("A bulk load of the transaction could not be completed or rolled back. Nothing was written.");
+            throw new TransactionConflictException("A bulk load could not be completed or rolled back. Nothing was written.");
         if (!Position.IsUnsettled)
             return;
 
