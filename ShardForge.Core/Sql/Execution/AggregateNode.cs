@@ -22,6 +22,8 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
 
     public override IEnumerable<BoundExpression?> Reads => [.. _keys, .. calls.SelectMany(static call => call.Reads)];
 
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => calls.Select(static call => (call.Slot, SqlTypes.Unknown));
+
     public override string Describe() => keys is null ? "Aggregate" : "HashAggregate";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

@@ -28,9 +28,12 @@ internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] sl
 
     public override IEnumerable<BoundExpression?> Reads => rows.SelectMany(static row => row);
 
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => slots.Select((slot, i) => (slot, rows[0][i].Type));
+
     public override SqlValue[] RowOf(int index, StatementRun run, SqlValue[] seed)
     {
         BoundExpression[] expressions = rows[index];
+        Invariant.Check(expressions.Length == slots.Length);
         SqlValue[] row = Copy(seed);
         for (int i = 0; i < slots.Length; i++)
             row[slots[i]] = expressions[i].Evaluate(seed, run);
@@ -43,8 +46,11 @@ internal sealed class LiteralRowsNode(SqlValue[][] columns, int[] slots) : Liste
 {
     public override IEnumerable<BoundExpression?> Reads => [];
 
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => slots.Select(static slot => (slot, SqlTypes.Unknown));
+
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
+        Invariant.Check(columns.Length == slots.Length);
         run.Store.Instruments.Count(FastPaths.LiteralRows);
         return base.RunAsync(run, seed);
     }
@@ -113,6 +119,7 @@ internal sealed class FilterNode(PlanNode input, IReadOnlyList<BoundExpression> 
         run.Cancellation.ThrowIfCancellationRequested();
         for (int i = 0; i < conditions.Count; i++)
         {
+            Invariant.Check(conditions[i].Type == SqlTypes.Boolean);
             SqlValue holds = conditions[i].Evaluate(row, run);
             if (holds.IsNull || !holds.Boolean)
                 return false;
@@ -169,6 +176,8 @@ internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExp
     public bool GivesSkipped { get; init; }
 
     public override IEnumerable<BoundExpression?> Reads => [limit, offset, .. tieKeys.Select(static key => key.Value)];
+
+    public override IEnumerable<(PlanNode Input, IReadOnlyList<SortKey> Order)> RequiredOrders => [(input, tieKeys)];
 
     public override string Describe() => "Limit";
 

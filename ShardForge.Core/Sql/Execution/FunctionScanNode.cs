@@ -28,6 +28,8 @@ internal sealed class FunctionScanNode(IReadOnlyList<SetCall> calls, ScopeTable 
 {
     public override IEnumerable<BoundExpression?> Reads => calls.SelectMany(static call => call.Arguments);
 
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(names);
+
     public override string Describe() => $"Function Scan on {string.Join(", ", calls.Select(static call => call.Name))}";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

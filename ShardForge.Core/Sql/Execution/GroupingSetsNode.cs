@@ -20,6 +20,9 @@ internal sealed class GroupingSetsNode(PlanNode input, GroupList groups, IReadOn
 
     public override IEnumerable<BoundExpression?> Reads => [.. groups.Values, .. calls.SelectMany(static call => call.Reads)];
 
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs =>
+        calls.Select(static call => call.Slot).Concat(groups.Slots).Append(groups.SetSlot).Select(static slot => (slot, SqlTypes.Unknown));
+
     public override string Describe() => "MixedAggregate";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

@@ -11,11 +11,16 @@ internal sealed class MergeAppendNode(PlanNode first, PlanNode second, IReadOnly
 
     public override IEnumerable<BoundExpression?> Reads => order.Select(static key => key.Value);
 
+    public override IReadOnlyList<SortKey> Order => order;
+
+    public override IEnumerable<(PlanNode Input, IReadOnlyList<SortKey> Order)> RequiredOrders => [(first, order), (second, order)];
+
     public override string Describe() => "Merge Append";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        Side left = new(first.ReadAsync(run, seed)), right = new(second.ReadAsync(run, seed));
+        Side left = new(OrderCheck.Apply(first.ReadAsync(run, seed), order, run));
+        Side right = new(OrderCheck.Apply(second.ReadAsync(run, seed), order, run));
         await using ConfiguredAsyncDisposable endingLeft = left.Batches.ConfigureAwait(false);
         await using ConfiguredAsyncDisposable endingRight = right.Batches.ConfigureAwait(false);
         while (true)

@@ -17,6 +17,10 @@ internal sealed class OrderedAggregateNode(PlanNode input, IReadOnlyList<BoundEx
 
     public override IEnumerable<BoundExpression?> Reads => [.. keys, .. calls.SelectMany(static call => call.Reads)];
 
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => calls.Select(static call => (call.Slot, SqlTypes.Unknown));
+
+    public IReadOnlyList<BoundExpression> Keys => keys;
+
     public override string Describe() => "GroupAggregate";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using ShardForge.Sql.Execution.Programs;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
@@ -31,6 +32,7 @@ internal abstract class PlanNode
     public IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed)
     {
         StackGuard.Check();
+        Invariant.Check(seed.Length >= run.Width);
         IAsyncEnumerable<List<SqlValue[]>> rows = BeginsStack ? OnEmptyStackAsync(() => RunAsync(run, seed), run) : RunAsync(run, seed);
         return run.Profile is { } profile ? profile.MeasureAsync(this, rows) : rows;
     }
@@ -71,6 +73,18 @@ internal abstract class PlanNode
 
     /// <summary>The values that the operator stores in slots. Each is needed only if its slot is read.</summary>
     public virtual IEnumerable<(int Slot, BoundExpression Value)> Assignments => [];
+
+    /// <summary>The slots that the operator fills besides its <see cref="Assignments"/>. The type is unknown if it may be any.</summary>
+    public virtual IEnumerable<(int Slot, SqlType Type)> Outputs => [];
+
+    /// <summary>The order that the operator itself gives to its rows, or an empty list if it has no order of its own.</summary>
+    public virtual IReadOnlyList<SortKey> Order => [];
+
+    /// <summary>The inputs whose order the operator relies on, each with that order.</summary>
+    public virtual IEnumerable<(PlanNode Input, IReadOnlyList<SortKey> Order)> RequiredOrders => [];
+
+    public static IEnumerable<(int Slot, SqlType Type)> OutputsOf(ScopeTable table) =>
+        table.Columns.Where(static column => column.FilledSlot >= 0).Select(static column => (column.FilledSlot, column.Type));
 
     /// <summary>Reads all rows into a list, and charges them to <paramref name="memory"/>.</summary>
     public async ValueTask<List<SqlValue[]>> ReadAllAsync(StatementRun run, SqlValue[] seed, StatementMemory.Share memory)

@@ -24,6 +24,9 @@ internal sealed class SequenceNode(string function, BoundExpression[] arguments,
     public uint? NextOf =>
         function == "nextval" && arguments is [ConstantValue { Value.IsNull: false } oid] ? (uint)oid.Value.Integer : null;
 
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs =>
+        function == State ? [(slot, SqlTypes.Int8), (IsCalledSlot, SqlTypes.Boolean)] : [(slot, SqlTypes.Int8)];
+
     public override string Describe() => function;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

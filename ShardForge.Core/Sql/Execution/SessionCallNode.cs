@@ -12,6 +12,8 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
 {
     private static readonly SqlValue s_void = SqlValue.From("");
 
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(slot, SqlTypes.Unknown)];
+
     public override string Describe() => function;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

@@ -13,6 +13,9 @@ internal sealed record SortKey(BoundExpression Value, bool IsDescending, bool Is
     /// <summary>Returns the same sort order for a value that has been stored in a slot.</summary>
     public SortKey AtPlace(int place) => this with { Value = new SlotValue(Value.Type, TypeModifier.None, place) };
 
+    public bool Matches(SortKey other) =>
+        IsDescending == other.IsDescending && IsNullsFirst == other.IsNullsFirst && Value.Matches(other.Value);
+
     public int Compare(SqlValue left, SqlValue right)
     {
         if (left.IsNull || right.IsNull)

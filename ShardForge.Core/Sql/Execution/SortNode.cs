@@ -18,6 +18,8 @@ internal sealed class SortNode(PlanNode input, IReadOnlyList<SortKey> keys, Boun
 
     public override IEnumerable<BoundExpression?> Reads => [limit, offset, .. keys.Select(static key => key.Value)];
 
+    public override IReadOnlyList<SortKey> Order => keys;
+
     public override string Describe() => limit is null ? "Sort" : "Top-N Sort";
 
     public SortNode WithLimit(BoundExpression? wanted, BoundExpression? skipped) => new(input, keys, wanted, skipped);

@@ -29,6 +29,8 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
 
     public override IEnumerable<BoundExpression?> Reads => queries.SelectMany(static query => query.Inputs.Concat(query.Shown));
 
+    public IReadOnlyList<Subquery> Queries => queries;
+
     public override string Describe() => "Subquery";
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>

@@ -58,7 +58,7 @@ internal sealed class TableScanNode : PlanNode
         : new TableScanNode(_table, _names, _range, _filter)
         {
             IsReverse = IsReverse,
-            IsOrdered = IsOrdered,
+            PromisedOrder = PromisedOrder,
             KeySlot = KeySlot,
             ValueSlot = ValueSlot,
             Wanted = (limit, offset),
@@ -92,19 +92,26 @@ internal sealed class TableScanNode : PlanNode
         return count >= 0 && count < int.MaxValue ? (int)count : null;
     }
 
-    /// <summary>Whether the plan relies on the index order.</summary>
-    public bool IsOrdered { get; init; }
+    /// <summary>The order of the index that the plan relies on, or an empty list if the rows may come in any order.</summary>
+    public IReadOnlyList<SortKey> PromisedOrder { get; init; } = [];
+
+    public override IReadOnlyList<SortKey> Order => PromisedOrder;
 
     /// <summary>The slot for each row's storage key, which locking or modifying the row needs, or -1 if it is not needed.</summary>
     public int KeySlot { get; init; } = -1;
 
     public int ValueSlot { get; init; } = -1;
 
-    public override IEnumerable<BoundExpression?> Reads =>
+    public override IEnumerable<BoundExpression?> Reads => RangeReads.Concat(_filter);
+
+    /// <summary>The expressions that are evaluated before any row is read, and so cannot use the table's columns.</summary>
+    public IEnumerable<BoundExpression?> RangeReads =>
     [
-        Wanted.Limit, Wanted.Offset, _range.Low?.Value, _range.High?.Value, .. _filter,
+        Wanted.Limit, Wanted.Offset, _range.Low?.Value, _range.High?.Value,
         .. _range.Conditions.SelectMany(static condition => condition.Values.Append(condition.ArrayOfValues)),
     ];
+
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(_names);
 
     public override string Describe()
     {
@@ -138,7 +145,7 @@ internal sealed class TableScanNode : PlanNode
     private bool CanPushDown => _range.Index.IsPrimary && !_range.IsExact && IsFilterSteady;
 
     /// <summary>Whether the shards could run the stages of the operators above, which gives the rows in no order.</summary>
-    public bool CanPushStagesDown => CanPushDown && KeySlot < 0 && Wanted.Limit is null && !IsOrdered;
+    public bool CanPushStagesDown => CanPushDown && KeySlot < 0 && Wanted.Limit is null && Order.Count == 0;
 
     /// <summary>Whether the shards could run the filter, while the scan keeps the rows in key order.</summary>
     public bool CanPushFilterDown => CanPushDown && HasFilter && !IsReverse;
@@ -148,8 +155,9 @@ internal sealed class TableScanNode : PlanNode
         List<byte[]> prefixes = _range.BuildPrefixes(_table.Storage, seed, run);
         if (IsReverse)
             prefixes.Reverse();
-        return _range.IsExact && (_range.Index.IsPrimary || _range.Index.IsUnique)
+        IAsyncEnumerable<List<SqlValue[]>> rows = _range.IsExact && (_range.Index.IsPrimary || _range.Index.IsUnique)
             ? LookUpAsync(prefixes, run, seed) : ScanAsync(prefixes, run, seed);
+        return OrderCheck.Apply(rows, Order, run);
     }
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
@@ -228,8 +236,11 @@ internal sealed class TableScanNode : PlanNode
         && _range.Conditions.All(static condition => PureExpressions.AreAll(condition.Values));
 
     /// <summary>Returns the key for a single-row lookup, or null if a key column is compared with NULL.</summary>
-    public byte[]? SingleKeyOf(StatementRun run, SqlValue[] seed) =>
-        _range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> columns) ? Layout.KeyOf(columns) : null;
+    public byte[]? SingleKeyOf(StatementRun run, SqlValue[] seed)
+    {
+        Invariant.Check(_range.IsExact && _range.IsSingle);
+        return _range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> columns) ? Layout.KeyOf(columns) : null;
+    }
 
     /// <summary>Decodes a stored row's columns into their slots.</summary>
     /// <returns>Whether the row passes the filter.</returns>
@@ -248,6 +259,8 @@ internal sealed class TableScanNode : PlanNode
     /// <remarks>If <paramref name="isOuter"/> is true, unmatched outer rows are returned too.</remarks>
     public async ValueTask<List<SqlValue[]>> JoinEachAsync(StatementRun run, List<SqlValue[]> seeds, bool isOuter)
     {
+        Invariant.Check(IsKeyLookup);
+
         // Many outer rows look up the same keys, so fetched rows are cached for the following batches.
         Dictionary<byte[], StrongBox<byte[]?>>? known = run.FindResult<Dictionary<byte[], StrongBox<byte[]?>>>(this);
         if (known is null)

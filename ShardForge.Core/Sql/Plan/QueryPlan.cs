@@ -42,7 +42,10 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
     {
         List<OutputColumn> kept = [.. Columns.Select((column, i) =>
             isRead(i) ? column : column with { Value = new ConstantValue(column.Value.Type, SqlValue.Null) })];
-        return !HasSideEffects && Source?.Showing(kept) is { } source && plan.TryReplan() ? new QueryPlan(source, kept, IsCorrelated) : this;
+        if (HasSideEffects || Source?.Showing(kept) is not { } source || !plan.TryReplan())
+            return this;
+        PlanVerifier.VerifyRewrite(plan.Layout, this, source.Whole.Node, kept, []);
+        return new QueryPlan(source, kept, IsCorrelated);
     }
 
     /// <summary>
@@ -67,8 +70,10 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
         SortKey[] order = [.. goal.Order.Select(key => Translate(key.Value) is { } value ? key with { Value = value } : null)
             .OfType<SortKey>()];
         goal = order.Length < goal.Order.Count ? RowGoal.All : rest.Count > 0 ? new RowGoal(order) : goal with { Order = order };
-        return (pushed.Count > 0 || !goal.IsAll) && plan.TryReplan() && Source?.Narrow(pushed, goal) is { } narrowed
-            ? (narrowed, rest) : (Access, [.. conditions]);
+        if ((pushed.Count == 0 && goal.IsAll) || !plan.TryReplan() || Source?.Narrow(pushed, goal) is not { } narrowed)
+            return (Access, [.. conditions]);
+        PlanVerifier.VerifyRewrite(plan.Layout, this, narrowed.Node, Columns, pushed);
+        return (narrowed, rest);
 
         BoundExpression? Translate(BoundExpression outer) => Source is { } source && SlotFinder.Replace(outer, valueOf) is { } inner
             && inner.Size <= (long)outer.Size + PushedGrowthMax

@@ -82,6 +82,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             query = query with { Node = new ChangesNode(query.Node, plan.Changes) };
         if (statement is Query && ReadPlaces.Of(query) is { } read)
             plan.Layout.KeepOnly(read);
+        PlanVerifier.VerifyStatement(plan.Layout, query, plan.Parameters.Variables?.AreInRow == true ? plan.Parameters.Types.Count : 0);
 
         // A parameter whose type could not be inferred is text.
         SqlType[] types = [.. plan.Parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];

@@ -29,6 +29,8 @@ internal sealed class RoutineCallNode(RoutineInstance instance, IReadOnlyList<Bo
 
     public bool IsVolatile => instance.Routine.Volatility == Volatility.Volatile;
 
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(slot, SqlTypes.Unknown)];
+
     public override string Describe() => $"Call {instance.Routine.Name}";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

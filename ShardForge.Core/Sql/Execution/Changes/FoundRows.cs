@@ -72,6 +72,8 @@ internal sealed class FoundRows(PlanNode source, LockedTable target, RowRecheck?
     /// <exception cref="StatementOutdatedException">The statement has to wait for the row, and needs a snapshot for that.</exception>
     private async ValueTask<SqlValue[]?> LockOneAsync(RowLockLevel level, StatementRun run, SqlValue[] seed)
     {
+        // A filter could reject the row after it has been locked.
+        Invariant.Check(source is TableScanNode { IsPureLookup: true, HasFilter: false });
         TableScanNode lookup = (TableScanNode)source;
         if (lookup.SingleKeyOf(run, seed) is not { } key)
             return null;

@@ -153,6 +153,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     private ValueTask<SqlValue[]> BuildAsync(SqlValue[] source, StatementRun run)
     {
+        Invariant.Check(Values.Length == Table.Columns.Count);
         run.InsertedRow = source;
         return BuildAsync(new SqlValue[Values.Length], first: 0, source, run);
     }

@@ -2,6 +2,7 @@ using System.Runtime.ExceptionServices;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Language;
+using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Execution.Changes;
@@ -22,6 +23,9 @@ internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, 
     public bool IsOfOneRow => found.IsLookup && update.Checks is null;
 
     public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false } && update.KeepsUniqueKeys;
+
+    /// <summary>The new value of each column, or null where the column keeps its value.</summary>
+    public IReadOnlyList<BoundExpression?> Values => update.Values;
 
     public override string Describe() => $"Update on {update.Table.Name}";
 

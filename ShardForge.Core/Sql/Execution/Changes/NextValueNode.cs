@@ -24,6 +24,8 @@ internal sealed class NextValueNode(Sequence sequence, bool needsPrivilege, int 
 
     public uint Oid => SystemCatalog.CatalogObjects.OidOf(sequence.Id);
 
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(slot, SqlTypes.Int8)];
+
     public override string Describe() => "nextval";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

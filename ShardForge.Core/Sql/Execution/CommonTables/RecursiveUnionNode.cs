@@ -16,6 +16,8 @@ internal sealed class RecursiveUnionNode(
 {
     public override IReadOnlyList<PlanNode> Inputs => [first, next];
 
+    public WorkingRowsNode Working => working;
+
     public override string Describe() => "Recursive Union";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

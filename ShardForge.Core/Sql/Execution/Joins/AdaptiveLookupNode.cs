@@ -15,7 +15,7 @@ namespace ShardForge.Sql.Execution.Joins;
 /// until the statement ends.
 /// </remarks>
 internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, double buildCost, JoinSide all, BoundExpression[] keys,
-    IReadOnlyList<BoundExpression> conditions) : PlanNode
+    IReadOnlyList<BoundExpression> conditions) : PlanNode, IKeyedJoin
 {
     private readonly object _unordered = new();
 
@@ -30,6 +30,12 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
         new(other, directRunsMax, buildCost, all, keys, conditions) { IgnoresOrder = ignoresOrder };
 
     public override IEnumerable<BoundExpression?> Reads => [.. keys, .. all.Keys, .. conditions];
+
+    public BoundExpression[] Keys => keys;
+
+    public JoinSide Side => all;
+
+    public IReadOnlyList<BoundExpression> Conditions => conditions;
 
     public override string Describe() => $"Adaptive Lookup (hashed after {directRunsMax})";
 

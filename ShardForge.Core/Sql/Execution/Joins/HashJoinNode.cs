@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Execution.Joins;
 /// probe rows are sorted by hash first, so that the file is read sequentially.
 /// </remarks>
 internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinSide build, IReadOnlyList<BoundExpression> conditions)
-    : PlanNode
+    : PlanNode, IKeyedJoin
 {
     private bool? _isSteady;
 
@@ -34,6 +34,8 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
     public override IReadOnlyList<PlanNode> Inputs => [probe, build.Node];
 
     public override IEnumerable<BoundExpression?> Reads => [.. keys, .. build.Keys, .. conditions];
+
+    public JoinSide Side => build;
 
     public override string Describe() => (keys.Length == 0 ? "Materialized Loop" : "Hash") + (KeepsProbe, KeepsBuild) switch
     {

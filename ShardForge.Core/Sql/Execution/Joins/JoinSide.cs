@@ -15,3 +15,15 @@ internal sealed record JoinSide(PlanNode Node, BoundExpression[] Keys, IReadOnly
     public int[] Places => field ??=
         [.. Tables.SelectMany(static table => table.Columns).Select(static column => column.FilledSlot).Where(static slot => slot >= 0)];
 }
+
+/// <summary>An operator that matches rows with those of a <see cref="JoinSide"/> by their keys.</summary>
+internal interface IKeyedJoin
+{
+    /// <summary>The keys of a row that looks for its matches.</summary>
+    BoundExpression[] Keys { get; }
+
+    JoinSide Side { get; }
+
+    /// <summary>The other conditions, which are evaluated on the joined row.</summary>
+    IReadOnlyList<BoundExpression> Conditions { get; }
+}

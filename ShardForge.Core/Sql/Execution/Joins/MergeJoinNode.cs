@@ -10,17 +10,27 @@ namespace ShardForge.Sql.Execution.Joins;
 /// </summary>
 /// <remarks>If <paramref name="isOuter"/> is true, unmatched left rows are returned too.</remarks>
 internal sealed class MergeJoinNode(PlanNode left, BoundExpression leftKey, JoinSide right, IReadOnlyList<BoundExpression> conditions,
-    bool isOuter) : PlanNode
+    bool isOuter) : PlanNode, IKeyedJoin
 {
     public override IReadOnlyList<PlanNode> Inputs => [left, right.Node];
 
     public override IEnumerable<BoundExpression?> Reads => [leftKey, .. right.Keys, .. conditions];
 
+    public BoundExpression[] Keys => [leftKey];
+
+    public JoinSide Side => right;
+
+    public IReadOnlyList<BoundExpression> Conditions => conditions;
+
+    public override IEnumerable<(PlanNode Input, IReadOnlyList<SortKey> Order)> RequiredOrders =>
+        [(left, [SortKey.Ascending(leftKey)]), (right.Node, [SortKey.Ascending(right.Keys[0])])];
+
     public override string Describe() => isOuter ? "Merge Left Join" : "Merge Join";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        KeyGroups groups = new(right.Node.ReadAsync(run, seed), SortKey.Ascending(right.Keys[0]), run);
+        SortKey order = SortKey.Ascending(right.Keys[0]);
+        KeyGroups groups = new(OrderCheck.Apply(right.Node.ReadAsync(run, seed), [order], run), order, run);
         await using ConfiguredAsyncDisposable ending = groups.ConfigureAwait(false);
         await foreach (List<SqlValue[]> rows in left.ReadAsync(run, seed).ConfigureAwait(false))
         {
@@ -79,6 +89,7 @@ internal sealed class MergeJoinNode(PlanNode left, BoundExpression leftKey, Join
         {
             if (order.Compare(_key, key) == 0)
                 return _group;
+            Invariant.Check(_key.IsNull || order.Compare(_key, key) < 0);
             _group?.Dispose();
             (_key, _group) = (key, null);
             while (_batch is not null)

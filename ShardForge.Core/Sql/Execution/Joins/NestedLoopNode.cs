@@ -23,7 +23,11 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
         JoinAsync(left.ReadAsync(run, seed), isInAnyOrder: false, run);
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) => RunsOnce
-        ? left.ReadAsync(run, seed).SelectMany(static rows => rows).SelectMany(row => right.ReadThroughAsync(stage, run, row))
+        ? left.ReadAsync(run, seed).SelectMany(static rows => rows).SelectMany((row, index) =>
+        {
+            Invariant.Check(index == 0 && !isOuter);
+            return right.ReadThroughAsync(stage, run, row);
+        })
         : stage.ApplyAsync(JoinAsync(left.ReadInAnyOrderAsync(run, seed), isInAnyOrder: true, run), run);
 
     private async IAsyncEnumerable<List<SqlValue[]>> JoinAsync(

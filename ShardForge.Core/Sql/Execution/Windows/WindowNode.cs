@@ -15,6 +15,10 @@ internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
     public override IEnumerable<BoundExpression?> Reads =>
         [call.Filter, call.Frame.StartOffset, call.Frame.EndOffset, .. call.Arguments, .. KeysOf(call).Select(static key => key.Value)];
 
+    public override IEnumerable<(PlanNode Input, IReadOnlyList<SortKey> Order)> RequiredOrders => [(_sorted, KeysOf(call))];
+
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(call.Slot, SqlTypes.Unknown)];
+
     public override string Describe() => "WindowAgg";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
@@ -58,8 +62,5 @@ internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
     private static SortKey[] KeysOf(WindowCall call) => [.. call.PartitionBy.Select(SortKey.Ascending), .. call.OrderBy];
 
     private bool IsInOrderOf(SortKey[] keys) =>
-        KeysOf(call) is var own && own.Length >= keys.Length && keys.Zip(own).All(static pair => AreSame(pair.First, pair.Second));
-
-    private static bool AreSame(SortKey left, SortKey right) =>
-        left.Value.Matches(right.Value) && left.IsDescending == right.IsDescending && left.IsNullsFirst == right.IsNullsFirst;
+        KeysOf(call) is var own && own.Length >= keys.Length && keys.Zip(own).All(static pair => pair.First.Matches(pair.Second));
 }

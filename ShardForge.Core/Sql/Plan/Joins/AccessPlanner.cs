@@ -80,7 +80,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         TableScanNode scan = new(item.Table, item.Names, best.Range, [.. conditions.Except(best.Covered)])
         {
             IsReverse = best.IsReverse,
-            IsOrdered = best.IsOrdered,
+            PromisedOrder = best.IsOrdered ? order : [],
             KeySlot = item.KeySlot,
             ValueSlot = item.ValueSlot,
         };

@@ -75,7 +75,9 @@ internal sealed class JoinPlanner
             best = streaming;
         if (_graph.Gates.Count > 0)
             best = best.After(Check(_graph.Gates, _graph.QueriesOf(_graph.Gates)).Node);
-        return start is null ? best : best.After(start);
+        best = start is null ? best : best.After(start);
+        PlanVerifier.Verify(_plan.Layout, best, goal.Order);
+        return best;
     }
 
     /// <summary>Looks for a plan that needs no sort, and so stops reading its first relation when the consumer has enough rows.</summary>

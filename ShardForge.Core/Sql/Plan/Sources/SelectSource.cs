@@ -141,6 +141,8 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
             access = Deduplicate(access, distinct, isReadWhole);
         if (output.Order.Count > 0 && !access.IsOrdered)
             access = access.Then(new SortNode(access.Node, output.Order), CostModel.Sort(access.Rows, Limit?.Rows ?? access.Rows));
+        else if (output.Order.Count > 0)
+            PlanVerifier.Verify(plan.Layout, access, output.Order);
         if (output.DistinctOn.Count > 0)
             access = Deduplicate(access, distinct, isReadWhole);
         if (GivesRowsLast)

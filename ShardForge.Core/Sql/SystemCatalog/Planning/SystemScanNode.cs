@@ -11,6 +11,8 @@ namespace ShardForge.Sql.SystemCatalog.Planning;
 internal sealed class SystemScanNode(
     SystemRelation relation, ScopeTable names, int keyColumn, BoundExpression? key, IReadOnlyList<BoundExpression> filter) : PlanNode
 {
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(names);
+
     public override string Describe() => $"{(key is null ? "Seq" : "Index")} Scan on {relation.Name}";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
