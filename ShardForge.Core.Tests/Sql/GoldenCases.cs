@@ -18,18 +18,14 @@ internal static class GoldenCases
         string copy = Path.Combine(AppContext.BaseDirectory, "Sql", Path.GetFileName(Path.GetDirectoryName(caller)!), file);
         StringBuilder written = new();
         List<string> wrong = [];
-        foreach (string part in File.ReadAllText(rewrites ? source : copy).Split("\n\n", StringSplitOptions.RemoveEmptyEntries))
+        foreach ((string input, string? expected) in ReadWithComments(rewrites ? source : copy))
         {
-            string[] lines = part.Trim('\n').Split('\n');
-            int divider = Array.IndexOf(lines, Divider);
-            if (divider < 0 && lines[0].StartsWith('#'))
+            if (expected is null)
             {
-                written.Append(string.Join('\n', lines)).Append("\n\n");
+                written.Append(input).Append("\n\n");
                 continue;
             }
 
-            string input = string.Join('\n', divider < 0 ? lines : lines[..divider]);
-            string expected = divider < 0 ? "" : string.Join('\n', lines[(divider + 1)..]);
             string actual = answer(input).TrimEnd('\n');
             if (actual != expected)
                 wrong.Add($"{input}\nexpected\n{expected}\nactual\n{actual}\n");
@@ -40,5 +36,21 @@ internal static class GoldenCases
             File.WriteAllText(source, written.ToString().TrimEnd('\n') + "\n");
         else
             Assert.That(wrong, Is.Empty, $"{file}; SHARDFORGE_REWRITE=1 writes it anew");
+    }
+
+    /// <summary>Returns the cases of a file in their order.</summary>
+    public static IEnumerable<(string Input, string Expected)> Read(string path) =>
+        ReadWithComments(path).Where(static each => each.Expected is not null).Select(static each => (each.Input, each.Expected!));
+
+    // A comment has no expected answer.
+    private static IEnumerable<(string Input, string? Expected)> ReadWithComments(string path)
+    {
+        foreach (string part in File.ReadAllText(path).Split("\n\n", StringSplitOptions.RemoveEmptyEntries))
+        {
+            string[] lines = part.Trim('\n').Split('\n');
+            int divider = Array.IndexOf(lines, Divider);
+            yield return divider < 0 ? (string.Join('\n', lines), lines[0].StartsWith('#') ? null : "")
+                : (string.Join('\n', lines[..divider]), string.Join('\n', lines[(divider + 1)..]));
+        }
     }
 }

@@ -1,3 +1,4 @@
+using System.Data;
 using System.Data.Common;
 using Npgsql;
 
@@ -8,14 +9,26 @@ namespace ShardForge.Tests.Sql.Planning;
 /// </summary>
 internal sealed record Outcome(string Header, List<string?[]> Rows, DbException? Error = null)
 {
-    public static async Task<Outcome> OfAsync(DbConnection connection, string statement)
+    public static async Task<Outcome> OfAsync(DbConnection connection, string statement, object[]? values = null, bool prepares = false)
     {
         await using DbCommand command = connection.CreateCommand();
         command.CommandText = statement;
         if (command is NpgsqlCommand remote)
             remote.AllResultTypesAreUnknown = true;
+        foreach (object value in values ?? [])
+        {
+            // A NULL is given as its type.
+            DbParameter parameter = command.CreateParameter();
+            parameter.Value = value is DbType ? DBNull.Value : value;
+            if (value is DbType type)
+                parameter.DbType = type;
+            command.Parameters.Add(parameter);
+        }
+
         try
         {
+            if (prepares)
+                await command.PrepareAsync();
             await using DbDataReader reader = await command.ExecuteReaderAsync();
             int[] columns = [.. Enumerable.Range(0, reader.FieldCount)];
             string header = string.Join('|', columns.Select(i => $"{reader.GetName(i)} {TypeOf(reader, i)}"));

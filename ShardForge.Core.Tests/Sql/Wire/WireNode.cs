@@ -32,7 +32,7 @@ internal sealed class WireNode : IAsyncDisposable
 
     public NpgsqlConnectionStringBuilder ConnectionString() => ConnectionString(EndPoint);
 
-    private static NpgsqlConnectionStringBuilder ConnectionString(IPEndPoint address) => new()
+    public static NpgsqlConnectionStringBuilder ConnectionString(IPEndPoint address) => new()
     {
         Host = address.Address.ToString(),
         Port = address.Port,

@@ -1,0 +1,77 @@
+using System.Text.Json.Nodes;
+using ShardForge.Sql;
+using ShardForge.Tests.Sql.Execution;
+
+namespace ShardForge.Tests.Sql.Matrix;
+
+/// <summary>Every fast path has a name, a switch, a counter and a line in EXPLAIN.</summary>
+public sealed class FastPathTests
+{
+    private const string Setup = """
+        create table t (id int primary key, a int, b text);
+        create table log (n int, s text);
+        insert into t select i, i % 7, 'x' from generate_series(1, 1100) i;
+        create function total() returns bigint language sql stable as 'select count(*) from t'
+        """;
+
+    private const string Rows = "(1, 'a'), (2, 'b'), (3, null), (4, 'd')";
+
+    [TestCase("point_read", "select b from t where id = 7")]
+    [TestCase("short_scan", "select b from t where id > 7 order by id limit 3")]
+    [TestCase("single_row_write", "update t set a = 1 where id = 7")]
+    [TestCase("single_row_write", "insert into log values (1, 'a')")]
+    [TestCase("optimistic_autocommit", "update t set a = 1 where id < 4")]
+    [TestCase("literal_rows", $"insert into log values {Rows}, {Rows}, {Rows}, {Rows}")]
+    [TestCase("pushdown", "select sum(a) from t")]
+    [TestCase("pushdown", "insert into t values (1, 1) on conflict (id) do update set a = (select max(a) from t) returning a")]
+    public async Task A_fast_path_is_explained_counted_and_can_be_switched_off(string name, string statement)
+    {
+        await using MatrixDatabase database = await MatrixDatabase.OpenAsync(nodes: 1);
+        await using ShardForgeConnection connection = await database.Node.Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(connection, Setup);
+        string answer = await SqlAnswers.AnswerAsync(connection, statement);
+        Assert.That(answer, Does.Not.StartWith("ERROR"));
+        foreach (bool isOn in (bool[])[true, false, true])
+        {
+            await SqlAnswers.AnswerAsync(connection, $"set enable_{name} = {isOn}");
+            string[] lines = (await SqlAnswers.AnswerAsync(connection, $"explain {statement}")).Split('\n');
+            Assert.That(lines.Contains($"Fast Path: {name}"), Is.EqualTo(isOn), string.Join('\n', lines));
+
+            // The first execution plans the statement for the new setting.
+            await SqlAnswers.AnswerAsync(connection, statement);
+            long before = database.Uses.GetValueOrDefault(name);
+            Assert.That(await SqlAnswers.AnswerAsync(connection, statement), Is.EqualTo(answer));
+            Assert.That(database.Uses.GetValueOrDefault(name) - before, Is.EqualTo(isOn ? 1 : 0));
+        }
+    }
+
+    [TestCase("point_read", "select b from t where id = 7")]
+    [TestCase("pushdown", "select total()")]
+    public async Task A_switch_holds_for_its_session_although_plans_are_shared(string name, string statement)
+    {
+        await using MatrixDatabase database = await MatrixDatabase.OpenAsync(nodes: 1);
+        await using ShardForgeConnection on = await database.Node.Sql.OpenConnectionAsync();
+        await using ShardForgeConnection off = await database.Node.Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(on, Setup);
+        await SqlAnswers.AnswerAsync(off, $"set enable_{name} = off");
+        await SqlAnswers.AnswerAsync(on, statement);
+        string answer = await SqlAnswers.AnswerAsync(on, statement);
+        long uses = database.Uses[name];
+
+        Assert.That(await SqlAnswers.AnswerAsync(off, statement), Is.EqualTo(answer));
+        Assert.That(database.Uses[name], Is.EqualTo(uses));
+    }
+
+    [Test]
+    public async Task Explain_in_JSON_lists_the_fast_paths_beside_the_plan()
+    {
+        await using MatrixDatabase database = await MatrixDatabase.OpenAsync(nodes: 1);
+        await using ShardForgeConnection connection = await database.Node.Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(connection, "create table t (id int primary key)");
+        await using ShardForgeCommand explain = new("explain (format json) delete from t where id = 1", connection);
+        JsonNode root = JsonNode.Parse((string)(await explain.ExecuteScalarAsync())!)![0]!;
+
+        Assert.That(root["Fast Paths"]!.ToJsonString(), Is.EqualTo("""["single_row_write","optimistic_autocommit"]"""));
+        Assert.That(await SqlAnswers.AnswerAsync(connection, "set enable_pushdown = perhaps"), Is.EqualTo("ERROR 22023"));
+    }
+}
