@@ -1,4 +1,5 @@
 using System.Data;
+using System.Diagnostics.CodeAnalysis;
 using System.Globalization;
 using System.Numerics;
 using System.Text.Json;
@@ -22,6 +23,13 @@ internal static class ClrValues
 {
     private static readonly long s_epochTicks = new DateTime(2000, 1, 1).Ticks;
     private static readonly DateOnly s_epoch = new(2000, 1, 1);
+
+    // Native AOT cannot create an array type of a value type at run time, so each one that a result can have is named here.
+    private static readonly Dictionary<Type, (Type Plain, Type Nullable)> s_valueArrays = new(
+    [
+        ArraysOf<bool>(), ArraysOf<short>(), ArraysOf<int>(), ArraysOf<long>(), ArraysOf<uint>(), ArraysOf<float>(), ArraysOf<double>(),
+        ArraysOf<decimal>(), ArraysOf<Guid>(), ArraysOf<DateOnly>(), ArraysOf<TimeOnly>(), ArraysOf<DateTime>(), ArraysOf<TimeSpan>(),
+    ]);
 
     // ---- from .NET
 
@@ -156,6 +164,7 @@ internal static class ClrValues
     }
 
     /// <summary>Infers the SQL element type from the list's .NET type, for a list that has no elements except strings and nulls.</summary>
+    [UnconditionalSuppressMessage("Trimming", "IL2072", Justification = "The default of a value type needs no constructor.")]
     private static SqlType TypeOfElements(Type list)
     {
         Type? element = list.IsArray ? list.GetElementType() : list.IsGenericType ? list.GetGenericArguments()[0] : null;
@@ -170,7 +179,7 @@ internal static class ClrValues
     public static Type TypeOf(SqlType type)
     {
         if (type.Element is { } element)
-            return TypeOf(element).MakeArrayType();
+            return ArrayTypeOf(TypeOf(element), hasNulls: false);
         return type.Format switch
         {
             BooleanFormat => typeof(bool),
@@ -216,11 +225,17 @@ internal static class ClrValues
         };
     }
 
+    private static KeyValuePair<Type, (Type, Type)> ArraysOf<T>()
+        where T : struct => new(typeof(T), (typeof(T[]), typeof(T?[])));
+
+    [UnconditionalSuppressMessage("AOT", "IL3050", Justification = "Arrays of reference types share their code.")]
+    private static Type ArrayTypeOf(Type element, bool hasNulls) =>
+        !element.IsValueType ? element.MakeArrayType() : hasNulls ? s_valueArrays[element].Nullable : s_valueArrays[element].Plain;
+
+    [UnconditionalSuppressMessage("AOT", "IL3050", Justification = "The one-dimensional type exists, and other ranks need no code.")]
     private static Array ToArray(SqlType element, SqlArray array, EvaluationContext context)
     {
-        Type type = TypeOf(element);
-        if (type.IsValueType && Array.Exists(array.Elements, static each => each.IsNull))
-            type = typeof(Nullable<>).MakeGenericType(type);
+        Type type = ArrayTypeOf(TypeOf(element), Array.Exists(array.Elements, static each => each.IsNull)).GetElementType()!;
         Array result = Array.CreateInstance(type, array.Lengths.Length == 0 ? [0] : array.Lengths);
         int[] at = new int[result.Rank];
         foreach (SqlValue each in array.Elements)

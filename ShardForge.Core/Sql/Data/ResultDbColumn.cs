@@ -1,6 +1,7 @@
 using System.Collections.ObjectModel;
 using System.Data;
 using System.Data.Common;
+using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
 
@@ -30,6 +31,7 @@ internal sealed class ResultDbColumn : DbColumn
 internal static class SchemaTable
 {
     /// <summary>Builds the result of <c>GetSchemaTable</c>, the older form of the column schema, which some libraries still use.</summary>
+    [UnconditionalSuppressMessage("Trimming", "IL2111", Justification = "The column stores Type objects and calls none of their members.")]
     public static DataTable Create(ReadOnlyCollection<DbColumn> columns)
     {
         DataTable table = new("SchemaTable") { Locale = System.Globalization.CultureInfo.InvariantCulture };

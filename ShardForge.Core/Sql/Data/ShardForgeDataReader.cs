@@ -2,6 +2,7 @@ using System.Collections;
 using System.Collections.ObjectModel;
 using System.Data;
 using System.Data.Common;
+using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
 
@@ -212,6 +213,8 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     public override string GetDataTypeName(int ordinal) => TypeModifier.Format(Columns[ordinal].Type, Columns[ordinal].Modifier);
 
     /// <inheritdoc/>
+    [UnconditionalSuppressMessage("Trimming", "IL2073", Justification = "DataColumn reflects only over types that implement INullable.")]
+    [return: DynamicallyAccessedMembers(DynamicallyAccessedMemberTypes.PublicFields | DynamicallyAccessedMemberTypes.PublicProperties)]
     public override Type GetFieldType(int ordinal) => ClrValues.TypeOf(Columns[ordinal].Type);
 
     /// <inheritdoc/>
