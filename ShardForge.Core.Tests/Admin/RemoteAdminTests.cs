@@ -27,11 +27,6 @@ public sealed class RemoteAdminTests
             other = TestCertificates.SignedBy(authority, "n2");
         using X509Certificate2 ownAuthority = TestCertificates.Authority("b"),
             administrator = TestCertificates.SignedBy(ownAuthority, "admin");
-
-        // The first certificate chain built in a process reads the system's trust store, which can outlast the handshake timeout on a busy
-        // machine.
-        using (X509Chain chain = new())
-            chain.Build(authority);
         PeerTlsOptions tls = new()
         {
             Certificate = () => node,

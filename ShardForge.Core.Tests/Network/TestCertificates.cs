@@ -15,7 +15,7 @@ internal static class TestCertificates
         CertificateRequest request = new($"CN={name}", key, HashAlgorithmName.SHA256);
         request.CertificateExtensions.Add(new X509BasicConstraintsExtension(certificateAuthority: true, hasPathLengthConstraint: false,
             pathLengthConstraint: 0, critical: true));
-        return request.CreateSelfSigned(s_start, s_end);
+        return WarmUp(request.CreateSelfSigned(s_start, s_end));
     }
 
     public static X509Certificate2 SignedBy(X509Certificate2 authority, string name, DateTimeOffset? end = null, bool isAuthority = false)
@@ -32,6 +32,15 @@ internal static class TestCertificates
     public static X509Certificate2 SelfSigned(string name)
     {
         using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
-        return new CertificateRequest($"CN={name}", key, HashAlgorithmName.SHA256).CreateSelfSigned(s_start, s_end);
+        return WarmUp(new CertificateRequest($"CN={name}", key, HashAlgorithmName.SHA256).CreateSelfSigned(s_start, s_end));
+    }
+
+    // The first chain that a process builds reads the system's trust store. On a busy machine that takes longer than a handshake may.
+    private static X509Certificate2 WarmUp(X509Certificate2 certificate)
+    {
+        using X509Chain chain = new();
+        chain.ChainPolicy.RevocationMode = X509RevocationMode.NoCheck;
+        chain.Build(certificate);
+        return certificate;
     }
 }
