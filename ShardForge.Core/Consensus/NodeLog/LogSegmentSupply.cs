@@ -5,8 +5,8 @@ namespace ShardForge.Consensus.NodeLog;
 /// <summary>Does the log's slow file work off the log thread: prepares the next segment before it is needed, and frees old ones.</summary>
 /// <remarks>
 /// At most one segment is requested at a time. A full disk, or a lack of memory or file descriptors, is transient
-/// (<see cref="Faults.Passes"/>): the work is retried after a delay and whenever a segment is freed. Any other error is rethrown on the log
-/// thread, which stops the log.
+/// (<see cref="Faults.IsTransient"/>): the work is retried after a delay and whenever a segment is freed. Any other error is rethrown on
+/// the log thread, which stops the log.
 /// <para>Only the log thread calls this class. The work runs on a dedicated thread, or inside the calls if the options disable that
 /// thread.</para>
 /// </remarks>
