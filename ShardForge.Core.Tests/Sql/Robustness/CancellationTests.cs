@@ -67,7 +67,9 @@ public sealed class CancellationTests
     {
         await using WireNode node = await WireNode.OpenAsync();
         await node.ExecuteAsync(Table);
-        await using NpgsqlConnection connection = await node.Cluster.ConnectAsync("Options=-c statement_timeout=150");
+        await using NpgsqlConnection connection = await node.Cluster.ConnectAsync();
+        // The timeout is set after connecting, so that it does not apply to Npgsql's own first queries.
+        await connection.AskAsync("set statement_timeout = 150");
         await using NpgsqlCommand command = new(s_endlessPlanning, connection);
         Assert.That(await StateAsync(() => command.PrepareAsync()), Is.EqualTo("57014"));
     }

@@ -6,7 +6,9 @@ using ShardForge.Storage.Lsm.Table;
 namespace ShardForge.Tests.Storage.Lsm;
 
 /// <summary>Tests the block cache with cells that the test allocates.</summary>
+/// <remarks>Read epochs are process-wide. A reader in another test would keep evicted blocks alive, and inserts would be refused.</remarks>
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
+[NonParallelizable]
 internal sealed unsafe class BlockCacheTests
 {
     private const int Blocks = 4000, ContentBytes = 1000;
@@ -97,9 +99,7 @@ internal sealed unsafe class BlockCacheTests
         cache.Free(block);
     }
 
-    // This test runs alone, because readers in other tests keep evicted blocks alive while they read.
     [Test]
-    [NonParallelizable]
     public void Blocks_of_different_sizes_share_one_budget()
     {
         const int Budget = (int)BlockMemory.SlabsFromBytes, OneSize = 8_000, OtherSize = 9_000;
