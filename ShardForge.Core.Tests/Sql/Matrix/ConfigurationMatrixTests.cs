@@ -44,7 +44,19 @@ public sealed partial class ConfigurationMatrixTests
         }
 
         Assert.That(wrong, Is.Empty, Variables);
-        AssertUses(database, configuration, session.Planned & ~FastPaths.Pushdown);
+
+        // Whether these two are taken depends on the number of rows, which the generated statements control.
+        AssertUses(database, configuration, session.Planned & ~(FastPaths.Pushdown | FastPaths.ShortScan));
+    }
+
+    [Test]
+    public async Task A_cursor_goes_back_one_row_with_a_tiny_work_mem()
+    {
+        await using MatrixDatabase database = await MatrixDatabase.OpenAsync(nodes: 1);
+        await using ShardForgeConnection connection = await database.Node.Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(connection,
+            "set work_mem = '64kB'; begin; declare c cursor for select n, repeat('x', 99) from generate_series(1, 5000) n; move 2100 in c");
+        Assert.That(await SqlAnswers.AnswerAsync(connection, "fetch prior from c"), Does.Contain("\n2099|"));
     }
 
     [TestCaseSource(nameof(GeneratedSample))]
@@ -126,7 +138,7 @@ public sealed partial class ConfigurationMatrixTests
         List<string> answers = [];
         foreach ((string text, object[] values) in s_generated.Value)
         {
-            string sent = configuration.Sending == Sending.Once ? $"{text} -- {answers.Count}" : text;
+            string sent = configuration.Sending == Sending.Once ? $"/* {answers.Count} */ {text}" : text;
             Outcome outcome = await Outcome.OfAsync(connection, sent, values, isPrepared);
             if (connection is NpgsqlConnection remote && text.StartsWith("create type", StringComparison.Ordinal))
                 await remote.ReloadTypesAsync();

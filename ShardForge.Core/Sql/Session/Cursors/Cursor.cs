@@ -18,6 +18,7 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     private readonly StatementMemory.Share _memory = source.Memory.Open();
     private readonly List<SqlValue[]> _rows = [];
     private long _keptBytes;
+    private long _lastBatchBytes;
     private long _droppedCount;
     private long _position;
     private bool _hasEnded;
@@ -153,6 +154,7 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
             long bytes = batch?.Sum(StatementMemory.SizeOf) ?? 0;
             _rows.AddRange(batch ?? []);
             _keptBytes += bytes;
+            _lastBatchBytes = bytes;
             _memory.Add(bytes);
         }
     }
@@ -160,10 +162,12 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     /// <summary>Evicts cached rows before the given position once the cache is too large. The last row is always kept.</summary>
     private void DropRows(long before)
     {
-        if (canScroll == true || _keptBytes <= _keptBytesMax)
+        // The last batch may lie ahead of the position. If it counted, it could evict every row that a backward fetch needs.
+        if (canScroll == true || _keptBytes - _lastBatchBytes <= _keptBytesMax)
             return;
         int count = 0;
-        for (; _keptBytes > _keptBytesMax / 2 && _droppedCount + count + 1 < Math.Min(before, KnownCount); count++)
+        long wantedBytes = (_keptBytesMax / 2) + _lastBatchBytes;
+        for (; _keptBytes > wantedBytes && _droppedCount + count + 1 < Math.Min(before, KnownCount); count++)
             _keptBytes -= StatementMemory.SizeOf(_rows[count]);
         if (count == 0)
             return;
