@@ -23,7 +23,14 @@ public sealed class TableScanTests
         StatementPlan plan = StatementPlan.Create(SqlParser.Parse(query)[0].Statement, new CatalogImage(Guid.Empty, 0, [], [table], [], []),
             EvaluationContext.Default, new ParameterTable([], names: null));
         KeysAlone store = new([.. Enumerable.Range(0, Rows).Select(i => table.Storage.KeyOf([SqlValue.From((long)i), default, default]))]);
-        StatementRun run = new() { Parameters = [], Context = EvaluationContext.Default, Store = store, Width = plan.Width };
+        StatementRun run = new()
+        {
+            Parameters = [],
+            Context = EvaluationContext.Default,
+            Store = store,
+            Width = plan.Width,
+            FastPaths = plan.FastPaths,
+        };
 
         int count = await plan.Rows.Node.ReadAsync(run, new SqlValue[plan.Width]).SelectMany(static batch => batch).CountAsync();
         Assert.That((count, store.ProgramCount), Is.EqualTo((rows, programs)));
