@@ -5,7 +5,7 @@ using ShardForge.Backup;
 
 namespace ShardForge.Samples;
 
-/// <summary>What docs/backup.md shows.</summary>
+/// <summary>Examples for docs/backup.md and docs/restore.md.</summary>
 public static class BackupSnippets
 {
     public static async Task BackUpAsync(ShardForgeCluster db, string passphrase)

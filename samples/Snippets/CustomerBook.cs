@@ -15,7 +15,7 @@ public sealed class CustomerBook(ITransactionalStore store)
 {
     private const string Rows = "customer/", ByCity = "customer-by-city/";
 
-    /// <summary>Writes the customer and the index entry together: nobody ever sees one without the other.</summary>
+    /// <summary>Writes the customer and its index entry in one transaction, so no reader sees one without the other.</summary>
     public Task SaveAsync(Customer customer, CancellationToken cancellationToken = default) => store.RunInTransactionAsync(
         async (transaction, token) =>
         {
@@ -30,13 +30,13 @@ public sealed class CustomerBook(ITransactionalStore store)
     public async Task<Customer?> FindAsync(int id, CancellationToken cancellationToken = default) =>
         await store.GetAsync(KeyOf(id), cancellationToken) is { } json ? JsonSerializer.Deserialize<Customer>(json) : null;
 
-    /// <summary>One page in the order of the ids.</summary>
-    /// <param name="after">The last id of the page before; null: the first page.</param>
-    /// <param name="count">Customers on a page.</param>
-    /// <param name="cancellationToken">Ends the wait.</param>
+    /// <summary>Reads one page of customers, ordered by id.</summary>
+    /// <param name="after">The last id of the previous page, or null for the first page.</param>
+    /// <param name="count">The page size.</param>
+    /// <param name="cancellationToken">Cancels the read.</param>
     public async Task<List<Customer>> PageAsync(int? after, int count, CancellationToken cancellationToken = default)
     {
-        // The zero behind the last key is the smallest key above it.
+        // Appending a zero byte to a key gives the smallest key after it.
         KeyRange range = after is null ? KeyRange.Prefix(Rows) : KeyRange.Between(KeyOf(after.Value) + "\0", Rows + "\uffff");
         List<Customer> page = [];
         await foreach ((_, string json) in store.ScanStringsAsync(range, new ScanOptions { Limit = count }, cancellationToken))
@@ -44,7 +44,7 @@ public sealed class CustomerBook(ITransactionalStore store)
         return page;
     }
 
-    /// <summary>Everybody in a city, by the index.</summary>
+    /// <summary>Finds the ids of all customers in a city by scanning the index.</summary>
     public async Task<List<int>> InCityAsync(string city, CancellationToken cancellationToken = default)
     {
         List<int> ids = [];
@@ -53,17 +53,17 @@ public sealed class CustomerBook(ITransactionalStore store)
         return ids;
     }
 
-    // Ten digits, so that the order of the keys is the order of the numbers.
+    // Ids are padded to ten digits so that keys sort in numeric order.
     private static string KeyOf(int id) => $"{Rows}{id:D10}";
 
     private static string IndexKeyOf(Customer customer) => $"{ByCity}{Escape(customer.City)}/{customer.Id:D10}";
 
-    // What people type may hold the separator.
+    // User input may contain the separator.
     private static string Escape(string text) => Uri.EscapeDataString(text);
 }
 // end
 
-/// <summary>A program around it.</summary>
+/// <summary>The program that docs/first-program.md runs.</summary>
 public static class CustomerProgram
 {
     public static async Task RunAsync()

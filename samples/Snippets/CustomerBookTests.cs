@@ -15,7 +15,7 @@ public class CustomerBookTests
         await new CustomerBook(cluster[0]).SaveAsync(new Customer(42, "Ada", "London"));
 
         await cluster.KillAsync(0);
-        CustomerBook customers = new(cluster[1]);                        // every node answers for all data
+        CustomerBook customers = new(cluster[1]);                        // any node can serve any key
         await customers.SaveAsync(new Customer(42, "Ada", "Turin"));
 
         await cluster.RestartAsync(0);

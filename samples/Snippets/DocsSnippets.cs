@@ -1,4 +1,4 @@
-// The usings of each snippet: what a region below shows begins with those that name it here.
+// Each snippet below starts with the usings that name it here.
 // snippet: three-nodes
 using System.Net;
 // end
@@ -24,7 +24,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Samples;
 
-/// <summary>What the pages under docs/ show, between its markers, to the letter; a test compares both.</summary>
+/// <summary>Examples for the pages under docs/. A test compares the marked lines with the pages.</summary>
 public static class DocsSnippets
 {
     /// <summary>One of three processes; each has its own node id, directory and address, and the same members.</summary>
@@ -63,7 +63,7 @@ public static class DocsSnippets
         {
             PeerTls = new PeerTlsOptions
             {
-                Certificate = () => certificates.Current,       // yours: read once, and again when the file has changed
+                Certificate = () => certificates.Current,       // your own cache, reloaded when the certificate is renewed
                 TrustedRoots = () => authority,
             },
         };
@@ -131,19 +131,18 @@ public static class DocsSnippets
             }
             catch (ShardForgeException error) when (error.IsTransient)
             {
-                // Nothing was written, and the call has used its OperationTimeout (or a queue is full): say so, slow down, go on.
+                // Nothing was written: the call timed out or a queue is full. Pause, then retry.
                 await Task.Delay(TimeSpan.FromMilliseconds(50), cancellationToken);
             }
             catch (OutcomeUnknownException)
             {
-                // It may have been written. Safe to repeat only because nobody else writes this key: a put of the same bytes changes
-                // nothing.
+                // The put may have succeeded. Retrying is safe only because nobody else writes this key.
             }
         }
         // end
     }
 
-    /// <summary>A snapshot, and then what comes after it: everything once.</summary>
+    /// <summary>Reads a snapshot and then every later change, each exactly once.</summary>
     public static async Task FollowAsync(
         ShardForgeCluster db, KeyRange range, Action<byte[], byte[]?> take, CancellationToken cancellationToken)
     {
@@ -151,17 +150,17 @@ public static class DocsSnippets
         FeedPosition position = await db.GetFeedPositionAsync(cancellationToken);
         ScanOptions then = new() { AtTimestamp = position.Timestamp };
         await foreach (KeyValuePair<byte[], byte[]> entry in db.ScanAsync(range, then, cancellationToken))
-            take(entry.Key, entry.Value);                       // what is there at the position
+            take(entry.Key, entry.Value);                       // the snapshot at the position
 
         await foreach (ChangeSet set in db.WatchAsync(range, position, cancellationToken: cancellationToken))
         {
             foreach (KeyChange change in set.Changes)
-                take(change.Key, change.Value);                 // what comes after it; null: deleted
+                take(change.Key, change.Value);                 // later changes; a null value is a delete
         }
         // end
     }
 
-    /// <summary>The effect of a change and the position behind it, in one transaction.</summary>
+    /// <summary>Applies each change and stores its position in the same transaction.</summary>
     public static async Task ApplyOnceAsync(
         ShardForgeCluster db, KeyRange range, byte[] positionKey, Func<ShardForgeTransaction, IReadOnlyList<KeyChange>, Task> apply,
             CancellationToken cancellationToken)
@@ -170,7 +169,7 @@ public static class DocsSnippets
         byte[]? stored = await db.GetAsync(positionKey, cancellationToken);
         if (stored is null)
         {
-            // The first start: what comes from now on. Stored before anything else, so that a crash leaves no gap.
+            // On the first run, start from now. Store that position first, so that a crash leaves no gap.
             stored = (await db.GetFeedPositionAsync(cancellationToken)).ToBytes();
             await db.PutAsync(positionKey, stored, cancellationToken);
         }

@@ -1,6 +1,6 @@
 namespace ShardForge.Samples;
 
-/// <summary>What docs/reading-and-writing.md shows of values that expire.</summary>
+/// <summary>The expiry (TTL) example of docs/reading-and-writing.md.</summary>
 public static class ExpirySnippets
 {
     public static async Task<bool> WriteAsync(

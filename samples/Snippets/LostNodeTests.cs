@@ -15,7 +15,7 @@ public class LostNodeTests
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();   // three nodes, four shards
         await cluster[0].PutAsync("user/42", "Ada");
         int leader = cluster.LeaderOf("user/42");
-        await cluster.KillAsync(leader);                                                        // as kill -9
+        await cluster.KillAsync(leader);                                                        // like kill -9
         Assert.That(await cluster[(leader + 1) % 3].GetStringAsync("user/42"), Is.EqualTo("Ada"));
     }
 }

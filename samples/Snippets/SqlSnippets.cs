@@ -3,7 +3,7 @@ using ShardForge.Sql;
 
 namespace ShardForge.Samples;
 
-/// <summary>What docs/sql.md and docs/postgres-clients.md show.</summary>
+/// <summary>Examples for the SQL pages under docs/.</summary>
 public static class SqlSnippets
 {
     public static async Task<string?> RunAsync(ShardForgeCluster db, byte[] key, byte[] value)
