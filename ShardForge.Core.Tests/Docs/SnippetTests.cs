@@ -37,6 +37,9 @@ public sealed class SnippetTests
     public async Task The_snippet_of_the_lost_node_does_what_it_says() => await new LostNodeTests().A_value_survives_the_loss_of_a_node();
 
     [Test]
+    public async Task The_entity_framework_example_passes() => await new LibraryTests().A_saved_book_survives_the_loss_of_its_node();
+
+    [Test]
     public async Task The_first_program_keeps_its_index_and_pages_in_order()
     {
         await new CustomerBookTests().The_index_follows_a_customer_who_moves_also_while_a_node_is_lost();
