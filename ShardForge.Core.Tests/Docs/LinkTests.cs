@@ -2,10 +2,10 @@ using System.Text.RegularExpressions;
 
 namespace ShardForge.Tests.Docs;
 
-/// <summary>Every relative link in README.md and docs/ leads to a file, and its anchor to a heading of that file.</summary>
+/// <summary>Every relative link in the documentation leads to a file, and its anchor to a heading of that file.</summary>
 public sealed partial class LinkTests
 {
-    private static IEnumerable<string> Pages => RepositoryFiles.Pages;
+    private static IEnumerable<string> Pages => RepositoryFiles.Pages.Append("CHANGELOG.md");
 
     [TestCaseSource(nameof(Pages))]
     public void Every_relative_link_resolves(string page)
