@@ -4,7 +4,7 @@ using System.Net.Sockets;
 
 namespace ShardForge.Samples.EntityFramework;
 
-/// <summary>Plays the clients of three copies of the API, and the failure of one.</summary>
+/// <summary>Starts three copies of the API, acts as their clients, and kills one copy.</summary>
 internal static class Demonstration
 {
     private const int NoteCount = 90;
@@ -61,7 +61,7 @@ internal static class Demonstration
         Require(fresh.IsSuccessStatusCode && stale.StatusCode == HttpStatusCode.Conflict, "of two edits of one version, one is refused");
     }
 
-    /// <summary>Tries the copies in turn, as a load balancer would. A conflict says that an earlier attempt has arrived.</summary>
+    /// <summary>Tries the copies in turn, as a load balancer would. A conflict (409) means that an earlier attempt succeeded.</summary>
     private static async Task PostAsync(HttpClient http, Uri[] copies, int number)
     {
         Note note = new(Guid.NewGuid(), $"note {number}");

@@ -44,7 +44,7 @@ internal static class NotesApi
         await app.StartAsync();
         Console.WriteLine(app.Urls.First());
 
-        // Serves until the process that has started this one is gone.
+        // Serve until the parent process exits, which closes standard input.
         await Console.OpenStandardInput().CopyToAsync(Stream.Null);
     }
 

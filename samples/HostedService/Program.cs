@@ -5,7 +5,7 @@ using ShardForge.Hosting;
 // end
 using ShardForge.Samples.HostedService;
 
-// A node inside a web application. It counts a visit, asks itself for its health, and ends; with --Serve=true it goes on until Ctrl+C.
+// A web application with a node counts a visit, calls its own health checks and exits. With --Serve=true it runs until Ctrl+C.
 // Settings come from appsettings.json, environment variables or the command line: --ShardForge:DataDirectory=/tmp/visits keeps the count.
 // snippet: web-host
 WebApplicationBuilder builder = WebApplication.CreateBuilder(args);

@@ -1,11 +1,11 @@
 namespace ShardForge.Samples.HostedService;
 
-/// <summary>Counts how often the process was started: right also where several processes count at once.</summary>
+/// <summary>Counts the starts of the process. The counter is atomic, so several processes can count at once.</summary>
 internal sealed class VisitCounter(ShardForgeCluster db) : BackgroundService
 {
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
-        // The host does not wait for the node, so what needs it does.
+        // The host starts without waiting for the node, so this service waits for it.
         await db.WaitUntilReadyAsync(stoppingToken);
         Console.WriteLine($"visit {await db.AddAsync("visits", 1, stoppingToken)}");
     }

@@ -4,7 +4,7 @@ using Spectre.Console;
 
 namespace ShardForge.Samples.Quickstart;
 
-/// <summary>What the run shows: a live line on a terminal, plain lines where the output goes elsewhere.</summary>
+/// <summary>Prints the run's progress, as a progress bar on a terminal and as plain lines when the output is redirected.</summary>
 internal static class Display
 {
     private static readonly TimeSpan s_livePeriod = TimeSpan.FromMilliseconds(100), s_plainPeriod = TimeSpan.FromSeconds(1);
@@ -41,7 +41,7 @@ internal static class Display
         await work;
     }
 
-    /// <summary>The shards, their slots, and who leads them.</summary>
+    /// <summary>Prints each shard with its slots, leader and replicas.</summary>
     public static void ShardMap(ClusterStatus status)
     {
         Line($"Shard map, version {status.Version}, as {status.NodeId} knows it:");

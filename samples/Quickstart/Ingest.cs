@@ -6,12 +6,10 @@ using ShardForge.Testing;
 
 namespace ShardForge.Samples.Quickstart;
 
-/// <summary>
-/// Several writers put the chunks of a folder into the cluster, each through a node that is up, and note what was acknowledged.
-/// </summary>
+/// <summary>Loads the chunks of a folder into the cluster from several writers, and records which writes were acknowledged.</summary>
 /// <remarks>
-/// A small folder is put in again under the next pass until the time is over, so that there is something to see. The progress is that of
-/// the slower of the two: the first pass, the time.
+/// A small folder is loaded in several passes, under new keys, until the duration is over. The run ends when both the first pass and the
+/// duration are complete.
 /// </remarks>
 internal sealed class Ingest(ShardForgeTestCluster cluster, SourceFolder source, TimeSpan duration, int writerCount)
 {
@@ -26,7 +24,7 @@ internal sealed class Ingest(ShardForgeTestCluster cluster, SourceFolder source,
     private long _acknowledged, _bytes, _refused, _unknown, _nodeLost, _unreadable;
     private bool _watchGaps;
 
-    /// <summary>Every key that was acknowledged, with the SHA-256 of what it holds.</summary>
+    /// <summary>The SHA-256 of the value of each acknowledged key.</summary>
     public IReadOnlyDictionary<string, byte[]> HashByKey => _hashByKey;
 
     public HistogramBase Latency => _latency;
@@ -35,16 +33,16 @@ internal sealed class Ingest(ShardForgeTestCluster cluster, SourceFolder source,
 
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    /// <summary>Calls that failed with a transient error: nothing was written.</summary>
+    /// <summary>The number of calls that failed with a transient error, and so wrote nothing.</summary>
     public long Refused => Interlocked.Read(ref _refused);
 
-    /// <summary>Calls whose outcome was unknown; a put of the same bytes may be repeated.</summary>
+    /// <summary>The number of calls with an unknown outcome. They are retried, because a put of the same bytes is idempotent.</summary>
     public long Unknown => Interlocked.Read(ref _unknown);
 
-    /// <summary>Calls that found their node gone and went to another one.</summary>
+    /// <summary>The number of calls that found their node down and moved to another one.</summary>
     public long NodeLost => Interlocked.Read(ref _nodeLost);
 
-    /// <summary>Chunks whose file went away, or may not be read.</summary>
+    /// <summary>The number of chunks whose file was deleted or could not be read.</summary>
     public long Unreadable => Interlocked.Read(ref _unreadable);
 
     public TimeSpan Elapsed => _clock.Elapsed;
@@ -54,7 +52,7 @@ internal sealed class Ingest(ShardForgeTestCluster cluster, SourceFolder source,
     /// <summary>When the longest gap began, on the clock of <see cref="Elapsed"/>.</summary>
     public TimeSpan LongestGapAt { get; private set; }
 
-    /// <summary>The longest that one write took, repeats included, among those acknowledged since <see cref="WatchGaps"/>.</summary>
+    /// <summary>The longest latency of a write, including retries, since <see cref="WatchGaps"/> was called.</summary>
     public TimeSpan LongestWrite { get; private set; }
 
     public double Progress =>
@@ -70,7 +68,7 @@ internal sealed class Ingest(ShardForgeTestCluster cluster, SourceFolder source,
         _clock.Stop();
     }
 
-    /// <summary>From now on the longest time without an acknowledged write counts.</summary>
+    /// <summary>Starts to measure the longest time without an acknowledged write.</summary>
     public void WatchGaps()
     {
         lock (_gate)
@@ -82,7 +80,7 @@ internal sealed class Ingest(ShardForgeTestCluster cluster, SourceFolder source,
 
     private async Task WriteAsync(int writer, CancellationToken cancellationToken)
     {
-        // The first put must not run on the caller's thread: that one starts the other writers.
+        // Yield, so that the caller can start the other writers before the first put.
         await Task.Yield();
         int node = writer % cluster.Count;
         while (!cancellationToken.IsCancellationRequested)
@@ -106,17 +104,15 @@ internal sealed class Ingest(ShardForgeTestCluster cluster, SourceFolder source,
             string fileKey = SourceFolder.FileKey(pass, chunk), hashKey = SourceFolder.HashKey(pass, hash);
             node = await PutAsync(node, fileKey, bytes, cancellationToken);
             _hashByKey[fileKey] = hash;
-            // Files with the same content share this key; it names one of them. The first to claim it writes it.
+            // Files with the same content share this key. Only the first writer that claims it writes it.
             byte[] fileKeyBytes = Encoding.UTF8.GetBytes(fileKey);
             if (_hashByKey.TryAdd(hashKey, SourceFolder.HashOf(fileKeyBytes)))
                 node = await PutAsync(node, hashKey, fileKeyBytes, cancellationToken);
         }
     }
 
-    /// <summary>
-    /// Puts until it is acknowledged. The same bytes under the same key: repeating it is safe whatever became of an attempt.
-    /// </summary>
-    /// <returns>The node that took it: where the next one goes.</returns>
+    /// <summary>Retries a put until it is acknowledged. The put is idempotent, so an unknown outcome can be retried too.</summary>
+    /// <returns>The node that accepted the put, which the writer then keeps using.</returns>
     private async Task<int> PutAsync(int node, string key, byte[] value, CancellationToken cancellationToken)
     {
         byte[] keyBytes = Encoding.UTF8.GetBytes(key);
@@ -138,7 +134,7 @@ internal sealed class Ingest(ShardForgeTestCluster cluster, SourceFolder source,
             }
             catch (InvalidOperationException) when (Stopwatch.GetElapsedTime(begun) < s_giveUpAfter)
             {
-                // The node is down (ObjectDisposedException is one of these): the next one takes the write.
+                // The node is down (ObjectDisposedException derives from this type), so try the next one.
                 Interlocked.Increment(ref _nodeLost);
                 node = (node + 1) % cluster.Count;
             }

@@ -1,6 +1,6 @@
-// A three-node cluster in this process, on real files and TCP over loopback. It takes in every file under a folder from several
-// writers, loses the node that leads most shards in the middle, goes on, gets it back, and is then read and compared key by key
-// through every node. Exit code: 0, all is there and right; 1, it is not; 2, the run could not be made.
+// Runs a three-node cluster in this process, with real files and TCP on loopback. Several writers load every file of a folder. Meanwhile
+// the node that leads the most shards is killed and restarted. Then every key is verified through every node. The exit code is 0 if all
+// data is correct, 1 if it is not, and 2 if the run could not start.
 using System.Diagnostics;
 using System.Globalization;
 using ShardForge;
@@ -14,7 +14,7 @@ TimeSpan ingestDuration = TimeSpan.FromSeconds(10), runLimit = TimeSpan.FromMinu
 string root = args.Length == 0 ? DefaultFolder() : Path.GetFullPath(args[0]);
 if (args.Length > 1 || !Directory.Exists(root))
 {
-    Console.Error.WriteLine(args.Length > 1 ? $"One argument at most is known, {args.Length} were given." : $"There is no folder {root}.");
+    Console.Error.WriteLine(args.Length > 1 ? $"Expected at most one argument, but got {args.Length}." : $"There is no folder {root}.");
     Console.Error.WriteLine("Usage: dotnet run --project samples/Quickstart [-- <folder>]");
     return 2;
 }
@@ -45,12 +45,12 @@ await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsy
         FlushesReachDisk = true
     }, limit.Token);
 Display.Line(
-    $"Three nodes are up after {Stopwatch.GetElapsedTime(opening).TotalMilliseconds:0} ms, with data on disk, real flushes and links over "
+    $"Three nodes are up after {Stopwatch.GetElapsedTime(opening).TotalMilliseconds:0} ms, with data on disk, real fsyncs and links over "
     + "TCP.");
 Display.ShardMap(cluster[0].GetStatus());
 Display.Line("");
 
-// Ingest, and lose a node meanwhile.
+// Load the files while a node is killed and restarted.
 Ingest ingest = new(cluster, source, ingestDuration, WriterCount);
 string state = "all nodes up";
 TimeSpan killedAt = default, restartedAt = default, readyAfter = default;
@@ -82,7 +82,7 @@ Display.Line("");
 Display.Line(
     string.Create(CultureInfo.InvariantCulture, $"Ingest    {ingest.Acknowledged:N0} durable writes from {WriterCount} writers in "
     + $"{seconds:0.0} s: {ingest.Acknowledged / seconds:N0} writes/s, {ingest.Bytes / 1048576.0 / seconds:0.0} MiB/s"));
-Display.Line($"Latency   {Display.Percentiles(ingest.Latency)} (a write that was repeated counts from its first attempt)");
+Display.Line($"Latency   {Display.Percentiles(ingest.Latency)} (a retried write counts from its first attempt)");
 Display.Line(
     string.Create(CultureInfo.InvariantCulture, $"Failover  killed after {killedAt.TotalSeconds:0.0} s, restarted after "
     + $"{restartedAt.TotalSeconds:0.0} s, ready {readyAfter.TotalMilliseconds:0} ms later"));
@@ -91,14 +91,14 @@ Display.Line(
     + $"{ingest.LongestGap.TotalMilliseconds:0} ms, from {ingest.LongestGapAt.TotalSeconds:0.0} s on; longest single write since the kill: "
     + $"{ingest.LongestWrite.TotalMilliseconds:0} ms"));
 Display.Line(
-    $"          attempts repeated: {ingest.Refused:N0} refused (nothing written), {ingest.Unknown:N0} of unknown outcome, "
+    $"          attempts retried: {ingest.Refused:N0} refused (nothing written), {ingest.Unknown:N0} of unknown outcome, "
     + $"{ingest.NodeLost:N0} sent to the dead node");
 if (ingest.Unreadable > 0)
     Display.Line($"Skipped   {ingest.Unreadable:N0} chunks whose file could not be read");
-Display.Line(isRight ? "Result    every acknowledged key is there and right, on every node" : "Result    FAILED: see above");
+Display.Line(isRight ? "Result    every acknowledged key is present and correct on every node" : "Result    FAILED: see above");
 return isRight ? 0 : 1;
 
-// Kills the node that leads most shards at a third of the way, and starts it again at two thirds.
+// Kills the node that leads the most shards after a third of the run, and restarts it after two thirds.
 async Task TellAsync()
 {
     await ReachAsync(KillAt);
@@ -128,7 +128,7 @@ async Task ReachAsync(double progress)
         await work;
 }
 
-// The repository this sample is in; where it runs from somewhere else: the current folder.
+// Finds the repository that contains this sample, or else the current folder.
 static string DefaultFolder()
 {
     for (DirectoryInfo? folder = new(AppContext.BaseDirectory); folder is not null; folder = folder.Parent)

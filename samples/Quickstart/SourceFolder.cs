@@ -3,12 +3,12 @@ using System.Security.Cryptography;
 
 namespace ShardForge.Samples.Quickstart;
 
-/// <summary>A part of a file: what becomes one value.</summary>
+/// <summary>A part of a file, which is stored as one value.</summary>
 internal readonly record struct Chunk(string Path, string RelativePath, int Number, long Offset);
 
-/// <summary>The input: every file under a folder, cut into chunks.</summary>
+/// <summary>All files under a folder, cut into chunks.</summary>
 /// <remarks>
-/// A chunk's keys, for each time it is ingested (a <i>pass</i>):
+/// Each pass over the folder writes these keys for a chunk:
 /// <code>
 /// file/{pass}/{relative path}/{chunk, 6 digits}   -> its bytes
 /// hash/{pass}/{SHA-256 of its bytes}              -> a key of the first kind that holds these bytes
@@ -70,7 +70,7 @@ internal sealed class SourceFolder
 
     public static byte[] HashOf(byte[] bytes) => SHA256.HashData(bytes);
 
-    /// <summary>Real files only: a link may lead out of the folder, or round in a circle.</summary>
+    /// <summary>Lists the files without following symbolic links, which could leave the folder or form a cycle.</summary>
     private static IEnumerable<string> FilesUnder(string folder)
     {
         EnumerationOptions options = new() { AttributesToSkip = FileAttributes.ReparsePoint | FileAttributes.Device, IgnoreInaccessible = true };

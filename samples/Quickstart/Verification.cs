@@ -5,7 +5,7 @@ using ShardForge.Testing;
 
 namespace ShardForge.Samples.Quickstart;
 
-/// <summary>What reading everything through one node gave.</summary>
+/// <summary>The result of reading all keys through one node.</summary>
 internal sealed record VerificationResult(
     string NodeId, int Keys, int Missing, int Wrong, int Unexpected, int Scanned, IReadOnlyList<string> Examples, TimeSpan Elapsed,
     HistogramBase Latency)
@@ -14,7 +14,7 @@ internal sealed record VerificationResult(
 }
 
 /// <summary>
-/// Reads every acknowledged key through one node, compares its SHA-256, and scans the whole to see that nothing else is there.
+/// Reads every acknowledged key through one node and checks its SHA-256. A full scan then checks that no other key exists.
 /// </summary>
 internal sealed class Verification(ShardForgeTestCluster cluster, IReadOnlyDictionary<string, byte[]> hashByKey, int readerCount)
 {

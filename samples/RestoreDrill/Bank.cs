@@ -2,7 +2,7 @@ using System.Globalization;
 
 namespace ShardForge.Samples.RestoreDrill;
 
-/// <summary>Accounts between which money moves, so that their sum never changes. In cents.</summary>
+/// <summary>Accounts with balances in cents. Transfers move money between them, so the total never changes.</summary>
 internal sealed class Bank(ShardForgeCluster db)
 {
     public const int AccountCount = 2_000;
@@ -32,7 +32,7 @@ internal sealed class Bank(ShardForgeCluster db)
         },
         cancellationToken: cancellationToken);
 
-    /// <summary>How many accounts there are, and what lies in all of them, as of one moment.</summary>
+    /// <summary>Counts the accounts and adds up their balances, in one snapshot.</summary>
     public async Task<(int Accounts, long Sum)> CountAsync()
     {
         int accounts = 0;
@@ -46,7 +46,7 @@ internal sealed class Bank(ShardForgeCluster db)
         return (accounts, sum);
     }
 
-    /// <summary>An operator's slip: the second half of the accounts.</summary>
+    /// <summary>Deletes the second half of the accounts, as an operator might by mistake.</summary>
     public ValueTask<long> DeleteHalfAsync() => db.DeleteRangeAsync(KeyOf(AccountCount / 2), KeyOf(AccountCount));
 
     private static string KeyOf(int account) => string.Create(CultureInfo.InvariantCulture, $"{Prefix}{account:D6}");

@@ -6,9 +6,9 @@ using ShardForge.Samples.RestoreDrill;
 using ShardForge.Storage;
 using ShardForge.Testing;
 
-// Three nodes take transfers without a pause, a backup is made every night and an archive keeps every change. Then somebody deletes half of
-// the accounts, and a node dies on top. The moment before comes back into a cluster with another number of nodes and shards and another
-// engine, and its sum is right to the cent.
+// Rehearses point-in-time recovery. Three nodes process transfers while a backup is taken and the archive stores every change. Then half of
+// the accounts are deleted by mistake, and a node dies. The state just before the mistake is restored into a cluster with another storage
+// engine and other numbers of nodes and shards, and the total balance is checked.
 string folder = Directory.CreateTempSubdirectory("shardforge-drill-").FullName;
 FolderObjectStore store = new(folder);
 BackupEncryption encryption = BackupEncryption.FromPassphrase("a passphrase that is kept elsewhere");
@@ -55,14 +55,14 @@ try
                 }
                 catch (ShardForgeException error) when (error.IsTransient || error is OutcomeUnknownException)
                 {
-                    // A leader was lost. The next transfer goes on.
+                    // A leader was lost. Continue with the next transfer.
                 }
             }
         }
     }
 
     BackupVerification verified = await Backups.VerifyAsync(store, "nightly", BackupCheck.Content);
-    Say(verified.IsSound ? "every byte of backup and archive is as it was written" : string.Join('\n', verified.Problems));
+    Say(verified.IsSound ? "the backup and the archive passed verification" : string.Join('\n', verified.Problems));
 
     long started = Stopwatch.GetTimestamp();
     await using ShardForgeCluster restored = await ShardForgeCluster.OpenAsync(

@@ -27,7 +27,7 @@ namespace ShardForge.Samples;
 /// <summary>Examples for the pages under docs/. A test compares the marked lines with the pages.</summary>
 public static class DocsSnippets
 {
-    /// <summary>One of three processes; each has its own node id, directory and address, and the same members.</summary>
+    /// <summary>Opens one of three nodes. Each has its own id, directory and address, and the same members.</summary>
     public static async Task OpenOneOfThreeAsync()
     {
         // snippet: three-nodes
@@ -48,7 +48,7 @@ public static class DocsSnippets
         // end
     }
 
-    /// <summary>Where a node's certificate comes from.</summary>
+    /// <summary>The application's source of the node's current certificate.</summary>
     public interface ICertificates
     {
         X509Certificate2 Current { get; }
@@ -118,7 +118,7 @@ public static class DocsSnippets
         return builder.Build();
     }
 
-    /// <summary>A put of the same value is idempotent, so it may be repeated whatever became of the first.</summary>
+    /// <summary>A put of the same value is idempotent, so it can be retried even after an unknown outcome.</summary>
     public static async Task PutUntilAcknowledgedAsync(ShardForgeCluster db, byte[] key, byte[] value, CancellationToken cancellationToken)
     {
         // snippet: retry

@@ -25,7 +25,9 @@ internal sealed record Migration(string Name, string Sql)
         alter table new_payments rename to payments
         """);
 
-    /// <summary>The name is recorded in the same transaction, so a retry after an unknown outcome (40003) does nothing twice.</summary>
+    /// <summary>
+    /// Applies the migration once. Its name is recorded in the same transaction, so a retry after an unknown outcome (40003) is safe.
+    /// </summary>
     public async Task ApplyAsync(ShardForgeCluster node)
     {
         for (int attempt = 1; ; attempt++)

@@ -61,7 +61,7 @@ async Task SellAsync(int node, Random random)
         }
         catch (ObjectDisposedException) when (node == 2)
         {
-            // This is the node that was killed. Its customers go to another one.
+            // This node was killed, so its customers move to another one.
             unknown[order.Reference] = order;
             node = random.Next(2);
         }

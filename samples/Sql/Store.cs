@@ -35,7 +35,7 @@ internal sealed class Store(ShardForgeCluster node)
             new { stock = StockOfEach, count = ProductCount });
     }
 
-    /// <summary>Writes an order with its two lines and its payment, whole or not at all.</summary>
+    /// <summary>Writes an order with its two lines and its payment in one transaction.</summary>
     public async Task PlaceAsync(Order order)
     {
         bool hasCents = _hasCents;
@@ -51,7 +51,7 @@ internal sealed class Store(ShardForgeCluster node)
         }
     }
 
-    /// <summary>Reads the orders that have both of their lines, and a payment over the price of those.</summary>
+    /// <summary>Reads the orders that have both their lines and a payment of the right amount.</summary>
     public async Task<IReadOnlySet<Order>> ReadWholeOrdersAsync()
     {
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();
@@ -72,7 +72,9 @@ internal sealed class Store(ShardForgeCluster node)
             """)];
     }
 
-    /// <summary>Pieces that left the shelves, and pieces in orders: one number, if nothing was lost.</summary>
+    /// <summary>
+    /// Counts the pieces taken from stock, the pieces ordered, and the orders. The first two are equal if no write was lost.
+    /// </summary>
     public async Task<(long Gone, long Ordered, long Orders)> CountAsync()
     {
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();
