@@ -2,12 +2,12 @@ using System.Runtime;
 
 namespace ShardForge.Benchmarks;
 
-/// <summary>The just-in-time compiler works behind the callers, and falls far behind where they take every processor.</summary>
+/// <summary>The JIT compiler optimizes hot code in the background, and falls far behind while a benchmark uses every CPU.</summary>
 internal static class Compiler
 {
     private const int LooksMax = 60, QuietMethodsMax = 4;
 
-    /// <summary>Waits until it has compiled what has become hot so far.</summary>
+    /// <summary>Waits until the JIT compiler has compiled the methods that have become hot.</summary>
     public static async Task WaitAsync()
     {
         for (int i = 0; i < LooksMax; i++)

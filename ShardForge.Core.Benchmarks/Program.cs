@@ -8,12 +8,8 @@ using ShardForge.Benchmarks.Telemetry;
 using ShardForge.Benchmarks.Transactions;
 using ShardForge.Benchmarks.Versions;
 
-// `startup`: time to the first durable write and of a test cluster's start and end. `replication`: three nodes under load, beside etcd.
-// `transactions`: commits a second, beside etcd. `versions`: space and speed after old versions were collected.
-// `backup`: backup and restore, `sql`: statements; both beside PostgreSQL and SQLite.
-// `telemetry`: what a listener to the instruments costs.
-// `pgbench`: its scripts through the listener, beside PostgreSQL.
-// Anything else: BenchmarkDotNet, e.g. `--filter *SingleNode*`.
+// The first argument selects a benchmark of docs/reference/benchmarks.md. Any other arguments go to BenchmarkDotNet, for example `--filter
+// *SingleNode*`.
 if (args is ["startup", ..])
     return await StartupBenchmark.RunAsync();
 if (args is ["telemetry"])

@@ -6,16 +6,14 @@ using ShardForge.Backup;
 
 namespace ShardForge.Benchmarks.Backup;
 
-/// <summary>
-/// How fast a full backup and its restore are, beside those of PostgreSQL and SQLite of the same rows, and what a backup costs those who
-/// write.
-/// </summary>
+/// <summary>Measures a full backup and a restore beside PostgreSQL and SQLite, and how much a backup slows writers down.</summary>
 /// <remarks><code>
-/// backup [--rows=2000000] [--runs=3] [--callers=16] [--peers=1] [--speed=1]        --callers=0, --peers=0, --speed=0: without that part
+/// backup [--rows=2000000] [--runs=3] [--callers=16] [--peers=1] [--speed=1]        0 for callers, peers or speed skips that part
 /// </code>
-/// Rows have keys of 16 bytes and values of 100 that do not compress. One node with eight shards; PostgreSQL with its default settings; all
-/// on the same disk, one after the other. A speed counts the bytes of keys and values. Beside it stand what the process took of the processors
-/// and allocated for each megabyte, which others who use the machine change little.</remarks>
+/// Rows have 16-byte keys and incompressible 100-byte values. ShardForge is one node with eight shards, and PostgreSQL has its default
+/// settings. They run one after the other on the same disk. Throughput counts the bytes of keys and values. CPU time and allocations per
+/// megabyte are printed too, because other load on the machine hardly changes them.
+/// </remarks>
 internal static class BackupBenchmark
 {
     private const int KeyBytes = 16, ValueBytes = 100, BatchKeys = 1_000;
@@ -125,7 +123,7 @@ internal static class BackupBenchmark
         return 0;
     }
 
-    /// <summary>Puts a second while a backup runs at its default rate, and before and after it.</summary>
+    /// <summary>Measures the puts per second before, during and after a backup at its default rate.</summary>
     private static async Task WriteBesideAsync(ShardForgeCluster node, string folder, int rows, int runs, int callers)
     {
         using CancellationTokenSource stop = new();
@@ -187,7 +185,7 @@ internal static class BackupBenchmark
         return connection;
     }
 
-    // Batches of one shard each: over shards they would be transactions with locks.
+    // Each batch stays within one shard, because a batch across shards needs a two-phase commit.
     private static Task FillAsync(ShardForgeCluster node, int rows) =>
         Task.WhenAll(Enumerable.Range(0, rows).Select(KeyOf).GroupBy(key => node.Node.Router.Maps.Current!.Find(key).Shard)
             .Select(shard => Task.Run(async () =>

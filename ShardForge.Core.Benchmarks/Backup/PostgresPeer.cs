@@ -4,7 +4,7 @@ using System.Net.Sockets;
 
 namespace ShardForge.Benchmarks.Backup;
 
-/// <summary>A PostgreSQL server of its own in a new folder, with its default settings or others, and its tools.</summary>
+/// <summary>A temporary PostgreSQL server in a new folder, with psql, pg_dump and pg_restore.</summary>
 internal sealed class PostgresPeer : IDisposable
 {
     private const string Installed = "/usr/lib/postgresql";
@@ -37,7 +37,7 @@ internal sealed class PostgresPeer : IDisposable
 
     public string DumpFile => Path.Combine(_folder, "dump");
 
-    /// <returns>Null: it is not installed.</returns>
+    /// <returns>The running server, or null if PostgreSQL is not installed.</returns>
     public static PostgresPeer? TryStart(params string[] settings)
     {
         string[] versions = Directory.Exists(Installed) ? Directory.GetDirectories(Installed) : [];
@@ -69,7 +69,7 @@ internal sealed class PostgresPeer : IDisposable
             Start(path, arguments);
     }
 
-    // The output is not taken: a server that stays would hold the pipe open.
+    // The output is discarded, not captured, because a server that keeps running would hold the pipe open.
     private static void Start(string program, params string[] arguments)
     {
         string command = string.Join(

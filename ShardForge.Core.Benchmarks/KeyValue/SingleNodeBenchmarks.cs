@@ -2,10 +2,8 @@ using BenchmarkDotNet.Attributes;
 
 namespace ShardForge.Benchmarks.KeyValue;
 
-/// <summary>
-/// What a call on a single node costs, through the public surface. Writes are flushed before they are acknowledged; the disk decides.
-/// </summary>
-/// <remarks>The baseline of both writes is the get: no consensus round, no flush.</remarks>
+/// <summary>Measures single calls of the public API on one node. Writes wait for an fsync, so the disk dominates their time.</summary>
+/// <remarks>The baseline is the get, which needs neither a consensus round nor an fsync.</remarks>
 [MemoryDiagnoser]
 public class SingleNodeBenchmarks
 {
@@ -29,7 +27,7 @@ public class SingleNodeBenchmarks
             _keys, async (key, cancellationToken) => await _db.PutAsync(key, _value, cancellationToken: cancellationToken));
     }
 
-    /// <summary>Closes it and removes its files.</summary>
+    /// <summary>Closes the node and deletes its files.</summary>
     [GlobalCleanup]
     public async Task CloseAsync()
     {
@@ -41,11 +39,11 @@ public class SingleNodeBenchmarks
     [Benchmark(Baseline = true)]
     public async Task<byte[]?> Get() => await _db.GetAsync(NextKey());
 
-    /// <summary>One caller writes; each write waits for a flush of its own.</summary>
+    /// <summary>One caller writes, so each write waits for its own fsync.</summary>
     [Benchmark]
     public async Task Put_flushed_1_caller() => await _db.PutAsync(NextKey(), _value);
 
-    /// <summary>Sixteen callers write at once and share flushes; the figure is that of one write.</summary>
+    /// <summary>Sixteen callers write concurrently and share fsyncs (group commit). The reported time is per write.</summary>
     [Benchmark(OperationsPerInvoke = CallerCount)]
     public async Task Put_flushed_16_callers()
     {

@@ -1,6 +1,6 @@
 using ShardForge.Benchmarks.Peers.Engines;
 
-// `engines`: our storage engines beside others, the same data and work, each run in a process of its own. See docs/reference/benchmarks.md.
+// Compares the LSM engine with other storage engines on the same data and workloads. See docs/reference/benchmarks.md.
 return args switch
 {
     [EngineRun.Argument, string order] => await EngineRun.RunAsync(order),

@@ -1,7 +1,8 @@
 namespace ShardForge.Benchmarks.Replication;
 
 /// <summary>
-/// Five replicas of every shard: all well, then one slow and one dead beside three that are well, which lead and are asked.
+/// Measures puts with five replicas: all healthy, then with one slow, then with one slow and one dead. Only keys that the three healthy
+/// nodes lead are written.
 /// </summary>
 internal static class DegradedBenchmark
 {

@@ -5,7 +5,7 @@ using ShardForge.Benchmarks.Replication.Etcd;
 
 namespace ShardForge.Benchmarks.Replication;
 
-/// <summary>Three etcd processes on loopback, asked over gRPC; a caller stays with one node, as an etcd client does.</summary>
+/// <summary>Three etcd processes on loopback, called over gRPC. Like an etcd client, each caller stays with one node.</summary>
 internal sealed class EtcdUnderTest(string binary) : IClusterUnderTest
 {
     private const int Nodes = 3;
@@ -37,7 +37,7 @@ internal sealed class EtcdUnderTest(string binary) : IClusterUnderTest
     {
         foreach (Process? node in _nodes)
         {
-            // SIGTERM: it closes in order.
+            // SIGTERM makes etcd shut down gracefully.
             using Process kill = Process.Start("kill", [node!.Id.ToString(System.Globalization.CultureInfo.InvariantCulture)]);
             await kill.WaitForExitAsync();
             await node.WaitForExitAsync();
@@ -58,14 +58,14 @@ internal sealed class EtcdUnderTest(string binary) : IClusterUnderTest
         return response.Kvs.Count == 0 ? null : response.Kvs[0].Value.ToByteArray();
     }
 
-    /// <summary>A value, and the revision at which it was written. Linearizable.</summary>
+    /// <summary>Reads a value and the revision at which it was written. The read is linearizable.</summary>
     public async ValueTask<(byte[] Value, long Revision)> GetWithRevisionAsync(int caller, byte[] key)
     {
         RangeResponse response = await _clients[caller % Nodes].RangeAsync(new RangeRequest { Key = UnsafeByteOperations.UnsafeWrap(key) });
         return (response.Kvs[0].Value.ToByteArray(), response.Kvs[0].ModRevision);
     }
 
-    /// <summary>Writes all, if none was written since.</summary>
+    /// <summary>Writes all keys atomically if each still has the given revision.</summary>
     public async ValueTask<bool> PutIfUnchangedAsync(int caller, params (byte[] Key, long Revision, byte[] Value)[] writes)
     {
         TxnRequest request = new();

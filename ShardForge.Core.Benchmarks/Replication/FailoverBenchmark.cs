@@ -3,7 +3,7 @@ using System.Globalization;
 
 namespace ShardForge.Benchmarks.Replication;
 
-/// <summary>From the kill of the node that leads a key's shard to the next acknowledged put of that key, asked of another node.</summary>
+/// <summary>Measures the time from killing the leader of a key's shard until another node acknowledges a put of that key.</summary>
 internal static class FailoverBenchmark
 {
     public static async Task RunAsync(ShardForgeUnderTest cluster, int kills)
@@ -40,7 +40,7 @@ internal static class FailoverBenchmark
                 }
                 catch (ShardForgeException)
                 {
-                    // Again at once: what counts is when the next one is acknowledged.
+                    // Retry at once, because the time of the first acknowledged put is measured.
                 }
             }
 

@@ -1,42 +1,42 @@
 namespace ShardForge.Benchmarks.Replication;
 
-/// <summary>A cluster of three nodes on loopback, as the benchmark sees it.</summary>
+/// <summary>A three-node cluster on loopback that the replication benchmark measures.</summary>
 internal interface IClusterUnderTest : IAsyncDisposable
 {
     string Name { get; }
 
-    /// <summary>Starts it, empty; ready when it ends.</summary>
+    /// <summary>Starts an empty cluster and waits until it is ready.</summary>
     Task StartAsync();
 
-    /// <summary>Stops all nodes in order and starts them on what they left: what a bulk load leaves in memory must not count.</summary>
+    /// <summary>Restarts all nodes gracefully, so that what the bulk load left in memory does not affect the measurement.</summary>
     Task RestartAsync();
 
-    /// <summary>Durable on two of three nodes when it ends.</summary>
-    /// <param name="caller">Decides which node is asked.</param>
+    /// <summary>Writes a key, and completes when the write is durable on two of three nodes.</summary>
+    /// <param name="caller">The caller's number, which selects the node.</param>
     /// <param name="key">The key.</param>
     /// <param name="value">The value.</param>
     ValueTask PutAsync(int caller, byte[] key, byte[] value);
 
-    /// <summary>Linearizable.</summary>
-    /// <param name="caller">Decides which node is asked.</param>
+    /// <summary>Reads a key. The read is linearizable.</summary>
+    /// <param name="caller">The caller's number, which selects the node.</param>
     /// <param name="key">The key.</param>
     ValueTask<byte[]?> GetAsync(int caller, byte[] key);
 
-    /// <summary>What the nodes and the callers have used so far.</summary>
+    /// <summary>Returns the resources that the nodes and the callers have used so far.</summary>
     Usage Measure();
 }
 
-/// <summary>Totals over the three nodes and the callers.</summary>
-/// <param name="Cpu">Processor time.</param>
-/// <param name="DiskBytes">Bytes given to the disk; by the kernel's count.</param>
-/// <param name="MemoryBytes">Resident, of the nodes; where they live in this process, of the process.</param>
-/// <param name="AllocatedBytes">By this process's collector.</param>
+/// <summary>The total resource usage of the nodes and the callers.</summary>
+/// <param name="Cpu">The CPU time.</param>
+/// <param name="DiskBytes">The bytes written to disk, as counted by the kernel.</param>
+/// <param name="MemoryBytes">The resident memory of the nodes, or of this process if they run in it.</param>
+/// <param name="AllocatedBytes">The managed allocations of this process.</param>
 internal readonly record struct Usage(TimeSpan Cpu, long DiskBytes, long MemoryBytes, long AllocatedBytes)
 {
-    /// <summary>Flushes of all logs, where that is known.</summary>
+    /// <summary>The number of fsyncs of all node logs, or 0 if it is unknown.</summary>
     public long Flushes { get; init; }
 
-    /// <summary>Entries of all groups, where that is known.</summary>
+    /// <summary>The number of Raft entries of all groups, or 0 if it is unknown.</summary>
     public long Entries { get; init; }
 
     public static Usage OfProcesses(IEnumerable<System.Diagnostics.Process> nodes)

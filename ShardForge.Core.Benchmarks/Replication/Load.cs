@@ -3,7 +3,7 @@ using HdrHistogram;
 
 namespace ShardForge.Benchmarks.Replication;
 
-/// <summary>What a caller does, again and again.</summary>
+/// <summary>The operation that each caller repeats.</summary>
 internal enum Operation
 {
     Put,
@@ -11,9 +11,11 @@ internal enum Operation
     Mixed,
 }
 
-/// <summary>A number of callers in a closed loop: each sends the next call when the last was answered.</summary>
-/// <remarks>Keys are uniform over all. A caller gives its thread back now and then, also where its calls end at once: 256 of them are not
-/// 256 threads.</remarks>
+/// <summary>A closed-loop load: each caller sends its next call when the previous one is answered.</summary>
+/// <remarks>
+/// Keys are chosen uniformly. A caller yields its thread regularly, because calls can complete synchronously and many callers share few
+/// threads.
+/// </remarks>
 internal sealed class Load(IClusterUnderTest cluster, int keyCount, int valueBytes)
 {
     private const int CallsPerTurn = 32;
@@ -22,7 +24,7 @@ internal sealed class Load(IClusterUnderTest cluster, int keyCount, int valueByt
     public static IEnumerable<byte[]> Keys(int count) =>
         Enumerable.Range(0, count).Select(static number => System.Text.Encoding.ASCII.GetBytes($"key-{number:D12}"));
 
-    /// <summary>From now on only some of the keys are asked for.</summary>
+    /// <summary>Restricts the load to the keys that match.</summary>
     public void Keep(Predicate<byte[]> isKept) => _keys = Array.FindAll(_keys, isKept);
 
     /// <summary>Writes every key once.</summary>
@@ -91,11 +93,11 @@ internal sealed class Load(IClusterUnderTest cluster, int keyCount, int valueByt
         return latencies;
     }
 
-    // In units of 100 ns, up to a minute.
+    // Latencies are recorded in units of 100 ns, up to a minute.
     private static LongHistogram NewHistogram() => new(600_000_000, 3);
 }
 
-/// <summary>One line of the report.</summary>
+/// <summary>The measurements of one run, printed as one line of the report.</summary>
 internal sealed record LoadResult(
     Operation Operation, int Callers, TimeSpan Elapsed, LongHistogram Latencies, Usage Before, Usage After, int Collections)
 {

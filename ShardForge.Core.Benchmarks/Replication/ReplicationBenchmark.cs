@@ -4,13 +4,15 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Benchmarks.Replication;
 
-/// <summary>Three replicated nodes under load, ours alone or with etcd in the same minute.</summary>
+/// <summary>Measures puts and gets on three replicated nodes, optionally beside etcd.</summary>
 /// <remarks><code>
-/// replication [--etcd[=BINARY]] [--seconds=3] [--runs=1] [--callers=1,16,64,256] [--operations=put,get,mixed] [--shards=8] [--failover=KILLS] [--idle] [--local] [--degraded]
+/// replication [--etcd[=BINARY]] [--seconds=3] [--runs=1] [--callers=1,16,64,256] [--operations=put,get,mixed] [--shards=8]
+///             [--failover=KILLS] [--idle] [--local] [--degraded]
 /// </code>
-/// Durable everywhere: a put is answered when two of three nodes have flushed it. Both systems are restarted after the load. CPU is of
-/// nodes and callers together; disk bytes are the kernel's count (Linux); memory is of the nodes (ours: the process with callers). With
-/// several runs the median by throughput is shown, then the ratios.</remarks>
+/// In both systems, a put is acknowledged after an fsync on two of three nodes. Both are restarted after the data is loaded. CPU time
+/// covers nodes and callers together, and disk bytes are the Linux kernel's count. ShardForge's memory includes the callers, which share
+/// its process. Of several runs, the one with the median throughput is shown.
+/// </remarks>
 internal static class ReplicationBenchmark
 {
     private const int KeyCount = 100_000, ValueBytes = 100;
@@ -69,7 +71,7 @@ internal static class ReplicationBenchmark
         await cluster.RestartAsync();
         if (warm > TimeSpan.Zero)
         {
-            // Ours would compile itself in the first rows, and theirs fill its caches.
+            // Without a warm-up, the first rows would measure ShardForge's JIT compilation and etcd's cold caches.
             foreach (Operation operation in operations)
                 await load.RunAsync(operation, 64, TimeSpan.Zero, warm / operations.Length);
             Console.WriteLine($"{cluster.Name}: warmed up for {warm.TotalSeconds:0.#} s");
@@ -92,7 +94,7 @@ internal static class ReplicationBenchmark
         return results;
     }
 
-    /// <summary>Gets on the node that leads, by one thread: a direct call.</summary>
+    /// <summary>Measures gets by one thread on the leader's node, which need no network.</summary>
     private static async Task MeasureLocalAsync(ShardForgeUnderTest cluster)
     {
         byte[][] keys = [.. Load.Keys(KeyCount).Where(key => cluster[0].Node.FindLeadership(key) is not null)];
@@ -120,7 +122,7 @@ internal static class ReplicationBenchmark
         }
     }
 
-    /// <summary>At rest, with all nodes and then with one down.</summary>
+    /// <summary>Measures an idle cluster, with all nodes up and then with one down.</summary>
     private static async Task MeasureIdleAsync(ShardForgeUnderTest cluster)
     {
         await MeasureIdleAsync(cluster, "idle");

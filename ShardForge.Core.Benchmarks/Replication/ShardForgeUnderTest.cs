@@ -7,7 +7,7 @@ using ShardForge.Testing;
 namespace ShardForge.Benchmarks.Replication;
 
 /// <summary>
-/// Three or more nodes in this process, linked over TCP, each with a directory of its own on the real disk. The first three are asked.
+/// Three or more nodes in this process, linked over TCP, each with its own directory on disk. Callers use the first three.
 /// </summary>
 internal sealed class ShardForgeUnderTest(int shardCount, int nodeCount = ShardForgeUnderTest.Asked) : IClusterUnderTest
 {
@@ -16,7 +16,7 @@ internal sealed class ShardForgeUnderTest(int shardCount, int nodeCount = ShardF
     private readonly ShardForgeCluster?[] _nodes = new ShardForgeCluster?[nodeCount];
     private readonly FaultyFileSystem?[] _files = new FaultyFileSystem?[nodeCount];
     private readonly ShardForgeConfig[] _configs = new ShardForgeConfig[nodeCount];
-    private int _reopenCount;       // each has a directory of its own for what is lost
+    private int _reopenCount;       // gives each reopen its own directory for lost writes
 
     public string Name => "ShardForge";
 
@@ -54,7 +54,7 @@ internal sealed class ShardForgeUnderTest(int shardCount, int nodeCount = ShardF
         await OpenAllAsync();
     }
 
-    /// <summary>As kill -9, as far as one process can: its files take nothing any more, its links are gone without a word.</summary>
+    /// <summary>Simulates kill -9: the node's files accept no more writes, and its links close without notice.</summary>
     public async Task KillAsync(int node)
     {
         NodeRuntime runtime = this[node].Node;
@@ -73,14 +73,14 @@ internal sealed class ShardForgeUnderTest(int shardCount, int nodeCount = ShardF
             _configs[node], new NodeEnvironment { FileSystem = _files[node] }, CancellationToken.None);
     }
 
-    /// <summary>From now on each flush of a node that can be killed takes so much longer.</summary>
+    /// <summary>Adds a delay to each fsync of a node. Requires <c>MakeKillableAsync</c>.</summary>
     public void SlowDown(int node, TimeSpan flush) => _files[node]!.BeforeOperation = operation =>
     {
         if (operation.Kind == FileOperationKind.Flush)
             Thread.Sleep(flush);
     };
 
-    /// <summary>Closes a node in order; it stays away until <see cref="ComeBackAsync"/>.</summary>
+    /// <summary>Stops a node gracefully until <see cref="ComeBackAsync"/> is called.</summary>
     public async Task LeaveAsync(int node)
     {
         await this[node].DisposeAsync();
@@ -89,7 +89,7 @@ internal sealed class ShardForgeUnderTest(int shardCount, int nodeCount = ShardF
 
     public async Task ComeBackAsync(int node) => _nodes[node] = await ShardForgeCluster.OpenAsync(_configs[node]);
 
-    /// <summary>The next open of each node is over files that can die under it.</summary>
+    /// <summary>Reopens all nodes on a file system that can inject faults.</summary>
     public async Task MakeKillableAsync()
     {
         for (int i = 0; i < nodeCount; i++)

@@ -6,12 +6,13 @@ using ShardForge.Sql;
 
 namespace ShardForge.Benchmarks.Sql;
 
-/// <summary>pgbench's own scripts on one node of ours and on PostgreSQL, in turns.</summary>
+/// <summary>Runs pgbench's built-in scripts alternately on one ShardForge node and on PostgreSQL.</summary>
 /// <remarks><code>
 /// pgbench [--scale=10] [--seconds=5] [--runs=3] [--clients=1,16,64] [--scripts=select-only,tpcb-like]
 /// </code>
-/// Both servers have their default settings, flush their commits, and are reached by TCP on loopback; statements are prepared. Each script
-/// is run once to warm up. A line shows the run of median speed; p99 is over all its transactions, from pgbench's log.</remarks>
+/// Both servers have their default settings and durable commits, and are reached by TCP on loopback. Statements are prepared. Each script
+/// runs once to warm up. A line shows the run with the median throughput, and its p99 comes from pgbench's log.
+/// </remarks>
 internal static class PgbenchBenchmark
 {
     private sealed record Result(double PerSecond, double P99Milliseconds, int FailedCount)
@@ -82,7 +83,7 @@ internal static class PgbenchBenchmark
         int failedCount = 0;
         foreach (string file in Directory.GetFiles(folder, "latency*"))
         {
-            // client, transaction, microseconds or "failed", ...
+            // A log line starts with the client, the transaction, and the latency in microseconds or "failed".
             foreach (string line in File.ReadLines(file))
             {
                 if (int.TryParse(line.Split(' ', 4)[2], CultureInfo.InvariantCulture, out int latency))
@@ -99,7 +100,7 @@ internal static class PgbenchBenchmark
         return new Result(Number(speed), microseconds[(int)(microseconds.Count * 0.99)] / 1_000.0, failedCount);
     }
 
-    /// <returns>The lines of its output, then those of its errors and progress.</returns>
+    /// <returns>The lines of pgbench's standard output, followed by those of its standard error.</returns>
     private static async Task<string[]> PgbenchAsync(params string[] arguments)
     {
         using Process process = Process.Start(new ProcessStartInfo("pgbench", arguments)

@@ -5,13 +5,14 @@ using Npgsql;
 
 namespace ShardForge.Benchmarks.Sql;
 
-/// <summary>The same statements on one node of ours, on SQLite in the process, and on a PostgreSQL server, in turns.</summary>
+/// <summary>Runs the same statements alternately on one in-process ShardForge node, on SQLite and on a PostgreSQL server.</summary>
 /// <remarks><code>
 /// sql [--rows=1000000] [--seconds=3] [--runs=3] [--only=WORD,…] [--alone=1] [--shuffled=1]
 /// </code>
-/// Rows have some 100 bytes. Statements are prepared, commits are flushed. Each figure is the median of the runs, after one
-/// that warms up; each run of the loads and the index has fresh databases, and the first is shown as cold. The indexed column falls as the
-/// key rises; shuffled, its order has nothing to do with that of the rows.</remarks>
+/// Rows have about 100 bytes. Statements are prepared, and commits are durable. Each figure is the median of the runs after a warm-up run.
+/// Each run of the loads and the index build uses new databases, and the first is shown as cold. The indexed column falls as the key rises,
+/// unless it is shuffled.
+/// </remarks>
 internal static class SqlBenchmark
 {
     private static readonly string[] s_loads = ["rows loaded, 1,000 in one text", "rows loaded, prepared", "rows indexed"];
@@ -86,7 +87,7 @@ internal static class SqlBenchmark
         }
     }
 
-    /// <returns>For each of <see cref="s_loads"/> the speed of each database.</returns>
+    /// <returns>The rows per second of each database, for each of <see cref="s_loads"/>.</returns>
     private static async Task<double[][]> LoadAsync(List<SqlDatabase> databases, int rows, bool isShuffled)
     {
         async Task<double[]> InTurnsAsync(int count, Func<DbConnection, Task> work)
@@ -155,7 +156,7 @@ internal static class SqlBenchmark
                 }
                 catch (DbException error) when (error.IsTransient)
                 {
-                    // Run again, as a program would.
+                    // Retry, as an application would.
                 }
             }
 

@@ -5,10 +5,10 @@ using ShardForge.Benchmarks.Backup;
 
 namespace ShardForge.Benchmarks.Sql;
 
-/// <summary>A database under test: one that a <see cref="DbConnection"/> leads to.</summary>
-/// <param name="Name">For the table.</param>
-/// <param name="OpenAsync">A session with what its users usually set.</param>
-/// <param name="Owner">Ends it.</param>
+/// <summary>A database that the SQL benchmark reaches through a <see cref="DbConnection"/>.</summary>
+/// <param name="Name">The name in the results.</param>
+/// <param name="OpenAsync">Opens a session with the settings that are usual for this database.</param>
+/// <param name="Owner">Stops the database when it is disposed.</param>
 internal sealed record SqlDatabase(string Name, Func<Task<DbConnection>> OpenAsync, IAsyncDisposable Owner)
 {
     public static async Task<SqlDatabase> StartShardForgeAsync(string folder)
@@ -31,10 +31,10 @@ internal sealed record SqlDatabase(string Name, Func<Task<DbConnection>> OpenAsy
         }, new SqlitePools()));
     }
 
-    /// <returns>Null: it is not installed.</returns>
+    /// <returns>The running server, or null if PostgreSQL is not installed.</returns>
     public static SqlDatabase? TryStartPostgres()
     {
-        // What guides to its settings say for a machine of this size; commits are flushed, as they are by default.
+        // These are the usual tuning settings for a machine of this size. Commits stay durable.
         PostgresPeer? server = PostgresPeer.TryStart("shared_buffers=2GB", "effective_cache_size=8GB", "work_mem=64MB", "maintenance_work_mem=512MB",
             "max_wal_size=8GB", "random_page_cost=1.1", "synchronous_commit=on");
         if (server is null)

@@ -5,10 +5,10 @@ using Npgsql;
 
 namespace ShardForge.Benchmarks.Sql;
 
-/// <summary>One question of the benchmark: the statements that a caller runs again and again.</summary>
-/// <param name="Name">For the table.</param>
-/// <param name="Callers">How many run it at once; each in a session of its own.</param>
-/// <param name="Prepare">Makes a caller's statements; what it returns runs them once.</param>
+/// <summary>One workload of the SQL benchmark: the statements that each caller repeats.</summary>
+/// <param name="Name">The name in the results.</param>
+/// <param name="Callers">The numbers of concurrent sessions to measure.</param>
+/// <param name="Prepare">Prepares a session's statements, and returns a function that runs them once.</param>
 internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection, Random, Func<Task>> Prepare)
 {
     public const int GroupCount = 10_000, AccountCount = 100_000;
@@ -50,7 +50,7 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
             return () => select.ReadAsync(20);
         }),
 
-        // Last, so that all have the same rows for the queries above.
+        // The writing workloads come last, so that all databases have the same rows for the queries above.
         new("the 100 rows, an update after every 20", s_one, (connection, random) =>
         {
             Statement select = new(connection, InOrder, "code"),
@@ -89,7 +89,7 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
             + "note varchar(100) not null)",
     ];
 
-    /// <summary>What it returns moves one unit from an account to another.</summary>
+    /// <summary>Prepares the transfer, and returns a function that moves one unit between two accounts.</summary>
     public static Func<long, long, Task> PrepareTransfer(DbConnection connection)
     {
         Statement read = new(connection, "select balance from accounts where id = @id", "id"),
@@ -109,7 +109,7 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         };
     }
 
-    /// <summary>Fills a table in transactions of 10,000 rows, statements of 1,000.</summary>
+    /// <summary>Fills a table with 1,000 rows per statement and 10,000 rows per transaction.</summary>
     public static async Task FillAsync(DbConnection connection, string table, int rows, Func<int, string> row)
     {
         for (int first = 0; first < rows; first += PerCommit)
@@ -129,7 +129,9 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         }
     }
 
-    /// <summary>Fills the items by a prepared statement of one row, in transactions of 10,000. A server gets 1,000 in one batch.</summary>
+    /// <summary>
+    /// Fills the items with a prepared single-row insert, in transactions of 10,000 rows. PostgreSQL gets batches of 1,000.
+    /// </summary>
     public static async Task FillPreparedAsync(DbConnection connection, int from, int[] codes, Random random)
     {
         Statement insert = new(connection, "insert into items values (@id, @code, @grp, @amount, @note)",
@@ -169,7 +171,7 @@ internal sealed record SqlWorkload(string Name, int[] Callers, Func<DbConnection
         await batch.ExecuteNonQueryAsync();
     }
 
-    /// <summary>With the rest of its row some 100 bytes.</summary>
+    /// <summary>Generates a 64-character note, which brings a row to about 100 bytes.</summary>
     public static string Note(Random random) =>
         string.Create(CultureInfo.InvariantCulture, $"{random.NextInt64():x16}{random.NextInt64():x16}{random.NextInt64():x16}{random.NextInt64():x16}");
 

@@ -3,9 +3,11 @@ using System.Globalization;
 
 namespace ShardForge.Benchmarks.Startup;
 
-/// <summary>A fresh process that opens a single node and writes once: the child of <see cref="StartupBenchmark"/>.</summary>
-/// <remarks>Prints <c>main</c> when its own code begins and <c>acknowledged {ms since then}</c> when the write is durable; the parent takes
-/// the times.</remarks>
+/// <summary>The child process of <see cref="StartupBenchmark"/>, which opens a single node and writes one key.</summary>
+/// <remarks>
+/// The child prints <c>main</c> when its code starts, and <c>acknowledged {ms since then}</c> when the write is durable. The parent times
+/// these lines.
+/// </remarks>
 internal static class FirstWriteProcess
 {
     public const string Argument = "first-write";

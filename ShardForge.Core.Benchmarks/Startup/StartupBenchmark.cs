@@ -5,12 +5,10 @@ using ShardForge.Testing;
 
 namespace ShardForge.Benchmarks.Startup;
 
-/// <summary>
-/// How long a newcomer waits: a single node from the start of its process to its first durable write, and a three-node test cluster.
-/// </summary>
+/// <summary>Measures the time from process start to the first durable write, and the start-up of a three-node test cluster.</summary>
 /// <remarks>
-/// Each figure is a median of <see cref="Runs"/>, with the fastest and the slowest beside it, except the first start of a test cluster in
-/// this process, which there is once. Processes alternate between an empty directory and one that was left behind, which is recovered.
+/// Each figure is the median, minimum and maximum of <see cref="Runs"/> runs, except the first start of a test cluster, which happens only
+/// once. The processes alternate between an empty directory and an existing one, which needs recovery.
 /// </remarks>
 internal static class StartupBenchmark
 {

@@ -6,10 +6,10 @@ using ShardForge.Hosting;
 
 namespace ShardForge.Benchmarks.Telemetry;
 
-/// <summary>What a listener to all instruments adds to a get and a put on one node.</summary>
+/// <summary>Measures the overhead that a listener on all instruments adds to a get and a put on one node.</summary>
 /// <remarks>
-/// Short rounds with and without a listener take turns, and the median of their ratios counts: a machine changes its speed by more than
-/// is measured here. The listener does nothing, so this is the library's share; an exporter adds its own.
+/// The machine's speed drifts by more than this overhead, so short rounds with and without a listener alternate, and the median of their
+/// ratios is reported. The listener does nothing, so an exporter would add its own cost.
 /// </remarks>
 internal static class TelemetryBenchmark
 {

@@ -4,8 +4,8 @@ using ShardForge.Benchmarks.Replication;
 namespace ShardForge.Benchmarks.Transactions;
 
 /// <summary>
-/// Three etcd processes on loopback: two reads, then one <c>Txn</c>, which puts if neither was written since. What failed is run again
-/// after a pause that doubles.
+/// The transfer on three etcd processes: two reads, then one <c>Txn</c> that writes if neither key has changed. Conflicts are retried with
+/// exponential backoff.
 /// </summary>
 internal sealed class EtcdTransfers(string binary) : ITransfers
 {

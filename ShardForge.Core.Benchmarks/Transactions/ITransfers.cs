@@ -1,23 +1,20 @@
 namespace ShardForge.Benchmarks.Transactions;
 
-/// <summary>A cluster of three nodes that transfers between accounts, as the benchmark sees it.</summary>
+/// <summary>A three-node cluster on which the transaction benchmark transfers money between accounts.</summary>
 internal interface ITransfers : IAsyncDisposable
 {
     string Name { get; }
 
-    /// <summary>Whether it makes a difference where two accounts lie.</summary>
+    /// <summary>Whether the system is sharded, so that the placement of two accounts matters.</summary>
     bool HasShards { get; }
 
-    /// <summary>Starts it, with every account at zero, and once more after that: what a load leaves in memory must not count.</summary>
+    /// <summary>Starts the cluster with every balance at zero, and restarts it so that the load leaves nothing in memory.</summary>
     Task StartAsync(byte[][] accounts);
 
-    /// <summary>
-    /// Reads both, takes one from the first, adds it to the second; again until it is committed. Flushed on two of three nodes when it
-    /// ends.
-    /// </summary>
-    /// <returns>How often it ran.</returns>
+    /// <summary>Reads both accounts and moves one unit between them, retrying until the commit is durable on two of three nodes.</summary>
+    /// <returns>The number of attempts.</returns>
     ValueTask<int> TransferAsync(int caller, byte[] from, byte[] to);
 
-    /// <summary>Over all accounts; zero, or money was made.</summary>
+    /// <summary>Adds up all balances. The sum is zero unless atomicity or isolation was violated.</summary>
     ValueTask<long> SumAsync(byte[][] accounts);
 }

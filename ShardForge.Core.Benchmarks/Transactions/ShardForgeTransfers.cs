@@ -3,9 +3,7 @@ using ShardForge.Benchmarks.Replication;
 
 namespace ShardForge.Benchmarks.Transactions;
 
-/// <summary>
-/// Three nodes in this process, linked over TCP on loopback, each with a directory on the disk; a caller stays with one node.
-/// </summary>
+/// <summary>The key-value transfer on three nodes in this process, linked over TCP. Each caller stays with one node.</summary>
 internal sealed class ShardForgeTransfers(int shardCount) : ITransfers
 {
     private readonly ShardForgeUnderTest _cluster = new(shardCount);

@@ -43,7 +43,7 @@ internal sealed class SqlTransfers(int shardCount) : ITransfers
             }
             catch (DbException error) when (error.IsTransient)
             {
-                // Again, as a program would.
+                // Retry, as an application would.
             }
         }
     }

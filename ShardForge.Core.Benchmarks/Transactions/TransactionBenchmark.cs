@@ -6,13 +6,14 @@ using System.Text;
 namespace ShardForge.Benchmarks.Transactions;
 
 /// <summary>
-/// Committed transactions a second of two reads and two writes (a transfer), flushed on a majority: in one shard, over shards, contended;
-/// ours alone or with etcd in the same minute.
+/// Measures durable transfers (two reads and two writes) within a shard, across shards and under contention, optionally beside etcd.
 /// </summary>
 /// <remarks><code>
 /// transactions [--etcd[=BINARY] | --sql] [--seconds=3] [--warm=8] [--callers=1,16,64] [--cases=one,over,contended]
 /// </code>
-/// One run of each; with SQL, 15 of it and of the keys in turns, over shards. The sum over all accounts is checked after each.</remarks>
+/// Each case runs once. With <c>--sql</c>, SQL and key-value transfers across shards alternate 15 times. The sum of all balances is checked
+/// after each run.
+/// </remarks>
 internal static class TransactionBenchmark
 {
     private const int Accounts = 2_000, ContendedAccounts = 10, ShardCount = 8, Turns = 15, WarmingRounds = 4;
@@ -53,7 +54,7 @@ internal static class TransactionBenchmark
         return 0;
     }
 
-    // The machine's speed drifts within a minute by more than the two differ, so they take turns.
+    // The two alternate, because the machine's speed drifts within a minute by more than they differ.
     private static async Task<int> CompareWithSqlAsync(int[] callers, TimeSpan warmUp, TimeSpan length)
     {
         await using ShardForgeTransfers keys = new(ShardCount);
@@ -78,7 +79,7 @@ internal static class TransactionBenchmark
     {
         await WarmAsync(cluster, cases, warmUp);
 
-        // Where there are no shards, one shard and several are the same.
+        // Without shards, the cases "one" and "over" are the same.
         foreach (string name in cases.Where(name => name != "one" || cluster.HasShards || !cases.Contains("over")))
         {
             foreach (int count in callers)
@@ -86,7 +87,7 @@ internal static class TransactionBenchmark
         }
     }
 
-    // The just-in-time compiler's share of the first seconds is larger than the database's.
+    // In the first seconds, the JIT compiler uses more CPU than the database.
     private static async Task WarmAsync(ITransfers cluster, string[] cases, TimeSpan length)
     {
         await cluster.StartAsync(s_accounts);
@@ -155,7 +156,7 @@ internal static class TransactionBenchmark
         }
     }
 
-    // As the default rule places them.
+    // This repeats the default partition rule.
     private static int ShardOf(int account) =>
         (int)(System.IO.Hashing.XxHash3.HashToUInt64(s_accounts[account]) >> 48) * ShardCount / 65_536;
 }

@@ -5,16 +5,13 @@ using ShardForge.Replication;
 
 namespace ShardForge.Benchmarks.Versions;
 
-/// <summary>
-/// What old versions cost once nobody may read them any more: when their space is back, and whether a get is slower than before they were
-/// written.
-/// </summary>
+/// <summary>Measures how soon garbage collection frees the space of old versions, and whether gets are slower afterwards.</summary>
 /// <remarks><code>
 /// versions [--keys=1000000] [--versions=20] [--window=60] [--seconds=5]
 /// </code>
-/// One node, eight shards, keys of 16 bytes, values of 100 that do not compress. Gets are of one caller, each of a random key, and read
-/// from tables on both sides: shards are flushed and merged before the first measurement, and collected by the node itself before the
-/// second.</remarks>
+/// One node with eight shards stores 16-byte keys with incompressible 100-byte values. One caller gets random keys. Both measurements read
+/// from SSTables: the shards are compacted explicitly before the first, and by the node itself before the second.
+/// </remarks>
 internal static class CollectionBenchmark
 {
     private const int BatchKeys = 1_000, ValueBytes = 100;
@@ -49,7 +46,7 @@ internal static class CollectionBenchmark
                 await WriteAllAsync(node, byShard);
             Console.WriteLine($"{versions} versions each, written in {writing.Elapsed.TotalSeconds:0} s: {DiskBytes(node) / 1e6:N0} MB");
 
-            // A quarter more than one version took: levels are never full to the brim.
+            // Allow a quarter more than the size of one version, because compaction leaves some garbage in the upper levels.
             Stopwatch waiting = Stopwatch.StartNew();
             while (DiskBytes(node) > first * 5 / 4 && waiting.Elapsed < window * 4)
                 await Task.Delay(s_look);
@@ -74,7 +71,7 @@ internal static class CollectionBenchmark
     private static long DiskBytes(ShardForgeCluster node) =>
         node.Node.Replicas.Sum(static shard => shard.EngineStatistics is { } engine ? engine.DiskBytes + engine.MemtableBytes : 0);
 
-    // Batches of one shard each: over shards they would be transactions with locks.
+    // Each batch stays within one shard, because a batch across shards needs a two-phase commit.
     private static Task WriteAllAsync(ShardForgeCluster node, IEnumerable<byte[][]> byShard) =>
         Task.WhenAll(byShard.Select((keys, writer) => Task.Run(async () =>
     {

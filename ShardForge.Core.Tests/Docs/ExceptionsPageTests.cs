@@ -11,7 +11,8 @@ public sealed class ExceptionsPageTests
 {
     private static readonly ReferencePage s_page = new("exceptions.md");
 
-    private static IEnumerable<Type> Exceptions => Library.Types.Where(static type => type.IsVisible && type.IsAssignableTo(typeof(Exception)));
+    private static IEnumerable<Type> Exceptions =>
+        Library.Types.Where(static type => type.IsVisible && type.IsAssignableTo(typeof(Exception)));
 
     [Test]
     public void Every_public_exception_is_listed() => Assert.That(
@@ -29,7 +30,8 @@ public sealed class ExceptionsPageTests
             Assert.That(row[1], Is.EqualTo(YesOrNo(error.IsTransient)), type.Name);
 
             // The cell is empty for an exception that no SQL statement causes, and that therefore has no SQLSTATE of its own.
-            Assert.That(ErrorTranslation.Translate(error)?.SqlState, Is.EqualTo(row[2].Length == 0 ? "XX000" : row[2].Trim('`')), type.Name);
+            string code = row[2].Length == 0 ? "XX000" : row[2].Trim('`');
+            Assert.That(ErrorTranslation.Translate(error)?.SqlState, Is.EqualTo(code), type.Name);
         }
     }
 

@@ -25,7 +25,8 @@ public sealed class FunctionsPageTests
     [Test]
     public void Every_operator_is_listed_with_its_operand_types() => s_page.AssertGenerated(
         "operators", ["operator", "types of the left operand", "types after it as a prefix"],
-        ByName(FunctionCatalog.BuiltIn.AllOperators).Select(static same => new[] { $"`{same.Key}`", Operands(same, 2), Operands(same, 1) }));
+        ByName(FunctionCatalog.BuiltIn.AllOperators)
+            .Select(static same => new[] { $"`{same.Key}`", Operands(same, 2), Operands(same, 1) }));
 
     private static void AssertListed(string marker, IEnumerable<SqlFunction> functions) => s_page.AssertGenerated(
         marker, ["function", "signatures"],

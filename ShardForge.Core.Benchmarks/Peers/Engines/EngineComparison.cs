@@ -5,10 +5,10 @@ using System.Text.Json;
 
 namespace ShardForge.Benchmarks.Peers.Engines;
 
-/// <summary>Runs the workloads on our engine and its peers by turns, each run in a fresh process, and prints medians and ratios.</summary>
+/// <summary>Runs the workloads on the LSM engine and its peers alternately, each in a new process, and prints medians and ratios.</summary>
 /// <remarks>
-/// Workloads that read start from a directory that a process of the same engine loaded, in shuffled order, flushed and left to settle;
-/// those that also write get a copy of it. A missing peer (a native library that does not load) is named, and the rest goes on.
+/// A read workload starts from a directory that another process has loaded in shuffled order, flushed and left until compactions
+/// ended. A workload that also writes gets a copy. A peer whose native library does not load is reported and skipped.
 /// </remarks>
 internal static class EngineComparison
 {
@@ -129,7 +129,7 @@ internal static class EngineComparison
     {
         ProcessStartInfo start = new(Environment.ProcessPath ?? "dotnet") { RedirectStandardOutput = true, UseShellExecute = false };
 
-        // Run through `dotnet run` this process is the program itself; run as `dotnet x.dll` it is the host, which needs to be told.
+        // Under `dotnet x.dll` the process is the .NET host, which needs the assembly's path. Under `dotnet run` it is the program.
         if (Path.GetFileNameWithoutExtension(start.FileName).Equals("dotnet", StringComparison.OrdinalIgnoreCase))
             start.ArgumentList.Add(typeof(EngineComparison).Assembly.Location);
         start.ArgumentList.Add(EngineRun.Argument);

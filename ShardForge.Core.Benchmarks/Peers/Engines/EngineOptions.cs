@@ -2,7 +2,7 @@ using System.Globalization;
 
 namespace ShardForge.Benchmarks.Peers.Engines;
 
-/// <summary>What to compare, from the command line.</summary>
+/// <summary>The command-line options of the engine comparison.</summary>
 internal sealed record EngineOptions
 {
     public const string Usage = """

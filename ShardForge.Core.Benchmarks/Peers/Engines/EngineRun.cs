@@ -4,7 +4,7 @@ using HdrHistogram;
 
 namespace ShardForge.Benchmarks.Peers.Engines;
 
-/// <summary>One workload on one engine, in a process of its own: the child of <see cref="EngineComparison"/>.</summary>
+/// <summary>The child process of <see cref="EngineComparison"/>, which runs one workload on one engine.</summary>
 internal static class EngineRun
 {
     public const string Argument = "engine-run", ResultLine = "result ";
@@ -30,7 +30,7 @@ internal static class EngineRun
 
     private static string Reason(Exception error)
     {
-        // The loader tries several names; the line that matters is the one that says what the library wants.
+        // The loader reports every file name that it tried. The useful line is the one that names the missing dependency.
         if (error is DllNotFoundException or TypeInitializationException)
             return "its native library does not load: "
                 + (error.ToString().Split('\n')
@@ -77,7 +77,7 @@ internal static class EngineRun
 
         if (workload.Loaded)
         {
-            // Caches and compiled code as they are after a while; what is measured is the steady state.
+            // Warm up the caches and the JIT compiler, so that the steady state is measured.
             RunThreads(workers, worker => worker.WarmUp(workload.Kind == WorkKind.Scan ? 1 : workload.OnlyReads ? operations / threads : WarmUpOperations));
         }
 
@@ -165,7 +165,7 @@ internal static class EngineRun
             throw failure;
     }
 
-    /// <summary>One thread's part.</summary>
+    /// <summary>Runs one thread's share of the operations.</summary>
     private sealed class Worker(PeerEngine engine, Workload workload, RunOrder order, int thread, int operations)
     {
         private readonly KeySource _keys = new(order.Shape, order.Keys, workload.Choice, thread);

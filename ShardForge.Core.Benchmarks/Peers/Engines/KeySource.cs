@@ -3,10 +3,10 @@ using System.Numerics;
 
 namespace ShardForge.Benchmarks.Peers.Engines;
 
-/// <summary>What keys look like; all have 16 bytes.</summary>
+/// <summary>The format of the keys, which always have 16 bytes.</summary>
 internal enum KeyShape
 {
-    /// <summary>Eight bytes of number, big-endian, and eight zeros as text, as db_bench has them.</summary>
+    /// <summary>A big-endian 8-byte number followed by eight '0' characters, as in db_bench.</summary>
     Binary,
 
     /// <summary>Sixteen digits.</summary>
@@ -15,13 +15,11 @@ internal enum KeyShape
     /// <summary>"user" and twelve digits.</summary>
     User,
 
-    /// <summary>Sixteen bytes without any order.</summary>
+    /// <summary>Sixteen pseudo-random bytes.</summary>
     Random,
 }
 
-/// <summary>
-/// Makes the key of a number, and numbers in the order that a workload wants. One a thread; the same cost for every engine.
-/// </summary>
+/// <summary>Generates key numbers in a workload's distribution and formats them as keys. Each thread has its own instance.</summary>
 internal sealed class KeySource
 {
     public const int KeyBytes = 16;
@@ -85,7 +83,7 @@ internal sealed class KeySource
 
     public int NextZipfian() => _zipfian[_zipfianAt++ & (_zipfian.Length - 1)];
 
-    /// <summary>A permutation of the numbers below the count: a Feistel network, walked until it is inside.</summary>
+    /// <summary>Maps an index to a pseudo-random permutation of the key numbers, using a Feistel network with cycle walking.</summary>
     public int Shuffled(int index)
     {
         uint value = (uint)index, mask = (1u << _halfBits) - 1;
@@ -109,7 +107,9 @@ internal sealed class KeySource
         return value ^ (value >> 31);
     }
 
-    /// <summary>Gray et al., "Quickly generating billion-record synthetic databases" (1994), as YCSB has it, then scrambled.</summary>
+    /// <summary>
+    /// The scrambled Zipfian distribution of YCSB, after Gray et al., "Quickly generating billion-record synthetic databases" (1994).
+    /// </summary>
     private sealed class Zipfian(int keys, KeySource source)
     {
         private const double Theta = 0.99;

@@ -4,7 +4,8 @@ using HdrHistogram;
 namespace ShardForge.Benchmarks.Peers.Engines;
 
 /// <summary>
-/// Latencies of one thread, in nanoseconds, three digits exact. One time stamp an operation: the end of one is the start of the next.
+/// Records one thread's latencies in nanoseconds, to three significant digits. The clock is read once per operation, because the end of one
+/// operation is the start of the next.
 /// </summary>
 internal sealed class LatencyRecorder
 {
@@ -18,7 +19,7 @@ internal sealed class LatencyRecorder
 
     public LongHistogram Histogram => _histogram;
 
-    /// <summary>Time stamp of the last record.</summary>
+    /// <summary>The <c>Stopwatch</c> timestamp of the last record.</summary>
     public long Last => _last;
 
     public void Start() => _last = Stopwatch.GetTimestamp();
@@ -31,7 +32,7 @@ internal sealed class LatencyRecorder
         Operations++;
     }
 
-    /// <summary>For several operations that were too short to be stamped one by one: their sum.</summary>
+    /// <summary>Records the total time of several operations that are too short to time individually.</summary>
     public void Record(int operations)
     {
         Record();

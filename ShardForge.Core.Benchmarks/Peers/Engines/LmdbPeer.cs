@@ -3,8 +3,8 @@ using LightningDB;
 namespace ShardForge.Benchmarks.Peers.Engines;
 
 /// <summary>
-/// LMDB through LightningDB: a map of 8 GB, <c>NOSYNC</c> for buffered writes (they survive the end of the process). Reads renew one
-/// transaction a session.
+/// LMDB through LightningDB, with an 8 GB map. Buffered writes use <c>NOSYNC</c>, so they survive a process crash. Each session reuses one
+/// read transaction.
 /// </summary>
 internal sealed class LmdbPeer : PeerEngine
 {

@@ -1,12 +1,12 @@
 namespace ShardForge.Benchmarks.Peers.Engines;
 
-/// <summary>An engine under measurement, behind its own public interface.</summary>
+/// <summary>Adapts a storage engine's public API to the benchmark.</summary>
 internal abstract class PeerEngine : IDisposable
 {
-    /// <summary>Bytes the engine wrote to files so far, as far as it or the kernel can tell.</summary>
+    /// <summary>The bytes that the engine has written to files, as counted by the engine or the kernel.</summary>
     public virtual long BytesWritten => ProcessFigures.BytesWritten;
 
-    /// <summary>Whether sixteen writers are sixteen waiting tasks instead of sixteen blocked threads.</summary>
+    /// <summary>Whether concurrent durable writers run as asynchronous tasks instead of blocked threads.</summary>
     public virtual bool WritesAsynchronously => false;
 
     public static PeerEngine Open(string name, string directory) => name switch
@@ -21,38 +21,36 @@ internal abstract class PeerEngine : IDisposable
             + $"{ZoneTreePeer.Name}."),
     };
 
-    /// <summary>For one thread.</summary>
+    /// <summary>Creates a session for use by one thread.</summary>
     public abstract PeerSession NewSession();
 
-    /// <summary>
-    /// Waits until nothing goes on in the background; with <paramref name="flush"/> after what is in memory went to tables.
-    /// </summary>
+    /// <summary>Waits until background work has finished. With <paramref name="flush"/>, it first flushes the memtables.</summary>
     public abstract void Settle(bool flush);
 
     public abstract void Dispose();
 }
 
-/// <summary>What one thread does with an engine. Buffered writes survive the end of the process.</summary>
+/// <summary>One thread's access to an engine. Buffered writes survive a process crash, but not a power failure.</summary>
 internal abstract class PeerSession : IDisposable
 {
     public abstract void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value);
 
-    /// <summary>Adds to the batch that <see cref="WriteBatch"/> writes, buffered.</summary>
+    /// <summary>Adds a put to the batch that <see cref="WriteBatch"/> writes without an fsync.</summary>
     public abstract void AddToBatch(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value);
 
     public abstract void WriteBatch();
 
-    /// <summary>Returns when the write survives a power cut.</summary>
+    /// <summary>Writes a key and waits for the fsync.</summary>
     public abstract ValueTask PutFlushedAsync(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value);
 
-    /// <returns>Bytes of the value; -1: absent.</returns>
+    /// <returns>The length of the value in bytes, or -1 if the key is absent.</returns>
     public abstract int Get(ReadOnlySpan<byte> key);
 
-    /// <summary>A new iterator, a seek, and up to <paramref name="entries"/> entries whose key and value are looked at.</summary>
-    /// <returns>How many there were.</returns>
+    /// <summary>Creates an iterator, seeks to the key, and reads up to <paramref name="entries"/> keys and values.</summary>
+    /// <returns>The number of entries read.</returns>
     public abstract int Scan(ReadOnlySpan<byte> key, int entries);
 
-    /// <summary>From the first entry to the last; <paramref name="recorder"/> is told every hundred.</summary>
+    /// <summary>Reads all entries, and records the time of every hundred in <paramref name="recorder"/>.</summary>
     public abstract long ScanAll(LatencyRecorder recorder);
 
     public abstract void Dispose();

@@ -2,16 +2,16 @@ using System.Globalization;
 
 namespace ShardForge.Benchmarks.Peers.Engines;
 
-/// <summary>What the kernel says about this process.</summary>
+/// <summary>Reads this process's memory and I/O counters from Linux's /proc.</summary>
 internal static class ProcessFigures
 {
-    /// <summary>Highest resident memory so far, in bytes.</summary>
+    /// <summary>The peak resident set size, in bytes.</summary>
     public static long PeakMemory => Read("/proc/self/status", "VmHWM:") * 1024;
 
-    /// <summary>Bytes given to write calls.</summary>
+    /// <summary>The number of bytes passed to write system calls.</summary>
     public static long BytesWritten => Read("/proc/self/io", "wchar:");
 
-    /// <summary>Sets the highest resident memory back to the present one.</summary>
+    /// <summary>Resets the peak resident set size to the current one.</summary>
     public static void ResetPeakMemory()
     {
         try
@@ -20,7 +20,7 @@ internal static class ProcessFigures
         }
         catch (IOException)
         {
-            // Then the peak is that of the whole process.
+            // Without a reset, the peak covers the whole life of the process.
             return;
         }
     }

@@ -34,7 +34,7 @@ internal static class ResultTable
         $"{Pair(ours.DiskBytes / 1e6, peer.DiskBytes / 1e6, "0"),-12}{Pair(ours.WriteAmplification, peer.WriteAmplification, "0.0"),-12}"
         + $"{Pair(ours.PeakMemory / 1e6, peer.PeakMemory / 1e6, "0"),-11}{Pair(ours.AllocatedBytesPerOperation, peer.AllocatedBytesPerOperation, "0.0"),-12}");
 
-    /// <summary>Each figure's own median.</summary>
+    /// <summary>Takes the median of each figure separately, over the runs that succeeded.</summary>
     private static RunResult? Median(List<RunResult> runs)
     {
         RunResult[] good = [.. runs.Where(run => run.Failure is null)];

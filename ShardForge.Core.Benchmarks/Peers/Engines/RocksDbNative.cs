@@ -7,9 +7,9 @@ using System.Text;
 namespace ShardForge.Benchmarks.Peers.Engines;
 
 /// <summary>
-/// What is needed of RocksDB's C interface (<c>rocksdb/c.h</c>), every argument blittable: a call costs a transition and nothing else.
+/// The parts of RocksDB's C API (<c>rocksdb/c.h</c>) that the benchmark uses. All arguments are blittable, so calls need no marshalling.
 /// </summary>
-/// <remarks>Of the package only its native library is used; its own wrapper marshals and allocates.</remarks>
+/// <remarks>Only the NuGet package's native library is used, because its managed wrapper marshals and allocates.</remarks>
 internal static unsafe partial class RocksDbNative
 {
     private const string Library = "rocksdb";

@@ -3,7 +3,8 @@ using static ShardForge.Benchmarks.Peers.Engines.RocksDbNative;
 namespace ShardForge.Benchmarks.Peers.Engines;
 
 /// <summary>
-/// RocksDB: write buffer of 64 MB, block cache of 256 MB, bloom filter of 10 bits, LZ4, leveled, two background jobs; the rest as it comes.
+/// RocksDB with a 64 MB write buffer, a 256 MB block cache, 10-bit Bloom filters, LZ4, leveled compaction and two background jobs. All
+/// other options have their defaults.
 /// </summary>
 [System.Diagnostics.CodeAnalysis.SuppressMessage("Usage", "CA2216", Justification = "The process ends with it.")]
 internal sealed unsafe class RocksDbPeer : PeerEngine

@@ -1,13 +1,13 @@
 namespace ShardForge.Benchmarks.Peers.Engines;
 
-/// <summary>What one process measured.</summary>
+/// <summary>The measurements of one child process.</summary>
 internal sealed record RunResult
 {
     public string Engine { get; init; } = "";
 
     public string Workload { get; init; } = "";
 
-    /// <summary>Why there is no figure; null: there is one.</summary>
+    /// <summary>The reason why the run failed, or null if it succeeded.</summary>
     public string? Failure { get; init; }
 
     public double OperationsPerSecond { get; init; }
@@ -18,7 +18,7 @@ internal sealed record RunResult
 
     public double P999 { get; init; }
 
-    /// <summary>Of the other side of a workload with two; 0: it has one.</summary>
+    /// <summary>The writer's throughput in the read-while-writing workload, and 0 in the others.</summary>
     public double WriterOperationsPerSecond { get; init; }
 
     public double WriterP99 { get; init; }
@@ -34,12 +34,12 @@ internal sealed record RunResult
     public int Gen2Collections { get; init; }
 }
 
-/// <summary>What a process is asked to do.</summary>
+/// <summary>The work that a child process is asked to do.</summary>
 internal sealed record RunOrder
 {
     public string Engine { get; init; } = "";
 
-    /// <summary>Null: load the keys, and nothing else.</summary>
+    /// <summary>The name of the workload, or null to only load the keys.</summary>
     public string? Workload { get; init; }
 
     public string Directory { get; init; } = "";

@@ -5,7 +5,7 @@ using ShardForge.Storage;
 namespace ShardForge.Benchmarks.Peers.Engines;
 
 /// <summary>
-/// The <c>lsm</c> engine with its defaults: 64 MiB memtables, a cache of 256 MiB, 10 bits a key, LZ4, two background jobs.
+/// The LSM engine with its defaults: 64 MiB memtables, a 256 MiB block cache, 10-bit Bloom filters, LZ4 and two background jobs.
 /// </summary>
 internal sealed class ShardForgePeer(string directory) : PeerEngine
 {
@@ -21,7 +21,7 @@ internal sealed class ShardForgePeer(string directory) : PeerEngine
 
     public override void Settle(bool flush)
     {
-        // A range that no key is in: the memtable is written, nothing is merged.
+        // Compacting an empty range flushes the memtable and merges nothing.
         if (flush)
             _engine.CompactAsync(KeyRange.Between(Encoding.UTF8.GetBytes("~"), Encoding.UTF8.GetBytes("~"))).AsTask().GetAwaiter().GetResult();
         DateTime limit = DateTime.UtcNow + s_quietMax;

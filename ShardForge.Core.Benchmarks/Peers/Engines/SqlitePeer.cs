@@ -3,8 +3,8 @@ using Microsoft.Data.Sqlite;
 namespace ShardForge.Benchmarks.Peers.Engines;
 
 /// <summary>
-/// SQLite: one table without row ids, write-ahead mode, a cache of 256 MB; <c>synchronous</c> NORMAL for buffered writes, FULL for flushed
-/// ones.
+/// SQLite with one <c>WITHOUT ROWID</c> table, in WAL mode with a 256 MB cache. <c>synchronous</c> is NORMAL for buffered writes and FULL
+/// for durable ones.
 /// </summary>
 internal sealed class SqlitePeer : PeerEngine
 {

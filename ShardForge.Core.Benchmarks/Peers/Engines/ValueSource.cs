@@ -1,6 +1,6 @@
 namespace ShardForge.Benchmarks.Peers.Engines;
 
-/// <summary>Values of 100 bytes that compress to about a half: each piece of 50 random bytes twice, as db_bench makes them.</summary>
+/// <summary>Generates 100-byte values that compress to about half. As in db_bench, each is 50 random bytes repeated twice.</summary>
 internal sealed class ValueSource
 {
     public const int ValueBytes = 100;

@@ -22,24 +22,24 @@ internal enum KeyChoice
     Shuffled,
     Random,
 
-    /// <summary>Between the keys that are there.</summary>
+    /// <summary>Absent keys that lie between the stored ones.</summary>
     Missing,
 
-    /// <summary>Of the first hundredth.</summary>
+    /// <summary>Random keys among the first 1% of all keys.</summary>
     Hot,
 
-    /// <summary>YCSB's scrambled zipfian, 0.99.</summary>
+    /// <summary>YCSB's scrambled Zipfian distribution, with the constant 0.99.</summary>
     Zipfian,
 }
 
-/// <summary>A workload after db_bench or YCSB.</summary>
-/// <param name="Name">On the command line and in the table.</param>
-/// <param name="Kind">What an operation is.</param>
-/// <param name="Choice">Which keys.</param>
-/// <param name="Threads">How many work at once.</param>
-/// <param name="Loaded">Whether the engine holds all keys before.</param>
-/// <param name="ReadPercent">Of <see cref="WorkKind.Mixed"/>: gets in a hundred.</param>
-/// <param name="Other">Of <see cref="WorkKind.Mixed"/>: what the rest is.</param>
+/// <summary>A workload of db_bench or YCSB.</summary>
+/// <param name="Name">The name on the command line and in the results.</param>
+/// <param name="Kind">The kind of operation.</param>
+/// <param name="Choice">The distribution of the keys.</param>
+/// <param name="Threads">The number of concurrent workers.</param>
+/// <param name="Loaded">Whether all keys are loaded before the run.</param>
+/// <param name="ReadPercent">For <see cref="WorkKind.Mixed"/>, the percentage of gets.</param>
+/// <param name="Other">For <see cref="WorkKind.Mixed"/>, the kind of the other operations.</param>
 internal sealed record Workload(
     string Name, WorkKind Kind, KeyChoice Choice, int Threads, bool Loaded, int ReadPercent = 0, MixedKind Other = MixedKind.None)
 {
@@ -68,7 +68,7 @@ internal sealed record Workload(
         new("ycsb-f", WorkKind.Mixed, KeyChoice.Zipfian, 1, Loaded: true, 50, MixedKind.ReadModifyWrite),
     ];
 
-    /// <summary>Whether it leaves the directory as it was.</summary>
+    /// <summary>Whether the workload leaves the data unchanged.</summary>
     public bool OnlyReads => Kind is WorkKind.Get or WorkKind.Seek or WorkKind.Scan || ReadPercent == 100;
 
     public static Workload Of(
@@ -76,13 +76,13 @@ internal sealed record Workload(
         + $"there are {string.Join(", ", All.Select(workload => workload.Name))}.");
 }
 
-/// <summary>What the operations of a mixed workload are that are no gets.</summary>
+/// <summary>The operations of a mixed workload other than gets.</summary>
 internal enum MixedKind
 {
     None,
     Update,
     ReadModifyWrite,
 
-    /// <summary>95 scans of 1 to 100 entries to 5 inserts.</summary>
+    /// <summary>95% scans of 1 to 100 entries, and 5% inserts.</summary>
     ScanOrInsert,
 }

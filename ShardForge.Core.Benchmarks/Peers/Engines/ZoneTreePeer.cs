@@ -35,12 +35,12 @@ internal sealed class ZoneTreePeer : PeerEngine
 
     private sealed class Session(IZoneTree<Memory<byte>, Memory<byte>> tree) : PeerSession
     {
-        // Kept by the tree, so each write needs arrays of its own.
+        // The tree keeps the arrays, so each write needs new ones.
         public override void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => tree.Upsert(key.ToArray(), value.ToArray());
 
         public override void AddToBatch(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Put(key, value);
 
-        /// <summary>It has no batches.</summary>
+        /// <summary>Does nothing, because ZoneTree has no batches and the puts are already written.</summary>
         public override void WriteBatch() { }
 
         public override ValueTask PutFlushedAsync(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value) =>
