@@ -38,7 +38,8 @@ public sealed class ExceptionsPageTests
     [Test]
     public void Each_sqlstate_exists_and_is_transient_as_stated()
     {
-        object?[] known = [.. typeof(SqlState).GetFields().Select(static constant => constant.GetValue(null))];
+        IEnumerable<FieldInfo> constants = Library.Types.SelectMany(static type => type.GetFields()).Where(static each => each.IsLiteral);
+        string[] known = [.. constants.Select(static constant => constant.GetRawConstantValue()).OfType<string>()];
         string[][] rows = s_page.Rows("SQLSTATEs");
         Assert.That(rows, Is.Not.Empty);
         foreach (string[] row in rows)
