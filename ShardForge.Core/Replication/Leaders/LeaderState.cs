@@ -317,10 +317,11 @@ internal sealed class LeaderState(
     }
 
     /// <summary>
-    /// Whether another write, fixed at or below <paramref name="readAt"/>, touches something that a transaction read (R16). Such a write is
-    /// above the transaction's start, so it is a conflict if it commits.
+    /// Finds something that a transaction read and that another write, fixed at or below <paramref name="readAt"/>, touches (R16). Such a
+    /// write is above the transaction's start, so it is a conflict if it commits.
     /// </summary>
-    public bool HasFixedLocked(RegisteredWrite own, Timestamp readAt)
+    /// <returns>The key, or the start of the range, that was read; null if there is none.</returns>
+    public ReadOnlyMemory<byte>? FindFixedLocked(RegisteredWrite own, Timestamp readAt)
     {
         for (int i = 0; i < own.Request.ReadKeys.Count && _registeredCount > 1; i++)
         {
@@ -329,7 +330,7 @@ internal sealed class LeaderState(
             for (int at = 0; at < writes.Count; at++)
             {
                 if (writes[at] != own && IsFixedAtOrBelow(writes[at], readAt) && writes[at].Writes(key))
-                    return true;
+                    return own.Request.ReadKeys[i];
             }
         }
 
@@ -338,11 +339,11 @@ internal sealed class LeaderState(
             for (RegisteredWrite? write = _first; write is not null; write = write.Next)
             {
                 if (write != own && IsFixedAtOrBelow(write, readAt) && Meets(write, own.Request.ReadRanges[i]))
-                    return true;
+                    return own.Request.ReadRanges[i].Start;
             }
         }
 
-        return false;
+        return null;
     }
 
     /// <summary>

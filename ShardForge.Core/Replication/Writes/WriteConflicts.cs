@@ -108,7 +108,7 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
         if (hints.FindDecided(met.Transaction, []) is { IsCommitted: false })
             return null;
         return Responses.Conflict(
-            request.Writes[0].Key.Span,
+            request.Writes[at].Key.Span,
             $"been refused because of a lock of transaction {met.Transaction}, which commits above the transaction's start at {start}");
     }
 }

@@ -261,11 +261,10 @@ internal sealed class WriteEvaluation(
                 return FixOutcome.Expired;
             if (validates && Rules.R16Validates)
             {
-                if (leader.HasFixedLocked(write, commit))
+                if (leader.FindFixedLocked(write, commit) is { } read)
                 {
                     refusal = Responses.Conflict(
-                        request.Writes[0].Key.Span,
-                        $"been refused: its transaction read a key with a write in flight at or below {commit}");
+                        read.Span, $"been read, alone or as the start of a range, where another write is in flight at or below {commit}");
                     return FixOutcome.Refused;
                 }
 
@@ -294,7 +293,7 @@ internal sealed class WriteEvaluation(
         {
             if (conflicts.CheckBeforeQueueLocked(write, shape) is not null || IsTooOld(write.Request, commit)
                 || commit < leader.AboveReadsLocked(write, commit) || commit <= write.Met?.Highest
-                || (validates && leader.HasFixedLocked(write, commit)))
+                || (validates && leader.FindFixedLocked(write, commit) is not null))
             {
                 return false;
             }
