@@ -95,4 +95,16 @@ public sealed class ProviderTests
             command.Parameters.Add(new ShardForgeParameter(null, value));
         return await command.ExecuteScalarAsync();
     }
+
+    [Test]
+    public async Task ExecuteScalar_of_a_batch_runs_its_query_to_the_end()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await using ShardForgeBatch batch = connection.CreateBatch();
+        batch.BatchCommands.Add(new ShardForgeBatchCommand("select"));
+        Assert.That(await batch.ExecuteScalarAsync(), Is.Null);
+        batch.BatchCommands[0].CommandText = "select 1 / (5000 - g) from generate_series(1, 5000) g";
+        Assert.That(Assert.ThrowsAsync<ShardForgeSqlException>(() => batch.ExecuteScalarAsync())!.SqlState, Is.EqualTo("22012"));
+    }
 }

@@ -108,7 +108,12 @@ public sealed class ShardForgeBatch : DbBatch
     {
         ShardForgeDataReader reader = await ExecuteAsync(CommandBehavior.Default, cancellationToken).ConfigureAwait(false);
         await using (reader.ConfigureAwait(false))
-            return await reader.ReadAsync(cancellationToken).ConfigureAwait(false) ? reader.GetValue(0) : null;
+        {
+            object? value = await reader.ReadAsync(cancellationToken).ConfigureAwait(false) && reader.FieldCount > 0
+                ? reader.GetValue(0) : null;
+            await reader.RunToEndAsync().ConfigureAwait(false);
+            return value;
+        }
     }
 }
 
