@@ -3,6 +3,7 @@ using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan.Costs;
 using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Plan.Joins;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Plan.Sources;
 
@@ -21,7 +22,14 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
 
     public override Access Whole => field ??= Narrow([], RowGoal.All);
 
-    public override bool Accepts(BoundExpression expression) => true;
+    /// <summary>EXCEPT keeps a condition out that could tell equal values apart. Pushed down, <c>extract(month from i) = 1</c> would take
+    /// <c>'30 days'</c> out of the right side, so that <c>'1 month'</c> of the left side would stay.</summary>
+    public override bool Accepts(BoundExpression expression) => operation.Kind != SetOperationKind.Except
+        || !SlotFinder.Any(expression, slot => Array.Exists(columns, column => column.Slot == slot && HasSeveralForms(column.Type)));
+
+    private static bool HasSeveralForms(SqlType type) => type.IsRow || type.Element is not null || type.RangeElement is not null
+        || type == SqlTypes.Numeric || type == SqlTypes.Float4 || type == SqlTypes.Float8 || type == SqlTypes.Interval
+        || type == SqlTypes.Jsonb || type == SqlTypes.Char;
 
     /// <summary>Returns the branches of a UNION ALL chain that PostgreSQL would flatten, or null for any other set operation.</summary>
     public IEnumerable<QueryPlan>? FindBranches() =>

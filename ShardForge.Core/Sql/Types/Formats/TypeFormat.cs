@@ -31,6 +31,17 @@ internal abstract class TypeFormat
 
     public abstract SqlValue Read(ReadOnlySpan<byte> bytes);
 
+    /// <summary>Whether two values, which may be NULL, have the same binary form. 1.0 equals 1.00, but is not identical to it.</summary>
+    public bool AreIdentical(SqlValue left, SqlValue right)
+    {
+        if (left.IsIdentical(right) || left.IsNull || right.IsNull)
+            return left.IsIdentical(right);
+        ArrayBufferWriter<byte> lefts = new(32), rights = new(32);
+        Write(left, lefts);
+        Write(right, rights);
+        return lefts.WrittenSpan.SequenceEqual(rights.WrittenSpan);
+    }
+
     /// <summary>Whether the type can be compared, and so sorted and grouped.</summary>
     public virtual bool HasOrder => true;
 

@@ -164,6 +164,10 @@ internal sealed class ReferenceLink
     /// <summary>Returns a parent's referenced values in the order of the constraint, including NULLs.</summary>
     public SqlValue[] AllValuesOf(SqlValue[] target) => Array.ConvertAll(_targetOrdinals, ordinal => target[ordinal]);
 
+    /// <summary>Whether the referenced columns of two rows have the same binary form, and are not merely equal.</summary>
+    public bool HasIdenticalTargetValues(SqlValue[] left, SqlValue[] right) => Array.TrueForAll(_targetOrdinals, ordinal =>
+        Target.Columns[ordinal].Type.Format.AreIdentical(left[ordinal], right[ordinal]));
+
     /// <summary>Returns the key range in which a new child of the parent with these values would appear.</summary>
     public PlacedRange RangeOf(SqlValue[] values)
     {

@@ -69,7 +69,9 @@ internal sealed class ReferenceQueue(CatalogImage catalog, DeferredReferences de
 
         foreach (ReferenceLink link in references.Incoming)
         {
-            if (!link.GuardKeyOf(old).AsSpan().SequenceEqual(link.GuardKeyOf(row)))
+            // 1.0 is the same key as 1.00, but the action still runs, so that a cascade gives the children the new form.
+            if (link.Key.OnUpdate == ReferentialAction.NoAction
+                ? !link.GuardKeyOf(old).AsSpan().SequenceEqual(link.GuardKeyOf(row)) : !link.HasIdenticalTargetValues(old, row))
                 _events.Add(new ReferenceEvent(link, IsOfTarget: true, old, row));
         }
 
