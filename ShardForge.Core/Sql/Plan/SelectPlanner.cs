@@ -35,7 +35,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         if (output.IsGrouped)
         {
             GroupCheck.CheckRecursion(items, select);
-            new GroupCheck(plan, output.Groups, items, scope).Check(output.Values);
+            new GroupCheck(plan, output.Groups, items, scope).Check(output.Values, output.GroupedFunctions.Arguments);
         }
 
         bool isDistinct = select.IsDistinct || output.DistinctOn.Count > 0;
@@ -108,7 +108,8 @@ internal sealed class SelectPlanner(PlanContext plan)
         List<SortKey> order = BindOrder(syntax.OrderBy, scope, columns);
         List<BoundExpression> distinctOn = select.DistinctOn.ToList()
             .ConvertAll(value => BindKey(value, scope, columns, "SELECT DISTINCT ON"));
-        return new SelectOutput(columns, groups, having, order, distinctOn, aggregates, windows, sets);
+        (SetCallList early, SetCallList late) = sets.SplitAt(groups?.Values ?? []);
+        return new SelectOutput(columns, groups, having, order, distinctOn, aggregates, windows, late) { GroupedFunctions = early };
 
         void Begin() => (scope.Aggregates, scope.Windows, scope.SetFunctions) =
             (new AggregateList(), new WindowList(select.Windows), new SetCallList(plan.Layout));

@@ -42,20 +42,13 @@ internal sealed class SetCallList(RowLayout layout)
             ? values[0] : RowValue.Named(values, [.. columns.Select(static column => column.Name)]);
     }
 
-    /// <summary>Removes and returns the calls that GROUP BY depends on, directly or indirectly.</summary>
-    public SetCallList TakeFor(IReadOnlyList<BoundExpression> groups)
+    /// <summary>Splits the calls into those that GROUP BY depends on, directly or indirectly, and those that run after it.</summary>
+    public (SetCallList Early, SetCallList Late) SplitAt(IReadOnlyList<BoundExpression> groups)
     {
-        SetCallList early = new(layout);
-        for (int i = _entries.Count - 1; i >= 0; i--)
-        {
-            Entry entry = _entries[i];
-            if (!groups.Concat(early.Arguments).Any(value => SlotFinder.Any(value, entry.Owns)))
-                continue;
-            early._entries.Insert(0, entry);
-            _entries.RemoveAt(i);
-        }
-
-        return early;
+        SetCallList early = new(layout), late = new(layout);
+        foreach (Entry entry in Enumerable.Reverse(_entries))
+            (groups.Concat(early.Arguments).Any(value => SlotFinder.Any(value, entry.Owns)) ? early : late)._entries.Insert(0, entry);
+        return (early, late);
     }
 
     public bool IsEmpty => _entries.Count == 0;

@@ -13,8 +13,10 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
 {
     private readonly List<BoundExpression> _grouped = [];
 
-    public void Check(IEnumerable<BoundExpression> values)
+    /// <summary>Checks <paramref name="values"/>. Those of <paramref name="beforeGrouping"/> may reference any column.</summary>
+    public void Check(IEnumerable<BoundExpression> values, IEnumerable<BoundExpression> beforeGrouping)
     {
+        _grouped.AddRange(beforeGrouping);
         foreach (BoundExpression value in values)
             Check(value);
 

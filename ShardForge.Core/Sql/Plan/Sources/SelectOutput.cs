@@ -8,6 +8,9 @@ namespace ShardForge.Sql.Plan.Sources;
 internal sealed record SelectOutput(List<OutputColumn> Columns, GroupList? Groups, BoundExpression? Having, List<SortKey> Order,
     List<BoundExpression> DistinctOn, AggregateList Aggregates, WindowList Windows, SetCallList Functions)
 {
+    /// <summary>The set-returning functions that run before grouping, as in <c>select unnest(tags), count(*) ... group by 1</c>.</summary>
+    public required SetCallList GroupedFunctions { get; init; }
+
     public bool IsGrouped => Groups is not null || Having is not null || Aggregates.Calls.Count > 0;
 
     /// <summary>

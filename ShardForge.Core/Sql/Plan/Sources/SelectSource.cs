@@ -16,7 +16,7 @@ namespace ShardForge.Sql.Plan.Sources;
 internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions,
     SelectOutput output, IReadOnlyList<Subquery> queries) : QuerySource
 {
-    private readonly SetCallList _groupedFunctions = output.Functions.TakeFor(output.Groups?.Values ?? []);
+    private readonly SetCallList _groupedFunctions = output.GroupedFunctions;
     private readonly List<(BoundExpression Value, int Slot)> _pinned = output.PinVolatileColumns(plan.Layout);
     private readonly Selectivity _selectivity = new(plan, items);
 
