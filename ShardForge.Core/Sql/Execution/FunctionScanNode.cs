@@ -41,6 +41,8 @@ internal sealed class FunctionScanNode(IReadOnlyList<SetCall> calls, ScopeTable 
         List<SqlValue[]> rows = [];
         for (long number = 1; ReadRow(sources, seed, number, run) is { } row; number++)
         {
+            // A row of a series of long numerics takes milliseconds.
+            run.Cancellation.ThrowIfCancellationRequested();
             rows.Add(row);
             if (rows.Count < BatchRowsMax)
                 continue;

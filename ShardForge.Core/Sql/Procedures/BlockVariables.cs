@@ -45,6 +45,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
 
     public void Declare(Declaration declaration, StatementParameter value)
     {
+        cancellationToken.ThrowIfCancellationRequested();
         (SqlType type, int modifier) = declaration.Type is null ? (value.Type, TypeModifier.None) : Resolve(declaration.Type);
         _declared.Add((declaration, modifier));
         _values.Add(new StatementParameter(type, SqlValue.Null));

@@ -155,10 +155,22 @@ internal static class JsonFunctions
     private static bool HasKey(JsonValue value, string key) => value switch
     {
         JsonObject members => members.TryGet(key, out _),
-        JsonArray array => array.Items.Any(item => item is JsonString text && text.Value == key),
+        JsonArray array => HasString(array, key),
         JsonString text => text.Value == key,
         _ => false,
     };
+
+    private static bool HasString(JsonArray array, string wanted)
+    {
+        foreach (JsonValue item in array.Items)
+        {
+            Interrupts.Spend(1);
+            if (item is JsonString text && text.Value == wanted)
+                return true;
+        }
+
+        return false;
+    }
 
     /// <summary>
     /// Implements jsonb containment. At the top level only, an array also contains a bare scalar that is one of its elements.

@@ -226,7 +226,11 @@ internal sealed class PatternParser
         return TryReadBackReference() ?? (PatternNode)Only(_reader.ReadCharacter());
     }
 
-    private CharacterPattern Only(int character) => new(new CharacterSet(_ignoresCase).Add(character, character));
+    private CharacterPattern Only(int character)
+    {
+        Interrupts.Check();
+        return new CharacterPattern(new CharacterSet(_ignoresCase).Add(character, character));
+    }
 
     private PatternNode ReadUpToBracket()
     {
