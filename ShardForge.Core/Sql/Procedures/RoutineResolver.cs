@@ -51,12 +51,12 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
                 .SelectMany(schema => schema.Select(Arrange).OfType<Candidate>().OrderBy(static each => each.IsSpread))];
 
         // Among equal signatures, the first on the search path hides the others.
-        List<SqlFunction> visible = [.. builtIn];
-        foreach (Candidate candidate in candidates)
-        {
-            if (!visible.Exists(other => other.Arguments.SequenceEqual(candidate.Signature.Arguments)))
-                visible.Add(candidate.Signature);
-        }
+        IReadOnlyList<string> path = plan.SchemasOf(call.Name);
+        string[] earlier = path.Contains("pg_catalog") ? [.. path.TakeWhile(static schema => schema != "pg_catalog")] : [];
+        List<SqlFunction> visible = [];
+        Show(candidates.Where(candidate => earlier.Contains(candidate.Routine.Schema)));
+        visible.AddRange([.. builtIn.Where(IsNotHidden)]);
+        Show(candidates);
 
         ResolvedFunction best = resolved = OverloadResolver.ResolveFunction(visible, call.Name.ToString(), types, call.Position);
         if (candidates.Find(candidate => candidate.Signature == best.Function) is not { } chosen)
@@ -69,6 +69,14 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         RoutineInstance instance =
             RoutineInstance.Create(chosen.Routine, plan.Catalog, Array.ConvertAll(inputs, static input => input.Type));
         return (instance, [.. inputs.Select((input, i) => plan.Types.Assign(input, instance.Inputs[i], TypeModifier.None, call.Position))]);
+
+        bool IsNotHidden(SqlFunction function) => !visible.Exists(other => other.Arguments.SequenceEqual(function.Arguments));
+
+        void Show(IEnumerable<Candidate> some)
+        {
+            foreach (Candidate candidate in some.Where(candidate => IsNotHidden(candidate.Signature)))
+                visible.Add(candidate.Signature);
+        }
     }
 
     /// <summary>Returns the parameters that a call supplies. For a procedure these include the output parameters.</summary>

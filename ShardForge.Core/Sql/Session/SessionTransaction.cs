@@ -64,7 +64,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         if (Status != TransactionStatus.Idle)
         {
             // BEGIN after other statements of the same text turns their implicit transaction into an explicit one.
-            if (isImplicit || !IsImplicit)
+            if (isImplicit)
                 return;
             IsImplicit = false;
         }
