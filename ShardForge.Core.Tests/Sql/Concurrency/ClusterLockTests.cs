@@ -188,4 +188,60 @@ public sealed class ClusterLockTests
             return inner.HandleAsync(request, cancellationToken);
         }
     }
+
+    [TestCase("create table t (a text default nextval('s') || '')", "insert into t default values returning a")]
+    [TestCase("create view v as select nextval('s')", "table v")]
+    [TestCase("create function f() returns bigint return nextval('s')", "select f()")]
+    public async Task A_definition_follows_a_sequence_that_is_renamed_before_the_definition_commits(string create, string query)
+    {
+        string path = await CreateSchemaAsync("create sequence s");
+        Assert.That(await RaceAsync(path, create, "alter sequence s rename to old; create sequence s start 100"), Is.EqualTo("done"));
+        Assert.That(await _cluster[2].RunAsync(path + query), Is.EqualTo("1"));
+    }
+
+    [TestCase("create view v as select f(1)", "table v")]
+    [TestCase("create table t (a text default f(1))", "insert into t default values returning a")]
+    [TestCase("create table t (a int); create index on t (f(a))", "select f(1)")]
+    public async Task An_overload_does_not_take_the_calls_of_an_uncommitted_definition(string create, string query)
+    {
+        string path = await CreateSchemaAsync("create function f(numeric) returns text immutable return 'old'");
+        Assert.That(await RaceAsync(path, create, "create function f(int) returns text immutable return 'new'"), Is.EqualTo("0A000"));
+        Assert.That(await _cluster[2].RunAsync(path + query), Is.EqualTo("old"));
+    }
+
+    [Test]
+    public async Task A_function_body_follows_a_table_that_is_renamed_before_the_function_commits()
+    {
+        string path = await CreateSchemaAsync("create table t as select 1 a");
+        Assert.That(await RaceAsync(path, "create function f() returns int return (select a from t)",
+            "alter table t rename to old; create table t as select 2 a"), Is.EqualTo("done"));
+        Assert.That(await _cluster[2].RunAsync(path + "select f()"), Is.EqualTo("1"));
+    }
+
+    [Test]
+    public async Task A_sequence_is_not_dropped_under_an_uncommitted_default()
+    {
+        string path = await CreateSchemaAsync("create sequence s");
+        Assert.That(await RaceAsync(path, "create table t (a int default nextval('s'))", "drop sequence s"), Is.EqualTo("2BP01"));
+    }
+
+    /// <returns>The statement that selects the new schema.</returns>
+    private async Task<string> CreateSchemaAsync(string content)
+    {
+        string schema = $"s{Guid.NewGuid():N}", path = $"set search_path = {schema}; ";
+        await _cluster[0].RunAsync($"create schema {schema}; {path}{content}");
+        return path;
+    }
+
+    /// <summary>Commits the first text while the second one waits for it, and returns the outcome of the second one.</summary>
+    private async Task<string> RaceAsync(string path, string first, string second)
+    {
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync($"{path}begin; {first}");
+        await using ShardForgeConnection waiter = await _cluster[1].OpenAsync(path);
+        (int holding, int waiting) = (await holder.PidAsync(), await waiter.PidAsync());
+        Task<string> outcome = waiter.RunAsync(second).StateAsync();
+        await _cluster[2].UntilBlockedAsync(waiting, holding);
+        await holder.RunAsync("commit");
+        return await outcome;
+    }
 }

@@ -169,4 +169,37 @@ public sealed class PrivilegeTests
         await using NpgsqlCommand next = new("select * from t", connection);
         Assert.That(await next.PrepareAsync().StateAsync(), Is.Null);
     }
+
+    [Test]
+    public async Task Set_role_sees_a_revoke_in_a_transaction_that_has_run_DDL()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create role kim login; create role admins; grant admins to kim");
+        await using NpgsqlConnection kim = await node.Cluster.ConnectAsync("Username=kim");
+        await kim.AskAsync("begin; create temp table scratch (a int)");
+        await node.ExecuteAsync("revoke admins from kim");
+        Assert.That(await kim.AskAsync("set role admins").StateAsync(), Is.EqualTo("42501"));
+    }
+
+    [TestCase("create domain d as mood")]
+    [TestCase("create type c as (a mood[])")]
+    [TestCase("create function f(mood) returns int return 1")]
+    [TestCase("create function f() returns mood return 'ok'::mood")]
+    [TestCase("create table c as select 'ok'::mood")]
+    [TestCase("create view v as select 'ok'::mood")]
+    [TestCase("insert into t (a) values (1); select lastval()")]
+    [TestCase("insert into t (a) values (1) on conflict (a) do update set a = excluded.id")]
+    public async Task A_statement_needs_the_privileges_on_its_types_sequences_and_columns(string statement)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("""
+            create role kim login; grant create on schema public to kim; create type mood as enum ('ok');
+            revoke usage on type mood from public; create table t (id int generated always as identity, a int unique);
+            grant insert, update, select (a) on t to kim
+            """);
+        await using NpgsqlConnection kim = await node.Cluster.ConnectAsync("Username=kim");
+        Assert.That(await kim.AskAsync(statement).StateAsync(), Is.EqualTo("42501"));
+        await node.ExecuteAsync("grant usage on type mood to kim; grant select on t, t_id_seq to kim; delete from t");
+        Assert.That(await kim.AskAsync(statement).StateAsync(), Is.Null);
+    }
 }

@@ -233,4 +233,17 @@ public sealed class SequenceTests
         await cluster[0].RunAsync(schema);
         return cluster;
     }
+
+    [TestCase("increment -1 minvalue -9", "2 1")]
+    [TestCase("maxvalue 3 cycle", "1 2")]
+    public async Task A_rolled_back_alter_sequence_repeats_no_number(string options, string taken)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        const string Altered = "select nextval('s') from generate_series(1, 2)";
+        await node.RunAsync("create sequence s; select nextval('s') from generate_series(1, 3)");
+        Assert.That(await node.RunAsync($"begin; alter sequence s {options}; {Altered}; rollback"), Is.EqualTo(taken));
+        Assert.That(await node.RunAsync("select nextval('s'); select setval('s', 3)"), Is.EqualTo("4 3"));
+        await node.RunAsync($"alter sequence s {options}");
+        Assert.That(await node.RunAsync($"select last_value, is_called from s; {Altered}"), Is.EqualTo($"3|t {taken}"));
+    }
 }

@@ -42,8 +42,8 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     public IEnumerable<Sequence> AllSequences =>
         catalog.Sequences.Where(each => !_sequences.ContainsKey(each.Id)).Concat(_sequences.Values.OfType<Sequence>());
 
-    /// <summary>The sequences that need a new state row, each with its first value, or null for its START value.</summary>
-    public Dictionary<long, long?> NewStates { get; } = [];
+    /// <summary>The sequences that need a new state, by id. Null stands before the start of the sequence.</summary>
+    public Dictionary<long, SequenceState?> NewStates { get; } = [];
 
     /// <summary>The ids of sequence states that become obsolete at the commit.</summary>
     public List<long> OldStates { get; } = [];
@@ -69,8 +69,14 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     /// <summary>The ids of the views and sequences that were changed, created or dropped.</summary>
     public HashSet<long> ChangedRelations { get; } = [];
 
-    /// <summary>The ids of the relations that new or changed views read.</summary>
+    /// <summary>The ids of the relations that new or changed definitions read, or name in a string.</summary>
     public HashSet<long> UsedRelations { get; } = [];
+
+    /// <summary>The names of the routines that new or changed definitions call.</summary>
+    public HashSet<(string Schema, string Name)> CalledNames { get; } = [];
+
+    /// <summary>The names that get one more routine, which could take the calls of another one.</summary>
+    public HashSet<(string Schema, string Name)> OverloadedNames { get; } = [];
 
     /// <summary>
     /// The new names of objects, and the names of changed types and functions. For a schema or a role, the schema part is empty.
@@ -232,11 +238,11 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         Put(CatalogRows.Of(sequence));
     }
 
-    /// <summary>Restarts a sequence at <paramref name="first"/>, or at its START value if that is null.</summary>
-    public void Restart(Sequence sequence, long? first = null)
+    /// <summary>Gives the sequence a new state, which a rollback discards. Null stands before the sequence's start.</summary>
+    public void Restart(Sequence sequence, SequenceState? state = null)
     {
         OldStates.Add(sequence.StateId);
-        NewStates[sequence.Id] = first;
+        NewStates[sequence.Id] = state;
     }
 
     /// <summary>Drops a sequence and its state.</summary>

@@ -53,6 +53,8 @@ internal sealed class SequenceNode(string function, BoundExpression[] arguments,
                 await session.Sequences.SetAsync(sequence!, set, run.Cancellation).ConfigureAwait(false);
                 return values[1];
             case "currval" or "lastval":
+                if (sequence is null && session.Sequences.LastSequence is { } last)
+                    Authorization.Check(run.Context, last, Privileges.Usage | Privileges.Select);
                 return SqlValue.From(session.Sequences.GetCurrent(sequence));
             default:
                 SequenceState state = await session.Sequences.ReadAsync(sequence!, run.Cancellation).ConfigureAwait(false);

@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.Types;
 
@@ -24,7 +25,7 @@ internal sealed class CompositeDefinitions(DefinitionContext context)
     {
         SizeLimits.CheckColumns(type.Parts.Count + 1);
         RequireFree(type, field.Name);
-        SqlType fieldType = context.CreatePlan().Types.Resolve(field.Type);
+        SqlType fieldType = Authorization.CheckType(context.Evaluation, context.CreatePlan().Types.Resolve(field.Type));
         if (fieldType.Contains(type.Oid))
             throw new SqlException(RuntimeState.InvalidTableDefinition, $"composite type {type.Name} cannot be made a member of itself");
         context.Change.RequireStorable(field.Name, fieldType);

@@ -4,6 +4,7 @@ using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
 using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Session.Definitions;
 using ShardForge.Sql.Types;
 
@@ -14,7 +15,7 @@ internal sealed class DomainDefinitions(DefinitionContext context)
 {
     public void Create(UserType domain, ColumnDefinition value)
     {
-        SqlType parent = context.CreatePlan().Types.Resolve(value.Type);
+        SqlType parent = Authorization.CheckType(context.Evaluation, context.CreatePlan().Types.Resolve(value.Type));
         if (parent.IsPseudo || parent == SqlTypes.Unknown)
             throw new SqlException(SqlState.DatatypeMismatch, $"\"{parent}\" is not a valid base type for a domain");
         context.Change.RequireStorable(domain.Name, parent);

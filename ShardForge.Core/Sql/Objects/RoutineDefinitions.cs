@@ -35,13 +35,15 @@ internal sealed class RoutineDefinitions(DefinitionContext context)
         Routine? old = FindSame(context.Catalog, routine);
         if (old is not null)
             CheckReplacement(create.IsReplaced ? old : throw Duplicate(routine), routine);
+        else
+            context.Change.OverloadedNames.Add((routine.Schema, routine.Name));
         routine = routine with { Id = old?.Id ?? context.Change.TakeId() };
         SqlType[] inputs = [.. routine.InputTypes.Select(context.Catalog.Types.Get)];
         bool isPolymorphic = inputs.Any(PolymorphicTypes.Is);
         if (routine.BodyKind != RoutineBodyKind.Text)
         {
             routine = isPolymorphic ? throw Invalid("SQL function with unquoted function body cannot have polymorphic arguments")
-                : routine with { Body = StoredTexts.BindBody(routine, context.Catalog, context.Evaluation).Qualify() };
+                : routine with { Body = context.Use(StoredTexts.BindBody(routine, context.Catalog, context.Evaluation)).Qualify() };
         }
 
         context.Change.Put(routine);
@@ -100,7 +102,7 @@ internal sealed class RoutineDefinitions(DefinitionContext context)
 
     private RoutineParameter BuildParameter(ParameterDefinition written, List<RoutineParameter> before)
     {
-        SqlType type = _plan.Types.Resolve(written.Type);
+        SqlType type = Authorization.CheckType(context.Evaluation, _plan.Types.Resolve(written.Type));
         RoutineParameter parameter =
             new(written.Name, written.Mode, type.Oid, written.Default is null ? null : context.Write(written.Default, [], type));
         string? fault = parameter switch
@@ -138,6 +140,7 @@ internal sealed class RoutineDefinitions(DefinitionContext context)
         };
         SqlType result = create.Result is { } written ? _plan.Types.Resolve(written) : implied
             ?? throw Invalid("function result type must be specified");
+        Authorization.CheckType(context.Evaluation, result);
         if (implied is not null && result != implied)
             throw Invalid($"function result type must be {implied} because of OUT parameters");
         if (result == SqlTypes.Any || result == SqlTypes.Unknown)

@@ -37,8 +37,11 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Ch
         }
 
         ScopeTable excluded = new("excluded",
-            [.. table.Columns.Select(column =>
-                new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })])
+            [.. table.Columns.Select((column, i) => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier)
+            {
+                IsHidden = column.IsHidden,
+                Denial = target.Item.Names.Columns[i].Denial,
+            })])
         {
             RelationOid = target.Item.Names.RelationOid,
         };

@@ -110,6 +110,14 @@ internal static class Authorization
             Check(evaluation, NamedObject.Of(found), anyOf);
     }
 
+    /// <summary>A definition needs USAGE on the user-defined types that it has, and on the elements of its arrays.</summary>
+    public static SqlType CheckType(EvaluationContext evaluation, SqlType type)
+    {
+        if ((type.Definition ?? type.Element?.Definition) is { } definition)
+            Check(evaluation, NamedObject.Of(definition), Privileges.Usage);
+        return type;
+    }
+
     public static void CheckDatabase(EvaluationContext evaluation, Privileges wanted) =>
         Check(evaluation, NamedObject.Database(evaluation.DatabaseName), wanted);
 

@@ -120,9 +120,8 @@ internal sealed class DefinitionRights(DefinitionContext context)
                 foreach (SyntaxNode inner in (SyntaxNode[])[column.Type, .. column.Constraints])
                     CheckPart(inner, table);
                 break;
-            case TypeReference reference when context.CreatePlan().Types.Find(reference) is { } type
-                && (type.Element ?? type).Definition is { } definition:
-                Authorization.Check(_evaluation, NamedObject.Of(definition), Privileges.Usage);
+            case TypeReference reference when context.CreatePlan().Types.Find(reference) is { } type:
+                Authorization.CheckType(_evaluation, type);
                 break;
             case DefaultConstraint or CheckConstraint or GeneratedConstraint or SetColumnDefault { Value: not null }:
                 Authorization.CheckSchemasIn(_evaluation, Catalog.ExpressionText.Write((part as DefaultConstraint)?.Value

@@ -10,11 +10,14 @@ internal static class SessionRole
 
     public static async ValueTask<SecurityImage> ReadRolesAsync(SqlSession session, CancellationToken cancellationToken)
     {
-        // The transaction sees the roles that it has created itself.
-        bool hasOwnRoles = session.Transaction.Store?.Transaction.Writes.Contains(session.Engine.Catalogs.VersionKey) == true;
-        return hasOwnRoles
-            ? (await session.Engine.Catalogs.ReadAsync(session.Transaction.Store!, cancellationToken).ConfigureAwait(false)).Security
-            : await session.Engine.Roles.ReadAsync(cancellationToken).ConfigureAwait(false);
+        if (session.Transaction.Store is not { } store || !store.Transaction.Writes.Contains(session.Engine.Catalogs.VersionKey))
+            return await session.Engine.Roles.ReadAsync(cancellationToken).ConfigureAwait(false);
+
+        // The transaction sees the roles that it has created itself, and what others have revoked since its last statement.
+        if (store.Schema is { } schema)
+            await schema.SettleAsync(cancellationToken).ConfigureAwait(false);
+        await store.RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
+        return (await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false)).Security;
     }
 
     /// <summary>A null <paramref name="name"/> resets the setting, for which <paramref name="security"/> is not needed.</summary>

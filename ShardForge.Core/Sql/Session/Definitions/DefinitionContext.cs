@@ -25,13 +25,14 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
 
     public CancellationToken Cancellation { get; } = cancellationToken;
 
-    public CatalogChange Change { get; } = new(store, catalog)
+    public CatalogChange Change => field ??= new(Store, Catalog)
     {
-        Owner = evaluation.Server?.User,
-        DrawId = lowest => store.Schema!.DrawId(lowest),
-        Qualify = text => BoundText.Qualify(text, new PlanContext(catalog, evaluation, new ParameterTable([], names: null))),
-        FixLiterals = (text, columns, type) => !text.Contains('\'', StringComparison.Ordinal) ? text
-            : new StoredTexts(new DefinitionContext(store, catalog, evaluation, cancellationToken)).Bind(text, columns, type).FixLiterals(),
+        Owner = Evaluation.Server?.User,
+        DrawId = lowest => Store.Schema!.DrawId(lowest),
+        Qualify = text => BoundText.Qualify(text, new PlanContext(Catalog, Evaluation, new ParameterTable([], names: null))),
+        FixLiterals = (text, columns, type) => text.Contains('\'', StringComparison.Ordinal)
+            || (Catalog.Defined.Routines.Count > 0 && text.Contains('(', StringComparison.Ordinal))
+            ? Use(new StoredTexts(this).Bind(text, columns, type)).FixLiterals() : text,
     };
 
     public DefinitionLocks Locks => new(this);
@@ -42,6 +43,23 @@ internal sealed class DefinitionContext(TransactionStore store, CatalogImage cat
     public bool OnlyValidates { get; set; }
 
     public ObjectFinder Finder => new(CreatePlan());
+
+    /// <summary>Notes the relations and routines in a text that is about to be stored, so that they are locked until the commit.</summary>
+    /// <remarks>A transaction that renames a sequence or overloads a function cannot see an uncommitted text, so it would neither rewrite
+    /// nor check it. Afterwards, <c>nextval('s')</c> or <c>f(1)</c> would mean another object.</remarks>
+    public BoundText Use(BoundText text)
+    {
+        foreach (uint oid in text.Needs)
+        {
+            if (Catalog.Defined.Routines.TryGetValue(oid, out Routine? routine))
+                Change.CalledNames.Add((routine.Schema, routine.Name));
+            else if (Catalog.Objects.TryGetRelation(oid, out RelationEntry? relation)
+                && (relation.Table?.Id ?? relation.Sequence?.Id ?? relation.View?.Id) is { } id)
+                Change.UsedRelations.Add(id);
+        }
+
+        return text;
+    }
 
     /// <summary>Returns the text under which the catalog stores an expression, with qualified names and fixed literals.</summary>
     /// <param name="expression">The expression as parsed.</param>

@@ -187,6 +187,12 @@ internal sealed class DefinitionLocks(DefinitionContext context)
             await TakeAsync(id, TableLockMode.AccessShare).ConfigureAwait(false);
         foreach ((string schema, string name) in change.NewNames)
             await TakeNameAsync(schema, name).ConfigureAwait(false);
+
+        // The overloads of a name have a lock of their own, so that replacing a routine does not wait for its new callers.
+        foreach ((string schema, string name) in change.CalledNames)
+            await TakeNameAsync(schema, $"{name}\0", TableLockMode.RowShare).ConfigureAwait(false);
+        foreach ((string schema, string name) in change.OverloadedNames)
+            await TakeNameAsync(schema, $"{name}\0").ConfigureAwait(false);
     }
 
     private async ValueTask TakeForTableAsync(Table old, Table? table)
@@ -205,6 +211,9 @@ internal sealed class DefinitionLocks(DefinitionContext context)
             await KeepWritersOutAsync(old).ConfigureAwait(false);
         }
     }
+
+    /// <summary>Waits for the transactions that have called a sequence, and keeps new calls out until this transaction ends.</summary>
+    public ValueTask KeepCallersOutAsync(Sequence sequence) => TakeAsync(sequence.Id, TableLockMode.ShareRowExclusive);
 
     private bool HoldsAgainstDefinitions(Table table) =>
         (Tables.ModesOn(table.Id) & ~TableLockMode.Share.Bit()) >= TableLockMode.ShareUpdateExclusive.Bit()
@@ -280,11 +289,11 @@ internal sealed class DefinitionLocks(DefinitionContext context)
             await Tables.NoteLockedAsync(table, context.Cancellation).ConfigureAwait(false);
     }
 
-    private async ValueTask TakeNameAsync(string schema, string name)
+    private async ValueTask TakeNameAsync(string schema, string name, TableLockMode mode = TableLockMode.Exclusive)
     {
         long hash = (long)(XxHash3.HashToUInt64(Encoding.UTF8.GetBytes($"{schema}\0{name}")) >> 1);
         if (!TemporarySchemas.IsOne(schema) && !(schema.Length == 0 && TemporarySchemas.IsOne(name)))
-            await TakeAsync(new TableLock(hash, TableLockMode.Exclusive, LockTargetKind.Name)).ConfigureAwait(false);
+            await TakeAsync(new TableLock(hash, mode, LockTargetKind.Name)).ConfigureAwait(false);
     }
 
     private async ValueTask TakeAsync(TableLock wanted) =>

@@ -1,9 +1,11 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Objects;
 using ShardForge.Sql.Security;
+using ShardForge.Sql.Session.Sequences;
 using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
@@ -56,7 +58,9 @@ internal sealed class SequenceRunner(DefinitionContext context)
             && SqlParser.ParseExpression(text.Value) is ColumnReference parsed)
         {
             ObjectName name = new(text.Position, parsed.Parts.Count > 1 ? parsed.Parts[^2] : null, parsed.Name);
-            return column with { Default = null, SequenceId = new NameRunner(context).FindSequence(name, ifExists: false)!.Id };
+            long sequence = new NameRunner(context).FindSequence(name, ifExists: false)!.Id;
+            context.Change.UsedRelations.Add(sequence);
+            return column with { Default = null, SequenceId = sequence };
         }
 
         return column with { Default = value is null ? null : ExpressionText.Write(value), SequenceId = null };
@@ -137,6 +141,18 @@ internal sealed class SequenceRunner(DefinitionContext context)
         }
 
         Store(sequence, options);
+
+        // Calls under the new definition may move the state backward. They get a copy, so that a rollback repeats no number. Nodes of
+        // older builds call without the lock that keeps the copy current.
+        bool mayGoBack = old.Increment > 0 != sequence.Increment > 0
+            || (sequence.IsCycle && SequenceRule.Of(sequence) != SequenceRule.Of(old));
+        if (mayGoBack && !context.Change.NewStates.ContainsKey(sequence.Id)
+            && context.Store.Client.Context.Features.AreKnown(FeatureLevels.Locks))
+        {
+            await context.Locks.KeepCallersOutAsync(old).ConfigureAwait(false);
+            SequenceState state = await context.Schema.Session.Sequences.ReadAsync(old, context.Cancellation).ConfigureAwait(false);
+            context.Change.Restart(sequence, new SequenceState(state.Last, state.IsCalled));
+        }
     }
 
     private void Store(Sequence sequence, IReadOnlyList<SequenceOption> options)
@@ -147,7 +163,7 @@ internal sealed class SequenceRunner(DefinitionContext context)
         if (options.FirstOrDefault(static option => option.Kind == SequenceOptionKind.Restart) is not { } restart)
             return;
         SequenceBuilder.RequireWithin(sequence, "RESTART", restart.Value ?? sequence.Start);
-        context.Change.Restart(sequence, restart.Value);
+        context.Change.Restart(sequence, new SequenceState(restart.Value ?? sequence.Start, IsCalled: false));
     }
 
     /// <summary>

@@ -3,6 +3,7 @@ using ShardForge.Sql.Execution;
 using ShardForge.Sql.Language;
 using ShardForge.Sql.Language.Syntax;
 using ShardForge.Sql.Plan;
+using ShardForge.Sql.Security;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Definitions;
@@ -38,6 +39,7 @@ internal static class TableFromQuery
             string name = columns.Count < create.Columns.Count ? create.Columns[columns.Count] : column.Name;
             if (columns.Exists(other => other.Name == name))
                 throw new SqlException(SqlState.DuplicateColumn, $"column \"{name}\" specified more than once");
+            Authorization.CheckType(context.Evaluation, column.Value.DeclaredType);
             columns.Add(new Column
             {
                 Id = TableIndex.PrimaryId + 1 + columns.Count,

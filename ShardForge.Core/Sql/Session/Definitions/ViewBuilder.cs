@@ -46,6 +46,8 @@ internal sealed class ViewBuilder(DefinitionContext context)
         foreach (string schema in plan.Relations.Select(static used => used.Schema)
             .Concat(plan.Objects.Where(static used => used.LiteralType is null).Select(static used => used.Schema)))
             Authorization.CheckSchema(context.Evaluation, schema, Privileges.Usage);
+        foreach (OutputColumn column in query.Columns)
+            Authorization.CheckType(context.Evaluation, column.Value.DeclaredType);
         if (plan.Parameters.Types.Count > 0)
             throw new SqlException(SqlState.UndefinedParameter, "there is no parameter $1", name.Position);
         if (plan.Changes.Count > 0)
@@ -57,7 +59,7 @@ internal sealed class ViewBuilder(DefinitionContext context)
             Id = 0,
             Schema = context.SchemaOf(name),
             Name = name.Name,
-            Text = new BoundText(text, plan).Qualify(),
+            Text = context.Use(new BoundText(text, plan)).Qualify(),
             Columns = BuildColumns(query, names),
             Sources = [.. plan.Relations.Select(static relation => relation.Id).Distinct()],
             Reads = FindReads(plan, bound),

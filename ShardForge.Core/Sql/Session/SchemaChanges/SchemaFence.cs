@@ -72,13 +72,13 @@ internal static class SchemaFence
     /// </summary>
     public static async ValueTask RenewSequencesAsync(DefinitionContext context)
     {
-        foreach ((long id, long? first) in context.Change.NewStates)
+        foreach ((long id, SequenceState? first) in context.Change.NewStates)
         {
             long state = await context.Schema.Service.Ids.TakeForTableAsync(context.Cancellation).ConfigureAwait(false);
             Sequence sequence = context.Change.GetSequence(id) with { StateId = state };
             context.Change.Put(sequence);
-            await context.Schema.Session.Sequences
-                .CreateAsync(sequence, first ?? sequence.Start, context.Store.Transaction, context.Cancellation).ConfigureAwait(false);
+            await context.Schema.Session.Sequences.CreateAsync(sequence, first ?? new SequenceState(sequence.Start, IsCalled: false),
+                context.Store.Transaction, context.Cancellation).ConfigureAwait(false);
         }
 
         context.Change.NewStates.Clear();

@@ -17,9 +17,11 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
 
     // For each sequence oid: the calls that the current batch of rows will still make, and the numbers already taken for them.
     private readonly Dictionary<uint, (long Calls, NumberRun Numbers)> _expected = [];
-    private long? _lastSequence;
 
     private ClusterSequences Cluster => session.Engine.Sequences;
+
+    /// <summary>The id of the sequence that <c>lastval</c> reads, or null if the session has taken no number.</summary>
+    public long? LastSequence { get; private set; }
 
     public bool IsInBatch => _expected.Count > 0;
 
@@ -46,17 +48,17 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
 
         if (calls > 0)
             _expected[oid] = (calls - 1, numbers.Split(1).Left);
-        (_lastSequence, _last[sequence.Id]) = (sequence.Id, numbers.First);
+        (LastSequence, _last[sequence.Id]) = (sequence.Id, numbers.First);
         return numbers.First;
     }
 
     /// <summary>Stores the state of a sequence that the transaction creates or restarts.</summary>
-    public Task CreateAsync(Sequence sequence, long first, ClientTransaction transaction, CancellationToken cancellationToken)
+    public Task CreateAsync(Sequence sequence, SequenceState first, ClientTransaction transaction, CancellationToken cancellationToken)
     {
         if (_private.Count == 0)
             transaction.OnEnd += _private.Clear;
         _private.Add(sequence.StateId);
-        return Cluster.Server.SetAsync(sequence.StateId, new SequenceState(first, IsCalled: false), cancellationToken);
+        return Cluster.Server.SetAsync(sequence.StateId, first, cancellationToken);
     }
 
     public async ValueTask SetAsync(Sequence sequence, SequenceState state, CancellationToken cancellationToken)
@@ -96,14 +98,14 @@ internal sealed class SessionSequences(SqlSession session) : ISequences
     public void Forget()
     {
         _last.Clear();
-        _lastSequence = null;
+        LastSequence = null;
     }
 
     public long GetCurrent(Sequence? sequence)
     {
         if (sequence is null)
         {
-            return _lastSequence is { } id
+            return LastSequence is { } id
                 ? _last[id] : throw new SqlException(RuntimeState.NotInRequiredState, "lastval is not yet defined in this session");
         }
 
