@@ -162,7 +162,7 @@ internal sealed class TableScanNode : PlanNode
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
-        if ((run.FastPaths & FastPaths.Pushdown) == 0 || !CanPushStagesDown)
+        if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushStagesDown)
             return base.RunThroughAsync(stage, run, seed);
         RowProgram program = new(Decoder, _filter, stage, seed, run);
         return _range.BuildPrefixes(_table.Storage, seed, run).Select(prefix => RangeOf(prefix, run, seed)).OfType<PlacedRange>()
@@ -412,7 +412,7 @@ internal sealed class TableScanNode : PlanNode
     private IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryFilterAtShards(
         PlacedRange range, byte[] key, StatementRun run, SqlValue[] seed)
     {
-        if ((run.FastPaths & FastPaths.Pushdown) == 0 || !CanPushFilterDown || range.Slots != SlotRange.All)
+        if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushFilterDown || range.Slots != SlotRange.All)
             return null;
         RowProgram program = new RowProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants();
         if (run.Store.TryCompute(MergedScan.RangeAfter(range.Keys, key, reverse: false), program, run.Cancellation) is not { } results)

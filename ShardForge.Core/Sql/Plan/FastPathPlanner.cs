@@ -105,7 +105,7 @@ internal static class FastPathPlanner
     }
 
     /// <summary>Whether a literal that fits its column may skip the binder. It has the switch of <c>literal_rows</c>.</summary>
-    public static bool ReadsPlainLiterals(PlanContext context) => (context.Evaluation.DisabledFastPaths & FastPaths.LiteralRows) == 0;
+    public static bool ReadsPlainLiterals(PlanContext context) => (context.Evaluation.DisabledFastPaths & FastPaths.LiteralRows) == FastPaths.None;
 
     /// <summary><c>pushdown</c>: the fast path for <c>select a, count(*) from t where b > 0 group by a</c> on a large table.</summary>
     /// <remarks>

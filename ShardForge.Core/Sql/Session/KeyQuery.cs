@@ -37,7 +37,7 @@ internal sealed class KeyQuery
         _scan = FastPathPlanner.FindPureScan(plan)!.Showing([.. plan.Rows.Columns.Select(static column => column.Value)]);
         _range = new ShortScan(_scan);
         Columns = ResultRows.Describe(plan);
-        _isOneRow = (plan.FastPaths & FastPaths.PointRead) != 0;
+        _isOneRow = (plan.FastPaths & FastPaths.PointRead) != FastPaths.None;
         _mayReadClock = StatementParameter.MayReadClock(plan.ParameterTypes);
     }
 

@@ -18,13 +18,13 @@ internal static class ShortWays
         string settings = session.Settings.View.Key;
         if (text.KeyQuery?.IsOf(plan) != true)
         {
-            text.KeyQuery = (plan.FastPaths & (FastPaths.PointRead | FastPaths.ShortScan)) == 0 ? null
+            text.KeyQuery = (plan.FastPaths & (FastPaths.PointRead | FastPaths.ShortScan)) == FastPaths.None ? null
                 : new KeyQuery(plan, TypesOf(script.Parameters), settings);
         }
 
         if (text.RowChange?.IsOf(plan) != true)
         {
-            text.RowChange = (plan.FastPaths & FastPaths.SingleRowWrite) == 0 ? null
+            text.RowChange = (plan.FastPaths & FastPaths.SingleRowWrite) == FastPaths.None ? null
                 : new RowChange(plan, TypesOf(script.Parameters), settings);
         }
     }

@@ -181,7 +181,7 @@ internal sealed class TransactionStore : StoreView
     }
 
     /// <summary>Decides whether a client statement with this plan takes row locks.</summary>
-    public void ChooseLocking(StatementPlan plan) => SkipsLocks = MaySkipLocks && (plan.FastPaths & FastPaths.OptimisticAutocommit) != 0;
+    public void ChooseLocking(StatementPlan plan) => SkipsLocks = MaySkipLocks && (plan.FastPaths & FastPaths.OptimisticAutocommit) != FastPaths.None;
 
     /// <summary>Returns a view of the latest committed data at any isolation level, for constraint checks.</summary>
     public async ValueTask<StoreView> LatestAsync(CancellationToken cancellationToken) =>

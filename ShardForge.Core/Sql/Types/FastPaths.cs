@@ -30,7 +30,7 @@ internal static class FastPathNames
         _ => throw new ArgumentOutOfRangeException(nameof(path), path, "The value is not exactly one fast path."),
     };
 
-    public static IEnumerable<string> NamesOf(FastPaths paths) => All.Where(path => (paths & path) != 0).Select(NameOf);
+    public static IEnumerable<string> NamesOf(FastPaths paths) => All.Where(path => (paths & path) != FastPaths.None).Select(NameOf);
 
     /// <summary>Returns the session setting that switches a fast path on and off.</summary>
     public static string SettingOf(FastPaths path) => $"enable_{NameOf(path)}";
