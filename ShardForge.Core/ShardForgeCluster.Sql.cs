@@ -2,7 +2,7 @@ using System.Net;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Sql;
-using ShardForge.Sql.Wire;
+using ShardForge.Sql.PgWire;
 
 namespace ShardForge;
 

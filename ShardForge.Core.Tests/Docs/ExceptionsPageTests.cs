@@ -1,7 +1,7 @@
 using System.Reflection;
 using ShardForge.Sql;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Session;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Syntax;
 using ShardForge.Tests.Architecture;
 
 namespace ShardForge.Tests.Docs;

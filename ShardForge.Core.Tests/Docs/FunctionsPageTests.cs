@@ -1,6 +1,6 @@
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Catalog;
 using ShardForge.Sql.Types.Functions;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Tests.Docs;
 

@@ -1,9 +1,12 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
 using ShardForge.Sql;
-using ShardForge.Sql.Copying;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Copying;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Admin;

@@ -1,6 +1,6 @@
 using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Session;
-using ShardForge.Sql.Session.Locks;
 using ShardForge.Transactions;
 
 namespace ShardForge.Admin;

@@ -1,11 +1,11 @@
 using System.Globalization;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Encodings;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Session;
-using ShardForge.Sql.Session.Advisory;
-using ShardForge.Sql.Session.Locks;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Admin;
 

@@ -7,7 +7,8 @@ using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Replication;
 using ShardForge.Routing;
-using ShardForge.Sql.Execution.Programs;
+using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
 using ShardForge.Transactions;
 using ShardForge.Transactions.History;
@@ -277,7 +278,7 @@ internal sealed class NodeRuntime
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
             new NodeLabelPublisher(_core).RunAsync(),
             _core.Tasks.Watch("upkeep of leases", Sql.SweepLeasesAsync()),
-            _core.Tasks.Watch("upkeep of tables", Sql.SchemaChanges.RunAsync(Sql, _core.Loggers.CreateLogger("ShardForge.Sql"))),
+            _core.Tasks.Watch("upkeep of tables", Sql.RunUpkeepAsync(_core.Loggers.CreateLogger("ShardForge.Sql"))),
             _core.Tasks.Watch(AutoSplitter.TaskName, new AutoSplitter(_core, _replicas).RunAsync()),
             _core.Tasks.Watch("age of snapshots", _snapshotWatch.RunAsync(_core.Stopping)));
         _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync);

@@ -3,7 +3,7 @@ using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.RowLocks;
-using ShardForge.Sql.Session;
+using ShardForge.Sql.Rows;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Locks;
 

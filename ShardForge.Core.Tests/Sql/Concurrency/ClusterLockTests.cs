@@ -2,7 +2,7 @@ using System.Collections.Concurrent;
 using System.Text.Json;
 using ShardForge.Network;
 using ShardForge.Sql;
-using ShardForge.Sql.Session.Locks;
+using ShardForge.Sql.Rows.Locks;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 

@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.Numerics;
-using ShardForge.Sql.Encodings;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Tests.Sql.Encodings;

@@ -1,4 +1,4 @@
-using ShardForge.Sql.Encodings;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Tests.Sql.Encodings;

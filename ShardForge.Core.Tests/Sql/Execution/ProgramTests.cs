@@ -1,12 +1,14 @@
 using ShardForge.Replication.Reads;
 using ShardForge.Sql;
-using ShardForge.Sql.Encodings;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Execution.Joins;
-using ShardForge.Sql.Execution.Programs;
-using ShardForge.Sql.Plan.Expressions;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Joins;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 

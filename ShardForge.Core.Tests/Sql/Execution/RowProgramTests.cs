@@ -1,6 +1,6 @@
-using ShardForge.Sql.Encodings;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Execution.Programs;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Tests.Sql.Execution;

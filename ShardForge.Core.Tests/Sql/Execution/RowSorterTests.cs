@@ -1,5 +1,5 @@
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Execution.Spilling;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Tests.Sql.Execution;

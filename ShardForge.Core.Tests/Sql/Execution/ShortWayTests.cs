@@ -1,6 +1,6 @@
 using Microsoft.Extensions.Time.Testing;
 using ShardForge.Sql;
-using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 

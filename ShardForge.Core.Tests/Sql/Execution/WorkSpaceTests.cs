@@ -1,5 +1,5 @@
 using ShardForge.Common;
-using ShardForge.Sql.Execution.Spilling;
+using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.Execution;

@@ -1,7 +1,7 @@
 using System.Collections;
 using System.Reflection;
 using System.Text;
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Tests.Sql.Language;
 

@@ -1,8 +1,12 @@
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Execution.Joins;
-using ShardForge.Sql.Plan;
-using ShardForge.Sql.Plan.Expressions;
-using ShardForge.Sql.Plan.Joins;
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Joins;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Tests.Sql.Planning;

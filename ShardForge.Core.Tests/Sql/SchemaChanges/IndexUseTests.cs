@@ -1,5 +1,6 @@
 using ShardForge.Sql;
-using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;

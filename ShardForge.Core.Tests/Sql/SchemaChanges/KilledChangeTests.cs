@@ -1,5 +1,5 @@
 using ShardForge.Sql;
-using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;

@@ -1,5 +1,5 @@
 using ShardForge.Sql;
-using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Storage;
 using ShardForge.Tests.Cluster.Chaos;
 using ShardForge.Tests.Replication;

@@ -1,5 +1,7 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Session;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;

@@ -1,5 +1,8 @@
 using ShardForge.Sql;
-using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
@@ -118,8 +121,8 @@ public sealed class RuleTests
         await _node.RunAsync("create table r (id int primary key)");
         await using ShardForgeConnection writer =
             await _node.OpenAsync("begin isolation level serializable; select id from r; insert into t values (6, 6)");
-        ShardForge.Sql.Session.TransactionStore store = writer.Session.Transaction.Store!;
-        await store.PrepareCommitAsync(CancellationToken.None);
+        TransactionStore store = writer.Session.Transaction.Store!;
+        await new CommitChecks(store).PrepareAsync(CancellationToken.None);
         await _node.RunAsync("alter table r rename to q");
         await Assert.ThatAsync(() => store.Transaction.CommitAsync(CancellationToken.None).AsTask(),
             Throws.TypeOf<TransactionConflictException>());

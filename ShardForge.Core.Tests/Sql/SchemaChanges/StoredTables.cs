@@ -1,7 +1,9 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Encodings;
-using ShardForge.Sql.Session;
-using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
@@ -53,7 +55,7 @@ internal static class StoredTables
     public static bool IsRowOrEntry(byte[] key)
     {
         ReadOnlySpan<byte> rest = NamespaceKey.BytesOf(key);
-        return KeyEncoding.ReadInteger(ref rest) is < 0 or >= SystemTables.FirstUserId && KeyEncoding.ReadInteger(ref rest) > 0;
+        return KeyEncoding.ReadInteger(ref rest) is < 0 or >= Oids.FirstUserId && KeyEncoding.ReadInteger(ref rest) > 0;
     }
 
     private static async Task<(CatalogImage, List<KeyValuePair<byte[], byte[]>>)> ReadAsync(ShardForgeCluster node)

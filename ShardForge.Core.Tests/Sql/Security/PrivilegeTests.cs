@@ -1,7 +1,9 @@
 using Npgsql;
 using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Security;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.Definitions;
@@ -139,7 +141,8 @@ public sealed class PrivilegeTests
             31, "members", 2, ("role", SqlTypes.Int8), ("member", SqlTypes.Int8), ("has_admin_option", SqlTypes.Boolean));
         StoredEntry stored = SecurityTables.Row(released, SqlValue.From(20_000L), SqlValue.From(20_001L), SqlValue.From(true));
 
-        Membership read = Membership.FromRow(SecurityTables.Members.Storage.Read(stored.Key, stored.Value), _ => inherits).Single();
+        Membership read = SecurityTables.ToMemberships(SecurityTables.Members.Storage.Read(stored.Key, stored.Value), _ => inherits)
+            .Single();
 
         Assert.That(read, Is.EqualTo(new Membership(20_000, 20_001, Role.Administrator.Oid,
             MembershipOptions.Admin | MembershipOptions.Set | (inherits ? MembershipOptions.Inherit : MembershipOptions.None))));

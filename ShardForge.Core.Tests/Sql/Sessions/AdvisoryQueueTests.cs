@@ -1,5 +1,5 @@
 using ShardForge.Sql;
-using ShardForge.Sql.Session.Advisory;
+using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 

@@ -1,6 +1,6 @@
 using System.Data;
 using ShardForge.Sql;
-using ShardForge.Sql.Session.Leases;
+using ShardForge.Sql.Rows.Leases;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Transactions;

@@ -2,6 +2,8 @@ using System.Collections.Concurrent;
 using System.Globalization;
 using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Transactions;
@@ -205,7 +207,7 @@ public sealed class SequenceTests
     {
         CatalogImage catalog = await node.Node.Client.RunInTransactionAsync(
             (ClientTransaction transaction, CancellationToken cancellation) =>
-                node.Node.Sql.Catalogs.ReadAsync(new ShardForge.Sql.Session.TransactionStore(transaction, node.Node.Client), cancellation)
+                node.Node.Sql.Catalogs.ReadAsync(new TransactionStore(transaction, node.Node.Client), cancellation)
                     .AsTask(),
             options: null, default);
         return catalog.Sequences.Single().StateId;

@@ -1,5 +1,5 @@
 using System.Security.Cryptography;
-using ShardForge.Sql.Security;
+using ShardForge.Sql.Catalog.Security;
 
 namespace ShardForge.Tests.Sql.SystemCatalog;
 

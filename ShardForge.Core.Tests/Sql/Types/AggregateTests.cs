@@ -1,5 +1,5 @@
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Tests.Sql.Types;
 

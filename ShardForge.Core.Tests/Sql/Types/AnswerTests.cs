@@ -1,7 +1,7 @@
 using System.Buffers;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Tests.Sql.Types;
 

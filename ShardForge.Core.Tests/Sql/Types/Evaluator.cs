@@ -1,8 +1,8 @@
 using System.Numerics;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Tests.Sql.Types;
 

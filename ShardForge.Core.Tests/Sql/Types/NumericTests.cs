@@ -2,7 +2,7 @@ using System.Buffers;
 using System.Globalization;
 using System.Numerics;
 using ShardForge.Sql;
-using ShardForge.Sql.Execution;
+using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Functions;
 using ShardForge.Tests.Sql.SchemaChanges;
@@ -80,7 +80,7 @@ public sealed class NumericTests
     [Test]
     public void Cheap_powers_and_logarithms_complete_under_the_planning_token()
     {
-        CancellationToken planning = StatementRun.ForPlanning.Context.GetCancellation();
+        CancellationToken planning = EvaluationRun.ForPlanning.Context.GetCancellation();
         SqlNumeric two = SqlNumeric.From(2);
 
         Assert.That(NumericSeries.Power(two, SqlNumeric.From(10), planning), Is.EqualTo(SqlNumeric.From(1_024)));

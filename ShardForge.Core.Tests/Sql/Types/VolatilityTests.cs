@@ -1,6 +1,6 @@
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Tests.Sql.Types;

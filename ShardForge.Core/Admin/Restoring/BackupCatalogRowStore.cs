@@ -1,5 +1,5 @@
-using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.CatalogStore;
 
 namespace ShardForge.Admin.Restoring;
 

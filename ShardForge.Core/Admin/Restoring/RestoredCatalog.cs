@@ -1,11 +1,14 @@
 using System.Buffers;
 using ShardForge.Backup.Restore;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Encodings;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Objects;
-using ShardForge.Sql.Security;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Functions;
 using ShardForge.Transactions;
 
@@ -30,7 +33,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
     private CatalogImage _source = CatalogImage.Empty;
     private Table[]? _chosen;       // null when the whole catalog is restored
 
-    public KeyRange Definitions { get; } = SystemTables.RangeOf(SystemTables.Version.Id, SystemTables.FirstUserId - 1).Keys;
+    public KeyRange Definitions { get; } = SystemTables.RangeOf(SystemTables.Version.Id, Oids.FirstUserId - 1).Keys;
 
     public IReadOnlyList<string> Warnings { get; private set; } = [];
 

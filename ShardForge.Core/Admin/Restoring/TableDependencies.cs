@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Admin.Restoring;
 

@@ -1,9 +1,10 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Objects;
-using ShardForge.Sql.Security;
-using ShardForge.Sql.Session;
-using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Admin.Restoring;
 
@@ -33,7 +34,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         foreach (Table table in tables)
         {
             RequireFree(table.Schema, table.Name);
-            _added[CatalogObjects.OidOf(table.Oid)] = IdOf(table.Id);
+            _added[Oids.Of(table.Oid)] = IdOf(table.Id);
         }
 
         UserTypes types = AddObjects(needs);
@@ -113,7 +114,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     };
 
     private uint TypeOf(uint oid) => source.Defined.Types.Find(oid & ~UserTypes.ArrayBit)?.Definition is UserType type
-        ? (FindInTarget(type)?.Oid ?? CatalogObjects.OidOf(IdOf(type.Id))) | (oid & UserTypes.ArrayBit)
+        ? (FindInTarget(type)?.Oid ?? Oids.Of(IdOf(type.Id))) | (oid & UserTypes.ArrayBit)
         : oid;
 
     // ---- relations
@@ -201,21 +202,21 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         foreach ((uint oid, long id) in _added)
         {
             if (OwnerOf(oid) is var owner && owner != Role.Administrator.Oid)
-                _change.SetOwner(CatalogObjects.OidOf(id), owner);
+                _change.SetOwner(Oids.Of(id), owner);
         }
 
         foreach (((uint oid, int column), IReadOnlyList<PrivilegeGrant> grants) in source.Security.Grants)
         {
             if (!_added.TryGetValue(oid, out long id))
                 continue;
-            _change.SetAccess(CatalogObjects.OidOf(id), column, [.. grants.Where(grant => RoleOf(grant.Grantee) is not null)
+            _change.SetAccess(Oids.Of(id), column, [.. grants.Where(grant => RoleOf(grant.Grantee) is not null)
                 .Select(grant => grant with { Grantee = RoleOf(grant.Grantee)!.Value, Grantor = RoleOf(grant.Grantor) ?? OwnerOf(oid) })]);
         }
 
         foreach ((CommentKey key, string text) in source.Defined.Comments)
         {
             if (_added.TryGetValue(key.Oid, out long id))
-                Put(ObjectTables.RowOf(key with { Oid = CatalogObjects.OidOf(id) }, text));
+                Put(ObjectTables.RowOf(key with { Oid = Oids.Of(id) }, text));
         }
     }
 
@@ -238,9 +239,9 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
 
     // ---- names and ids
 
-    private bool IsAdded(long id) => _added.ContainsKey(CatalogObjects.OidOf(id));
+    private bool IsAdded(long id) => _added.ContainsKey(Oids.Of(id));
 
-    private long IdOf(long id) => IsAdded(id) ? _added[CatalogObjects.OidOf(id)] : _added[CatalogObjects.OidOf(id)] = _change.TakeId();
+    private long IdOf(long id) => IsAdded(id) ? _added[Oids.Of(id)] : _added[Oids.Of(id)] = _change.TakeId();
 
     private void AddSchema(string name)
     {

@@ -1,9 +1,7 @@
 using System.Collections.Concurrent;
 using System.Diagnostics.CodeAnalysis;
-using ShardForge.Sql.Execution.Changes.References;
-using ShardForge.Sql.Objects;
-using ShardForge.Sql.Security;
-using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
@@ -28,7 +26,8 @@ internal sealed class CatalogImage
     private readonly Dictionary<string, long> _schemas = new(StringComparer.Ordinal) { [PublicSchema] = 0 };
     private CatalogObjects? _objects;
     private Tuple<Guid, CatalogImage>? _withLaterPrivileges;
-    private readonly ConcurrentDictionary<long, TableReferences> _links = new();
+    private readonly ConcurrentDictionary<object, object> _derived = new();
+    private readonly ConcurrentDictionary<long, object> _derivedOfTables = new();
 
     /// <summary>Builds the catalog. <paramref name="schemas"/> maps schema names to OIDs.</summary>
     public CatalogImage(Guid version, long nextId, IEnumerable<KeyValuePair<string, long>> schemas, IEnumerable<Table> tables,
@@ -123,7 +122,7 @@ internal sealed class CatalogImage
     public CatalogObjects Objects => _objects ??= new CatalogObjects(this);
 
     /// <summary>The catalog of a cluster that has never run DDL.</summary>
-    public static CatalogImage Empty { get; } = new(Guid.Empty, SystemTables.FirstUserId, [], [], [], []);
+    public static CatalogImage Empty { get; } = new(Guid.Empty, Oids.FirstUserId, [], [], [], []);
 
     /// <summary>
     /// A unique value that every change generates anew. Two catalogs with the same version are identical, whether committed or not.
@@ -161,10 +160,6 @@ internal sealed class CatalogImage
     /// <summary>Returns the foreign keys that reference a table, including the table's own.</summary>
     public IReadOnlyList<Reference> ReferencesTo(long table) => _references.GetValueOrDefault(table) ?? [];
 
-    /// <summary>Returns a table's resolved incoming and outgoing foreign keys, for statements that modify its rows.</summary>
-    public TableReferences GetReferences(Table table) =>
-        _links.GetOrAdd(table.Id, static (_, pair) => new TableReferences(pair.Catalog, pair.Table), (Catalog: this, Table: table));
-
     public bool TryGetSequence(string schema, string name, [NotNullWhen(true)] out Sequence? sequence) =>
         _sequences.TryGetValue((schema, name), out sequence);
 
@@ -179,4 +174,12 @@ internal sealed class CatalogImage
     public bool IsTaken(string schema, string name) =>
         _tables.ContainsKey((schema, name)) || _sequences.ContainsKey((schema, name)) || _indexOwners.ContainsKey((schema, name))
         || _views.ContainsKey((schema, name)) || Defined.Types.Find(schema, name)?.Fields is not null;
+
+    /// <summary>Returns what a later stage computes from this version of the catalog, and computes it only once for each key.</summary>
+    public object GetDerived<TState>(object key, Func<object, TState, object> compute, TState state) =>
+        _derived.GetOrAdd(key, compute, state);
+
+    /// <summary>Does the same for a table's id, without boxing it.</summary>
+    public object GetDerivedOfTable<TState>(long id, Func<long, TState, object> compute, TState state) =>
+        _derivedOfTables.GetOrAdd(id, compute, state);
 }

@@ -1,7 +1,6 @@
 using System.Collections.Concurrent;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;

@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;

@@ -1,6 +1,5 @@
-using ShardForge.Sql.Plan.Expressions;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Times;
 using ShardForge.Sql.Types.Unicode;
 
@@ -14,18 +13,11 @@ internal static class IndexDataVersion
     /// <summary>Returns the version string, or null if the expressions depend on neither Unicode nor time zone data.</summary>
     public static string? Of(IEnumerable<RowExpression?> expressions)
     {
-        SqlFunction[] calls = [.. expressions.OfType<RowExpression>().SelectMany(static each => CallsOf(each.Value))];
+        SqlFunction[] calls = [.. expressions.OfType<RowExpression>().SelectMany(static each => each.Calls)];
         string? unicode = calls.Any(NeedsUnicode) ? $"unicode {Characters.UnicodeVersion}" : null;
         string? zones = calls.Any(NeedsZones) ? $"tzdb {RegionZone.DatabaseVersion}" : null;
         return unicode is not null && zones is not null ? $"{unicode}, {zones}" : unicode ?? zones;
     }
-
-    private static IEnumerable<SqlFunction> CallsOf(BoundExpression value) => value.Operands.SelectMany(CallsOf).Concat(value switch
-    {
-        FunctionValue call => [call.Function],
-        ArrayComparisonValue any => [any.Comparison],
-        _ => (SqlFunction[])[],
-    });
 
     // The body of a user-defined function may call anything.
     private static bool NeedsUnicode(SqlFunction function) => function.Schema is not null

@@ -1,45 +1,37 @@
-using ShardForge.Sql.Encodings;
-using ShardForge.Sql.Execution;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
 /// <summary>
-/// The types, routines, extensions, comments and temporary schemas of one catalog version, loaded from <see cref="ObjectTables"/>.
+/// The types, routines, extensions, comments and temporary schemas of one catalog version, loaded from <c>ObjectTables</c>.
 /// Immutable.
 /// </summary>
 internal sealed class ObjectImage
 {
     private readonly ILookup<string, Routine> _routinesByName;
 
-    private ObjectImage(IReadOnlyList<(Table Table, SqlValue[] Row)> rows)
+    public ObjectImage(IEnumerable<UserType> types, IEnumerable<Routine> routines)
     {
-        Types = new UserTypes(Of(ObjectTables.Types).Select(ObjectTables.ToType));
-        Routines = Of(ObjectTables.Routines).Select(ObjectTables.ToRoutine).ToDictionary(static routine => routine.Oid);
+        Types = new UserTypes(types);
+        Routines = routines.ToDictionary(static routine => routine.Oid);
         _routinesByName = Routines.Values.ToLookup(static routine => routine.Name, StringComparer.Ordinal);
-        Extensions = [.. Of(ObjectTables.Extensions).Select(static row => new Extension(row[0].Integer, row[1].Text, row[2].Text))];
-        Comments = Of(ObjectTables.Comments)
-            .ToDictionary(static row => new CommentKey(row[0].Text, (uint)row[1].Integer, (int)row[2].Integer), static row => row[3].Text);
-        TemporarySchemas = Of(ObjectTables.Temporary).ToDictionary(static row => row[0].Text, static row => row[1].Uuid);
-
-        IEnumerable<SqlValue[]> Of(Table table) => rows.Where(each => each.Table.Id == table.Id).Select(static each => each.Row);
     }
 
     // The raw stored rows of types and routines, for comparing versions.
-    private HashSet<byte[]> Stored { get; init; } = [];
+    public HashSet<byte[]> Stored { private get; init; } = [];
 
-    public static ObjectImage Empty { get; } = new([]);
+    public static ObjectImage Empty { get; } = new([], []);
 
     public UserTypes Types { get; }
 
     public IReadOnlyDictionary<uint, Routine> Routines { get; }
 
-    public IReadOnlyList<Extension> Extensions { get; }
+    public IReadOnlyList<Extension> Extensions { get; init; } = [];
 
-    public IReadOnlyDictionary<CommentKey, string> Comments { get; }
+    public IReadOnlyDictionary<CommentKey, string> Comments { get; init; } = new Dictionary<CommentKey, string>();
 
     /// <summary>Maps each temporary schema to the lease of the node whose session owns it.</summary>
-    public IReadOnlyDictionary<string, Guid> TemporarySchemas { get; }
+    public IReadOnlyDictionary<string, Guid> TemporarySchemas { get; init; } = new Dictionary<string, Guid>();
 
     public IEnumerable<SchemaObject> All => Types.Definitions.Concat<SchemaObject>(Routines.Values).Concat(Extensions);
 
@@ -47,24 +39,6 @@ internal sealed class ObjectImage
     public IReadOnlyList<Routine> FindRoutines(string name, IEnumerable<string> schemas) => _routinesByName.Contains(name)
         ? [.. schemas.Distinct().SelectMany(schema => _routinesByName[name].Where(routine => routine.Schema == schema))]
         : [];
-
-    public static async ValueTask<ObjectImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)
-    {
-        List<(Table, SqlValue[])> rows = [];
-        HashSet<byte[]> stored = new(ByteOrder.Instance);
-        IReadOnlyList<Table> tables = ObjectTables.All;
-        await foreach ((byte[] key, byte[] value) in store
-            .ScanAsync(SystemTables.RangeOf(tables[0].Id, tables[^1].Id), new ScanOptions(), cancellationToken).ConfigureAwait(false))
-        {
-            ReadOnlySpan<byte> bytes = NamespaceKey.BytesOf(key);
-            Table table = tables[(int)(KeyEncoding.ReadInteger(ref bytes) - tables[0].Id)];
-            rows.Add((table, table.Storage.Read(key, value)));
-            if (table.Id == ObjectTables.Types.Id || table.Id == ObjectTables.Routines.Id)
-                stored.Add([.. key, .. value]);
-        }
-
-        return new ObjectImage(rows) { Stored = stored };
-    }
 
     /// <summary>Returns whether every type and routine of this version exists unchanged in a later version.</summary>
     public bool IsKeptBy(ObjectImage later) => later.Stored.IsSupersetOf(Stored);

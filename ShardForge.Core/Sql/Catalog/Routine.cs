@@ -1,7 +1,7 @@
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Catalog;
 
@@ -58,6 +58,6 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
     public IEnumerable<uint> InputTypes => Parameters.Where(static each => each.IsInput).Select(static each => each.Type);
 
     /// <summary>Formats the signature as <c>regprocedure</c> does: <c>add(integer,integer)</c>.</summary>
-    public string Describe(CatalogImage catalog, EvaluationContext context) => Dependents.NameOf(Schema, Name, context)
+    public string Describe(CatalogImage catalog, EvaluationContext context) => SearchPaths.Qualify(Schema, Name, context)
         + $"({string.Join(',', InputTypes.Select(type => catalog.Types.Get(type).NameIn(context)))})";
 }

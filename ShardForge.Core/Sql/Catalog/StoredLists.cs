@@ -1,4 +1,3 @@
-using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;

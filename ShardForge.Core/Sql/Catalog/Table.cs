@@ -6,8 +6,6 @@ namespace ShardForge.Sql.Catalog;
 /// <remarks>Ids are never reused, so an id in an old row or a late write can never be mistaken for another object (R43).</remarks>
 internal sealed record Table
 {
-    private TableStorage? _storage;
-
     public required long Id { get; init; }
 
     /// <summary>
@@ -42,7 +40,7 @@ internal sealed record Table
     public int NextPartId { get; init; }
 
     /// <summary>
-    /// Regenerated whenever an index or constraint is added that running writers do not know; see <see cref="TableEpoch"/>. Null if that
+    /// Regenerated whenever an index or constraint is added that running writers do not know; see <c>TableEpoch</c>. Null if that
     /// has never happened.
     /// </summary>
     public Guid? Epoch { get; init; }
@@ -55,19 +53,10 @@ internal sealed record Table
 
     public TableIndex PrimaryKey => Indexes[0];
 
-    /// <summary>Encodes and decodes the table's rows and index entries.</summary>
-    public TableStorage Storage
-    {
-        get
-        {
-            // A copy made with "with" inherits the original's field, so check that the cached value belongs to this instance.
-            if (!ReferenceEquals(_storage?.Table, this))
-                _storage = new TableStorage(this);
-            return _storage!;
-        }
-    }
+    /// <summary>Where the Rows stage keeps the table's key and row layout, which it reads as <c>Storage</c>.</summary>
+    public object? CachedStorage { get; set; }
 
-    public bool IsOfCatalog => Id < SystemTables.FirstUserId;
+    public bool IsOfCatalog => Id < Oids.FirstUserId;
 
     /// <summary>Returns the ordinal of the visible column with a name, or -1 if there is none.</summary>
     public int FindColumn(string name)

@@ -1,6 +1,8 @@
+using ShardForge.Sql.Syntax;
+
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>The definition of an index or a primary key. For the key format, see <see cref="IndexLayout"/>.</summary>
+/// <summary>The definition of an index or a primary key. For the key format, see <c>IndexLayout</c>.</summary>
 internal sealed record TableIndex
 {
     /// <summary>The index id of every primary key.</summary>
@@ -82,6 +84,23 @@ internal sealed record TableIndex
         Columns = [.. Columns.Select(column => column.Expression is { } text ? column with { Expression = change(text) } : column)],
         Condition = Condition is null ? null : change(Condition),
     };
+
+    /// <summary>Returns the names of the index's own columns, from which its default name is also built.</summary>
+    public List<string> ColumnNamesIn(Table table)
+    {
+        List<string> names = [];
+        foreach (IndexColumn column in Columns.Concat(Included.Select(static id => new IndexColumn { ColumnId = id })))
+        {
+            string first = column.Expression is null ? table.Columns[table.IndexOfColumn(column.ColumnId)].Name
+                : ColumnNames.Of(SqlParser.ParseExpression(column.Expression)) is not ColumnNames.Unknown and var found ? found : "expr";
+            string name = first;
+            for (int number = 1; names.Contains(name); number++)
+                name = $"{first}{number}";
+            names.Add(name);
+        }
+
+        return names;
+    }
 }
 
 /// <summary>

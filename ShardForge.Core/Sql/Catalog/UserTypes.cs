@@ -1,4 +1,4 @@
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 

@@ -1,10 +1,9 @@
 using System.Runtime.CompilerServices;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.Catalog.StoredLists;
-using static ShardForge.Sql.SystemCatalog.Cell;
+using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.Catalog;
 
@@ -49,7 +48,7 @@ internal sealed record View
 
     public bool Has(string option) => Options.Contains($"{option}=true");
 
-    /// <summary>Converts the view to a row of <see cref="SystemTables.Views"/>.</summary>
+    /// <summary>Converts the view to a row of <c>SystemTables.Views</c>.</summary>
     public SqlValue[] ToRow() =>
     [
         Number(Id), Cell.Text(Schema), Cell.Text(Name), Cell.Text(Text),

@@ -1,8 +1,9 @@
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Session.Definitions;
-using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
@@ -16,7 +17,7 @@ namespace ShardForge.Sql.Session;
 internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, int index)
 {
     // DDL takes as long as its table needs; statement_timeout bounds it.
-    private static readonly TransactionOptions s_definitions = SessionTransaction.OptionsFor(TimeSpan.Zero) with { MaxAttempts = 100 };
+    private static readonly TransactionOptions s_definitions = SettingsView.OptionsFor(TimeSpan.Zero) with { MaxAttempts = 100 };
 
     private readonly long _lockClock = session.Engine.Locks.Local.Clock;
     private TransactionStore? _store;
@@ -64,13 +65,13 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
             await session.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
             return result;
         }
-        catch (SqlException error) when (error.SqlState == RuntimeState.Deadlock && store.Schema is { HasLetWritersIn: true })
+        catch (SqlException error) when (error.SqlState == SqlState.Deadlock && store.Schema is SchemaWork { HasLetWritersIn: true })
         {
             // The deadlock involves a writer that PostgreSQL's stronger lock would have blocked, so the DDL yields and is retried.
             throw new TransactionConflictException("The schema change deadlocked with a concurrent writer. Nothing was written.", error);
         }
-        catch (SqlException error) when (store.SkipsLocks && error.SqlState != RuntimeState.Cancelled
-            && (error.SqlState == RuntimeState.UniqueViolation || transaction.Writes.Count > 0))
+        catch (SqlException error) when (store.SkipsLocks && error.SqlState != SqlState.Cancelled
+            && (error.SqlState == SqlState.UniqueViolation || transaction.Writes.Count > 0))
         {
             // The duplicate row may be about to be deleted, or an earlier row may be locked. Only a retry with locks can tell.
             throw new TransactionConflictException("The statement has to be run with locks. Nothing was written.", error);

@@ -1,12 +1,15 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Plan;
-using ShardForge.Sql.Security;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Cursors;
-using ShardForge.Sql.Session.Locks;
-using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
@@ -84,7 +87,7 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
     private async ValueTask LockAsync(LockTable statement, CancellationToken cancellationToken)
     {
         if (session.Transaction.Status == TransactionStatus.Idle)
-            throw new SqlException(RuntimeState.NoActiveTransaction, "LOCK TABLE can only be used in transaction blocks");
+            throw new SqlException(SqlState.NoActiveTransaction, "LOCK TABLE can only be used in transaction blocks");
         PlanContext plan = new(catalog, evaluation, new ParameterTable([], names: null));
         Privileges enough = Privileges.Update | Privileges.Delete | Privileges.Truncate
             | statement.Mode switch { "access share" => Privileges.Select, "row exclusive" => Privileges.Insert, _ => Privileges.None };
@@ -93,7 +96,7 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         {
             TableLock wanted = new(relation.Table?.Id ?? relation.View!.Id, TableLockModes.Parse(statement.Mode));
             if (!await store.Tables!.TakeAsync(wanted, waits: !statement.IsNoWait, cancellationToken).ConfigureAwait(false))
-                throw new SqlException(RuntimeState.LockNotAvailable, $"could not obtain lock on relation \"{relation.Name}\"");
+                throw new SqlException(SqlState.LockNotAvailable, $"could not obtain lock on relation \"{relation.Name}\"");
             if (relation.Table is { } table)
                 await store.Tables.NoteLockedAsync(table, cancellationToken).ConfigureAwait(false);
         }

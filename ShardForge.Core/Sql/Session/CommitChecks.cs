@@ -1,7 +1,9 @@
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Session.SchemaChanges;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -73,7 +75,7 @@ internal readonly struct CommitChecks(TransactionStore store)
     /// <summary>Publishes the catalog changes, and starts a new epoch for each table whose writers were locked out (R47).</summary>
     private async ValueTask PrepareDefinitionsAsync(CancellationToken cancellationToken)
     {
-        if (store.Schema is { } schema)
+        if (store.Schema is SchemaWork schema)
             await schema.PublishAsync(cancellationToken).ConfigureAwait(false);
         List<(Table Table, Timestamp Since)> exclusive = store.Tables!.FindExclusive();
         if (store.HasChangedCatalog || exclusive.Count > 0)

@@ -1,10 +1,15 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Security;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl;
+using ShardForge.Sql.PgCatalog;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Clients;
-using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
@@ -23,8 +28,6 @@ internal sealed class DatabaseRunner(
     /// <summary>The name of PostgreSQL's maintenance database, to which tools connect by default.</summary>
     public const string CommonName = "postgres";
 
-    private const string DuplicateDatabase = "42P04";
-
     // DROP DATABASE waits five seconds for clients to disconnect, as in PostgreSQL.
     private const int LooksMax = 50;
 
@@ -35,7 +38,7 @@ internal sealed class DatabaseRunner(
 
     public static bool CanRun(Statement statement) => statement is CreateDatabase or Drop { Kind: ObjectKind.Database, Names.Count: 1 };
 
-    public static SqlException Missing(string name) => new(RuntimeState.UndefinedDatabase, $"database \"{name}\" does not exist");
+    public static SqlException Missing(string name) => new(SqlState.UndefinedDatabase, $"database \"{name}\" does not exist");
 
     public static async ValueTask<bool> IsDroppedAsync(IRowStore store, CancellationToken cancellationToken) =>
         (await store.GetManyAsync([s_key], cancellationToken).ConfigureAwait(false))[0] is not null;
@@ -60,7 +63,7 @@ internal sealed class DatabaseRunner(
         (string tag, string name) =
             statement is Drop named ? ("DROP DATABASE", named.Names[0].Name) : ("CREATE DATABASE", ((CreateDatabase)statement).Name);
         if (session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false })
-            throw new SqlException(RuntimeState.ActiveTransaction, $"{tag} cannot run inside a transaction block");
+            throw new SqlException(SqlState.ActiveTransaction, $"{tag} cannot run inside a transaction block");
         bool exists = name == CommonName || (name == session.Engine.DatabaseName
             && await store.Rows.LockSystemKeyAsync(s_key, cancellationToken).ConfigureAwait(false) is null);
         if (statement is not Drop drop)
@@ -68,7 +71,7 @@ internal sealed class DatabaseRunner(
         else if (exists)
             await DropAsync(name, drop.IsForced).ConfigureAwait(false);
         else if (drop.IfExists)
-            session.Notices.Add("NOTICE", SessionNotices.Success, $"{Missing(name).Message}, skipping");
+            session.Notices.Add("NOTICE", SqlState.Success, $"{Missing(name).Message}, skipping");
         else
             throw Missing(name);
         return SessionStatements.Done(tag);
@@ -77,9 +80,9 @@ internal sealed class DatabaseRunner(
     private void Create(CreateDatabase create, bool exists)
     {
         if (!evaluation.Server!.User.Has(RoleAttributes.CreateDatabase | RoleAttributes.Superuser))
-            throw SecurityRunner.Denied("permission denied to create database");
+            throw AccessErrors.Denied("permission denied to create database");
         if (exists)
-            throw new SqlException(DuplicateDatabase, $"database \"{create.Name}\" already exists");
+            throw new SqlException(SqlState.DuplicateDatabase, $"database \"{create.Name}\" already exists");
         if (create.Name != session.Engine.DatabaseName)
         {
             throw new SqlException(SqlState.FeatureNotSupported, "A second database is not supported")
@@ -101,11 +104,11 @@ internal sealed class DatabaseRunner(
     private async ValueTask DropAsync(string name, bool isForced)
     {
         if (!evaluation.Server!.User.IsSuperuser)
-            throw SecurityRunner.Denied($"must be owner of database {name}");
+            throw AccessErrors.Denied($"must be owner of database {name}");
         if (name == session.DatabaseName || name == CommonName)
-            throw new SqlException(RuntimeState.ObjectInUse, "cannot drop the currently open database");
+            throw new SqlException(SqlState.ObjectInUse, "cannot drop the currently open database");
         await WaitForClientsAsync(name, isForced).ConfigureAwait(false);
-        foreach (string schema in evaluation.Server.Catalog.Schemas
+        foreach (string schema in evaluation.Server!.Catalog.Schemas
             .Where(static schema => !schema.StartsWith("pg_", StringComparison.Ordinal)))
             await DefineAsync($"drop schema if exists {Identifiers.Quote(schema)} cascade").ConfigureAwait(false);
 
@@ -131,7 +134,7 @@ internal sealed class DatabaseRunner(
             await Task.Delay(s_lookPause, evaluation.Clock, cancellationToken).ConfigureAwait(false);
         }
 
-        throw new SqlException(RuntimeState.ObjectInUse, $"database \"{name}\" is being accessed by other users");
+        throw new SqlException(SqlState.ObjectInUse, $"database \"{name}\" is being accessed by other users");
     }
 
     private async ValueTask DefineAsync(string text)

@@ -1,8 +1,10 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Times;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -16,11 +18,11 @@ internal static class PastRead
         Statement statement = script.Text.Statements[index].Statement;
         SessionTransaction transaction = session.Transaction;
         if (statement is SetTransaction && transaction.Status == TransactionStatus.Idle)
-            throw new SqlException(RuntimeState.NoActiveTransaction, "SET TRANSACTION can only be used in transaction blocks");
+            throw new SqlException(SqlState.NoActiveTransaction, "SET TRANSACTION can only be used in transaction blocks");
         bool isAlone = (transaction.Status == TransactionStatus.Idle || transaction.IsImplicit) && script.Text.Statements.Count == 1;
         if (transaction.IsUsed || (statement is Query && !isAlone))
         {
-            throw new SqlException(RuntimeState.ActiveTransaction,
+            throw new SqlException(SqlState.ActiveTransaction,
                 "AS OF SYSTEM TIME must be in a query that runs alone, or be set before the first query of a transaction");
         }
 
@@ -43,10 +45,10 @@ internal static class PastRead
             options: null, cancellationToken).ConfigureAwait(false);
         EvaluationContext context = session.CreateContext(catalog);
         if (context.Server!.User is not { IsSuperuser: true })
-            throw new SqlException(RuntimeState.InsufficientPrivilege, "must be superuser to read AS OF SYSTEM TIME");
+            throw new SqlException(SqlState.InsufficientPrivilege, "must be superuser to read AS OF SYSTEM TIME");
         double microseconds = moment.StartsWith('-')
             ? (double)Types.Times.IntervalMath.ToMicroseconds(SqlTypes.Interval.Format.Parse(moment, context).Interval)
-            : (double)SqlTypes.TimestampTz.Format.Parse(moment, context).Integer - SqlSession.ToMicroseconds(now);
+            : (double)SqlTypes.TimestampTz.Format.Parse(moment, context).Integer - Timestamps.ToMicroseconds(now);
         try
         {
             TransactionOptions options = session.Settings.View.Transactions with { At = now.AddMicroseconds(microseconds) };

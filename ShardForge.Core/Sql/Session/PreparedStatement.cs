@@ -1,4 +1,4 @@
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;

@@ -1,12 +1,13 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Plan;
-using ShardForge.Sql.Plan.Expressions;
-using ShardForge.Sql.Security;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Overloads;
+using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Session;
 
@@ -26,8 +27,8 @@ internal sealed class PreparedStatements
         if (_statements.Count == StatementsMax)
             throw new SqlException(SqlState.LimitExceeded, $"a session can have {StatementsMax} prepared statements at most");
         if (!_statements.TryAdd(statement.Name, statement))
-            throw new SqlException(RuntimeState.DuplicatePrepared, $"prepared statement \"{statement.Name}\" already exists");
-        statement.PreparedAt = SqlSession.ToMicroseconds(clock.GetUtcNow());
+            throw new SqlException(SqlState.DuplicatePrepared, $"prepared statement \"{statement.Name}\" already exists");
+        statement.PreparedAt = Timestamps.ToMicroseconds(clock.GetUtcNow());
     }
 
     /// <exception cref="SqlException">The statement is invalid, or the name is already in use.</exception>
@@ -96,5 +97,5 @@ internal sealed class PreparedStatements
     }
 
     public static SqlException Missing(string name) =>
-        new(RuntimeState.UndefinedPrepared, $"prepared statement \"{name}\" does not exist");
+        new(SqlState.UndefinedPrepared, $"prepared statement \"{name}\" does not exist");
 }

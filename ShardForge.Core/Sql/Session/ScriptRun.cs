@@ -1,9 +1,11 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Plan;
-using ShardForge.Sql.Procedures;
-using ShardForge.Sql.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.Procedures;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
@@ -92,7 +94,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         if (transaction.Status == TransactionStatus.Failed && statement is not (Commit or Rollback or RollbackToSavepoint))
         {
             throw new SqlException(
-                Execution.RuntimeState.FailedTransaction,
+                SqlState.FailedTransaction,
                     "current transaction is aborted, commands ignored until end of transaction block");
         }
 

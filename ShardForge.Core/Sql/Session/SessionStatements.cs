@@ -1,6 +1,9 @@
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
@@ -21,7 +24,7 @@ internal static class SessionStatements
         {
             case BeginTransaction begin:
                 if (IsInBlock(transaction))
-                    session.Notices.Add("WARNING", RuntimeState.ActiveTransaction, "there is already a transaction in progress");
+                    session.Notices.Add("WARNING", SqlState.ActiveTransaction, "there is already a transaction in progress");
                 transaction.Begin(begin.Modes, isImplicit: false);
                 return Done(begin.IsStart ? "START TRANSACTION" : "BEGIN");
             case Commit commit:
@@ -42,7 +45,7 @@ internal static class SessionStatements
                 return Done("SET");
             case SetTransaction or SetVariable { IsLocal: true } when transaction.Status == TransactionStatus.Idle:
                 string name = statement is SetTransaction ? "SET TRANSACTION" : "SET LOCAL";
-                session.Notices.Add("WARNING", RuntimeState.NoActiveTransaction, OnlyInBlocks(name));
+                session.Notices.Add("WARNING", SqlState.NoActiveTransaction, OnlyInBlocks(name));
                 return Done("SET");
             case SetTransaction set:
                 transaction.SetModes(set.Modes);
@@ -72,7 +75,7 @@ internal static class SessionStatements
                 if (discard.Target == DiscardTarget.All)
                 {
                     if (IsInBlock(transaction))
-                        throw new SqlException(RuntimeState.ActiveTransaction, "DISCARD ALL cannot run inside a transaction block");
+                        throw new SqlException(SqlState.ActiveTransaction, "DISCARD ALL cannot run inside a transaction block");
                     session.Settings.Discard();
                     session.Channels.Reset();
                     session.Prepared.Remove(name: null);
@@ -108,8 +111,8 @@ internal static class SessionStatements
         if (!IsInBlock(transaction))
         {
             if (chains)
-                throw new SqlException(RuntimeState.NoActiveTransaction, OnlyInBlocks($"{(commits ? "COMMIT" : "ROLLBACK")} AND CHAIN"));
-            session.Notices.Add("WARNING", RuntimeState.NoActiveTransaction, "there is no transaction in progress");
+                throw new SqlException(SqlState.NoActiveTransaction, OnlyInBlocks($"{(commits ? "COMMIT" : "ROLLBACK")} AND CHAIN"));
+            session.Notices.Add("WARNING", SqlState.NoActiveTransaction, "there is no transaction in progress");
         }
 
         TransactionModes? next = chains ? new TransactionModes(0, transaction.Level, transaction.IsReadOnly, IsDeferrable: null) : null;

@@ -1,26 +1,15 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Session.Temporary;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
 
-internal enum TransactionStatus
-{
-    /// <summary>No transaction is open, so each statement commits automatically (autocommit).</summary>
-    Idle,
-    Open,
-
-    /// <summary>A statement has failed, and only COMMIT, ROLLBACK and ROLLBACK TO SAVEPOINT are accepted.</summary>
-    Failed,
-}
-
 /// <summary>
 /// A session's transaction: an explicit block that starts with BEGIN, or the implicit one around several statements of one text.
 /// </summary>
-internal sealed class SessionTransaction(StoreClient client, SqlSession session)
+internal sealed class SessionTransaction(StoreClient client, SqlSession session) : ITransactionBlock
 {
     private readonly List<(string Name, Action Undo)> _savepoints = [];
     private int _openParts;
@@ -48,16 +37,6 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 
     /// <summary>The start time of the transaction, which <c>now()</c> returns.</summary>
     public DateTimeOffset BegunAt { get; private set; }
-
-    /// <summary>Returns the options for a SQL transaction. A <paramref name="timeout"/> of zero selects the maximum.</summary>
-    public static TransactionOptions OptionsFor(TimeSpan timeout) => new()
-    {
-        Isolation = IsolationLevel.Serializable,
-        Timeout = timeout > TimeSpan.Zero && timeout < TransactionOptions.PatientTimeoutMax
-            ? timeout : TransactionOptions.PatientTimeoutMax,
-        IsPatient = true,
-        MaxAttempts = 1_000,
-    };
 
     public void Begin(TransactionModes? modes, bool isImplicit)
     {
@@ -87,13 +66,13 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         if (modes.Isolation is { } level && level != Level)
         {
             if (IsUsed)
-                throw new SqlException(RuntimeState.ActiveTransaction, "SET TRANSACTION ISOLATION LEVEL must be called before any query");
+                throw new SqlException(SqlState.ActiveTransaction, "SET TRANSACTION ISOLATION LEVEL must be called before any query");
             Level = level;
             Store?.Level = level;
         }
 
         if (IsReadOnly && modes.IsReadOnly == false && IsUsed)
-            throw new SqlException(RuntimeState.ActiveTransaction, "transaction read-write mode must be set before any query");
+            throw new SqlException(SqlState.ActiveTransaction, "transaction read-write mode must be set before any query");
         IsReadOnly = modes.IsReadOnly ?? IsReadOnly;
     }
 
@@ -142,14 +121,11 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public void RequireWritable(string what, CatalogImage catalog, IReadOnlyList<long> relations)
     {
         if (IsReadOnly && (ReadsPast || !AreTemporary(catalog, relations)))
-            throw ReadOnly(what);
+            throw ITransactionBlock.ReadOnly(what);
     }
 
     private static bool AreTemporary(CatalogImage catalog, IReadOnlyList<long> relations) =>
-        relations.All(id => TemporarySchemas.IsOne(catalog.Objects.GetRelation(id).Schema.Name));
-
-    public static SqlException ReadOnly(string what) =>
-        new(RuntimeState.ReadOnlyTransaction, $"cannot execute {what} in a read-only transaction");
+        relations.All(id => SchemaNames.IsTemporary(catalog.Objects.GetRelation(id).Schema.Name));
 
     /// <summary>
     /// Aborts the transaction after an error. As in PostgreSQL, the locks taken since the last savepoint are released at once (R53).
@@ -274,12 +250,12 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     private void RequireBlock(string statement)
     {
         if (Status == TransactionStatus.Idle || IsImplicit)
-            throw new SqlException(RuntimeState.NoActiveTransaction, $"{statement} can only be used in transaction blocks");
+            throw new SqlException(SqlState.NoActiveTransaction, $"{statement} can only be used in transaction blocks");
     }
 
     private int Find(string name)
     {
         int index = _savepoints.FindLastIndex(savepoint => savepoint.Name == name);
-        return index >= 0 ? index : throw new SqlException(RuntimeState.InvalidSavepoint, $"savepoint \"{name}\" does not exist");
+        return index >= 0 ? index : throw new SqlException(SqlState.InvalidSavepoint, $"savepoint \"{name}\" does not exist");
     }
 }

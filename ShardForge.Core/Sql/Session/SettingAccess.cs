@@ -1,6 +1,8 @@
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Security;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Session;
 
@@ -29,7 +31,7 @@ internal static class SettingAccess
     public static async ValueTask SetAsync(
         SqlSession session, string name, IReadOnlyList<string> values, bool isLocal, CancellationToken cancellationToken)
     {
-        SecurityImage? security = values.Count > 0 && SessionRole.IsMeant(name.ToLowerInvariant())
+        SecurityImage? security = values.Count > 0 && SessionSettings.IsIdentity(name.ToLowerInvariant())
             ? await SessionRole.ReadRolesAsync(session, cancellationToken).ConfigureAwait(false) : null;
         Set(session, name, values, isLocal, security);
     }
@@ -40,7 +42,7 @@ internal static class SettingAccess
     public static void Set(SqlSession session, string name, IReadOnlyList<string> values, bool isLocal, SecurityImage? security = null)
     {
         string key = name.ToLowerInvariant();
-        if (SessionRole.IsMeant(key))
+        if (SessionSettings.IsIdentity(key))
         {
             SessionRole.Set(session.Settings, key, values.Count == 0 ? null : string.Join(", ", values), isLocal, security);
             return;

@@ -1,15 +1,12 @@
-using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution.Spilling;
-using ShardForge.Sql.Security;
-using ShardForge.Sql.Session.Advisory;
+using Microsoft.Extensions.Logging;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session.Clients;
-using ShardForge.Sql.Session.Leases;
-using ShardForge.Sql.Session.Locks;
 using ShardForge.Sql.Session.Notifications;
-using ShardForge.Sql.Session.SchemaChanges;
-using ShardForge.Sql.Session.Sequences;
 using ShardForge.Sql.Session.Temporary;
-using ShardForge.Sql.Statistics;
+using ShardForge.Sql.Session.Upkeep;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -20,30 +17,15 @@ namespace ShardForge.Sql.Session;
 ///            ─► StatementRun ─► TransactionStore ─► StoreClient
 /// </code></remarks>
 internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPeers peers, PeerBroadcast broadcast)
+    : RowServices(client, databaseName, broadcast)
 {
     // Each node counts from a random offset, so that process ids are unlikely to collide between nodes.
+    private readonly PeerBroadcast _broadcast = broadcast;
     private int _lastProcessId = (int)(client.Context.NextRandom() * ClusterClients.FirstProcessId);
-
-    public StoreClient Client { get; } = client;
-
-    /// <summary>When the engine started, in microseconds since 2000-01-01 UTC.</summary>
-    public long StartedAt { get; } = SqlSession.ToMicroseconds(client.Context.TimeProvider.GetUtcNow());
-
-    public string DatabaseName { get; } = databaseName;
 
     public WorkSpace? WorkSpace { get; init; }
 
-    public CatalogReader Catalogs { get; } = new();
-
-    public ClusterSequences Sequences { get; } = new(client, broadcast);
-
     public SchemaChangeService SchemaChanges { get; } = new(client, broadcast);
-
-    public AdvisoryLocks AdvisoryLocks => Locks.Advisory;
-
-    public ClusterLocks Locks { get; } = new(client.Context, broadcast, new AdvisoryLocks(client, broadcast));
-
-    public NodeLeases Leases { get; } = new(client, broadcast.NodeId);
 
     public TemporarySchemas TemporarySchemas => field ?? LazyInitializer.EnsureInitialized(ref field, () => new TemporarySchemas(this));
 
@@ -58,7 +40,11 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     public LoginRoles Roles => new(this);
 
     /// <summary>Ends the leases of dead nodes, until this node stops.</summary>
-    public Task SweepLeasesAsync() => new LeaseSweep(this, broadcast).RunAsync();
+    public Task SweepLeasesAsync() => new LeaseSweep(this, _broadcast).RunAsync();
+
+    /// <summary>Finishes schema changes and rebuilds outdated indexes in the background, until the node stops.</summary>
+    public Task RunUpkeepAsync(ILogger logger) =>
+        Task.WhenAll(SchemaChanges.RunAsync(logger), new OutdatedIndexes(this, logger).RunAsync());
 
     public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId) & (ClusterClients.FirstProcessId - 1);
 }

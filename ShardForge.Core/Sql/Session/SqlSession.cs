@@ -1,23 +1,27 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Copying;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Execution.Changes.References;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Plan;
-using ShardForge.Sql.Security;
-using ShardForge.Sql.Session.Advisory;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes.References;
+using ShardForge.Sql.PgCatalog;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.Leases;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Sql.Rows.Sequences;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Session.Copying;
 using ShardForge.Sql.Session.Cursors;
-using ShardForge.Sql.Session.Definitions;
-using ShardForge.Sql.Session.Leases;
-using ShardForge.Sql.Session.Locks;
+using ShardForge.Sql.Session.FastPath;
 using ShardForge.Sql.Session.Notifications;
-using ShardForge.Sql.Session.Sequences;
 using ShardForge.Sql.Session.Temporary;
-using ShardForge.Sql.Statistics;
-using ShardForge.Sql.SystemCatalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Times;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -30,7 +34,7 @@ namespace ShardForge.Sql.Session;
 /// several statements in one text        one implicit transaction (<see cref="ScriptRun"/>)
 /// after BEGIN                           the explicit transaction, until COMMIT or ROLLBACK
 /// </code></remarks>
-internal sealed class SqlSession(SqlEngine engine) : IDisposable
+internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, IDisposable
 {
     // A restarted statement keeps its table locks, so each further restart needs a new cause: another table, or more ids.
     private const int RestartsMax = 10_000;
@@ -343,7 +347,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
 
         if (Transaction.IsReadOnly && statement is not (Query or SetConstraints)
             && (Transaction.ReadsPast || statement is not (Insert or Update or Delete or Merge or Analyze)))
-            throw SessionTransaction.ReadOnly("a statement that writes");
+            throw ITransactionBlock.ReadOnly("a statement that writes");
         if (statement is SetConstraints constraints)
         {
             StatementRun checking = CreateRun(catalog, store, evaluation, cancellationToken);
@@ -404,7 +408,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     private async ValueTask<StatementResult> DefineAsync(Statement statement, ScriptRun script, DefinitionContext context)
     {
         await context.Locks.TakeBeforeAsync(statement).ConfigureAwait(false);
-        return TemporaryObjects.FindName(statement) is null ? await RunWithAsync(statement, context.Catalog).ConfigureAwait(false)
+        return TemporaryNames.FindName(statement) is null ? await RunWithAsync(statement, context.Catalog).ConfigureAwait(false)
             : await Temporary.CreateAsync(statement, context, RunWithAsync).ConfigureAwait(false);
 
         async ValueTask<StatementResult> RunWithAsync(Statement placed, CatalogImage catalog)
@@ -498,7 +502,8 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             await Channels.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
         if (store == Transaction.Store)
             await Cursors.EndTransactionAsync(isCommitted: true).ConfigureAwait(false);
-        await store.PrepareCommitAsync(cancellationToken).ConfigureAwait(false);
+        if (store.Transaction.Writes.Count > 0)
+            await new CommitChecks(store).PrepareAsync(cancellationToken).ConfigureAwait(false);
         await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
     }
 
@@ -512,7 +517,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
     public EvaluationContext CreateContext(CatalogImage catalog)
     {
         SettingsView view = _viewOfContext = Settings.View;
-        long now = ToMicroseconds(Engine.Client.Context.TimeProvider.GetUtcNow());
+        long now = Timestamps.ToMicroseconds(Engine.Client.Context.TimeProvider.GetUtcNow());
         return Context = new EvaluationContext
         {
             TimeZone = view.TimeZone,
@@ -523,16 +528,13 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
             SearchPath = view.GetPath(catalog),
             TemporarySchema = view.TemporarySchema,
             StatementStart = now,
-            TransactionStart = Transaction.Status == TransactionStatus.Idle ? now : ToMicroseconds(Transaction.BegunAt),
+            TransactionStart = Transaction.Status == TransactionStatus.Idle ? now : Timestamps.ToMicroseconds(Transaction.BegunAt),
             Clock = Engine.Client.Context.TimeProvider,
             Random = _random,
             DatabaseName = DatabaseName,
-            Server = new ServerView(catalog, this),
+            Host = new ServerView(catalog, this),
         };
     }
-
-    public static long ToMicroseconds(DateTimeOffset time) =>
-        (time.UtcTicks - new DateTime(2000, 1, 1, 0, 0, 0, DateTimeKind.Utc).Ticks) / TimeSpan.TicksPerMicrosecond;
 
     // ---- the end of a transaction
 
@@ -573,7 +575,7 @@ internal sealed class SqlSession(SqlEngine engine) : IDisposable
         }
         catch (TransactionConflictException error) when (isSerializable)
         {
-            throw Execution.Changes.RowVersions.ReadConflict(error);
+            throw RowVersions.ReadConflict(error);
         }
         finally
         {

@@ -1,9 +1,11 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Plan;
-using ShardForge.Sql.Session.Definitions;
+using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Session.FastPath;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;

@@ -1,9 +1,7 @@
+using ShardForge.Sql.Planner;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
-
-/// <summary>A result column, as it is described to clients.</summary>
-internal sealed record ResultColumn(string Name, SqlType Type, int Modifier, Plan.ColumnOrigin Origin = default);
 
 /// <summary>The result of one statement.</summary>
 internal sealed class StatementResult

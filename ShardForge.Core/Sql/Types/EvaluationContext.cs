@@ -1,6 +1,3 @@
-using ShardForge.Sql.Procedures;
-using ShardForge.Sql.Security;
-using ShardForge.Sql.SystemCatalog;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types;
@@ -60,15 +57,15 @@ internal sealed record EvaluationContext
     public Random Random { get; init; } = Random.Shared;
 
     /// <summary>The value of <c>current_user</c>. It is set only for index expressions, which are computed without a session.</summary>
-    public string UserName { get => Server?.NameOf(Server.User) ?? field; init; } = "shardforge";
+    public string UserName { get => Host?.UserName ?? field; init; } = "shardforge";
 
     /// <summary>The value of <c>session_user</c>: the authenticated user, regardless of SET ROLE.</summary>
-    public string SessionUserName => Server?.NameOf(Server.SessionUser) ?? UserName;
+    public string SessionUserName => Host?.SessionUserName ?? UserName;
 
     public string DatabaseName { get; init; } = "shardforge";
 
-    /// <summary>Access to the catalog and the session, or null if the value is computed without them.</summary>
-    public ServerView? Server { get; init; }
+    /// <summary>The catalog and the session, or null outside a statement. The later stages read it as <c>Server</c>.</summary>
+    public IEvaluationServer? Host { get; init; }
 
     /// <summary>The schemas that are searched for unqualified names.</summary>
     public IReadOnlyList<string> SearchPath { get; init; } = ["public"];
@@ -102,39 +99,17 @@ internal sealed record EvaluationContext
     public bool OnlyDescribes { get; init; }
 
     /// <summary>Whether code is running as its owner instead of the session's user, and so must not change the session's role.</summary>
-    public bool RunsAsOwner { get; private init; }
+    public bool RunsAsOwner { get; init; }
 
     /// <summary>The running routine's <c>search_path</c> as written, or null if the session's search path applies.</summary>
-    public IReadOnlyList<string>? RoutinePath { get; private init; }
+    public IReadOnlyList<string>? RoutinePath { get; init; }
 
     /// <summary>
     /// The value of <c>current_schema</c>: the first existing schema in the search path, other than the temporary schema.
     /// </summary>
     public string? CurrentSchema =>
         SearchPath.FirstOrDefault(name =>
-        name != TemporarySchema && (Server is null || Server.Catalog.HasSchema(name) || name == "pg_catalog"));
+        name != TemporarySchema && (Host is null || Host.HasSchema(name) || name == "pg_catalog"));
 
     public string ResolveSchema(string name) => name == "pg_temp" ? TemporarySchema ?? name : name;
-
-    /// <summary>Returns a context with another role's privileges. Names are still resolved with the user's search path.</summary>
-    public EvaluationContext As(Role role) => this with
-    {
-        Server = Server is null ? null : new ServerView(Server.Catalog, Server.Session) { User = role },
-    };
-
-    /// <summary>
-    /// Returns a context for code that runs as its owner: a SECURITY DEFINER routine, a referential action or a materialized view refresh.
-    /// </summary>
-    /// <remarks>
-    /// The search path is resolved again for the owner. Otherwise the caller's <c>$user</c> schema could supply the code that runs.
-    /// </remarks>
-    public EvaluationContext AsOwner(Role owner) => As(owner).WithPath(RoutinePath) with { RunsAsOwner = true };
-
-    /// <summary>Returns a context with a routine's <c>search_path</c>, or with the session's if <paramref name="names"/> is null.</summary>
-    public EvaluationContext WithPath(IReadOnlyList<string>? names) => this with
-    {
-        RoutinePath = names,
-        SearchPath = Server is null ? names ?? SearchPath
-            : SearchPaths.Resolve(names ?? Server.Session.Settings.View.SearchPath, Server.User, TemporarySchema, Server.Catalog),
-    };
 }

@@ -1,4 +1,4 @@
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Types;
 

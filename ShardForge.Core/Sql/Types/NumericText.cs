@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Numerics;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types;
 

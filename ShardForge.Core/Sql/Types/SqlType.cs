@@ -1,5 +1,4 @@
-using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Types;

@@ -1,5 +1,5 @@
 using System.Runtime.CompilerServices;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.JsonPaths;
 using ShardForge.Sql.Types.Ranges;

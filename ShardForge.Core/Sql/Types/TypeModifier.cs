@@ -1,5 +1,6 @@
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types;
@@ -99,7 +100,7 @@ internal static class TypeModifier
         if (type == SqlTypes.Char)
             return FitText(value, modifier - Header, isExplicit, pads: true);
         if (type.Category == TypeCategory.BitString)
-            return Functions.BitStrings.Fit(value.Text, modifier, isExplicit, isVarying: type == SqlTypes.VarBit);
+            return BitStrings.Fit(value.Text, modifier, isExplicit, isVarying: type == SqlTypes.VarBit);
         if (type == SqlTypes.Numeric)
             return SqlValue.From(FitNumeric(value.Numeric, modifier));
         if (type == SqlTypes.Interval)

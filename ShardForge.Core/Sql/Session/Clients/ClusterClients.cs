@@ -1,5 +1,10 @@
 using System.Collections.Concurrent;
 using System.Text.Json;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.PgCatalog;
+using ShardForge.Sql.Syntax;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Clients;
@@ -78,4 +83,24 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
 
     public byte[] Answer(ReadOnlySpan<byte> request) => JsonSerializer.SerializeToUtf8Bytes(
         RunHere(JsonSerializer.Deserialize(request, ClientJson.Default.ClientRequest)!), ClientJson.Default.ListClientReport);
+
+    public async Task<bool> SignalAsync(ServerView server, int processId, ClientSignal signal, CancellationToken cancellationToken)
+    {
+        if (await RunAsync(new ClientRequest(processId), cancellationToken).ConfigureAwait(false) is not [ClientReport client, ..])
+        {
+            server.Session.Notices.Add("WARNING", SqlState.Warning, $"PID {processId} is not a PostgreSQL backend process");
+            return false;
+        }
+
+        bool isAllowed = ClientRights.RoleOf(server, client) is { IsSuperuser: true }
+            ? server.User.IsSuperuser : ClientRights.IsIn(server, ClientRights.RoleOf(server, client))
+                || ClientRights.IsIn(server, "pg_signal_backend");
+        if (!isAllowed)
+            throw AccessErrors.Denied($"permission denied to {(signal == ClientSignal.Cancel ? "cancel query" : "terminate process")}");
+        bool isSent = await SignalAsync(client, signal, cancellationToken).ConfigureAwait(false);
+
+        // The signal may have been for this session itself.
+        cancellationToken.ThrowIfCancellationRequested();
+        return isSent;
+    }
 }

@@ -1,6 +1,9 @@
 using System.Net;
 using System.Security.Cryptography;
-using ShardForge.Sql.Security;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.PgCatalog;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Session.Clients;
 
@@ -51,7 +54,7 @@ internal sealed class ConnectedClient(SqlSession session, string database, IPEnd
             Address = address?.Address.ToString(),
             Port = address?.Port ?? -1,
             ConnectedAt = _connectedAt,
-            TransactionAt = status == TransactionStatus.Open ? SqlSession.ToMicroseconds(_transaction.BegunAt)
+            TransactionAt = status == TransactionStatus.Open ? Timestamps.ToMicroseconds(_transaction.BegunAt)
                 : _isActive ? _queryAt : null,
             QueryAt = _queryAt == 0 ? null : _queryAt,
             StateAt = _stateAt,
@@ -65,5 +68,5 @@ internal sealed class ConnectedClient(SqlSession session, string database, IPEnd
         };
     }
 
-    private static long Now(SqlSession session) => SqlSession.ToMicroseconds(session.Engine.Client.Context.TimeProvider.GetUtcNow());
+    private static long Now(SqlSession session) => Timestamps.ToMicroseconds(session.Engine.Client.Context.TimeProvider.GetUtcNow());
 }

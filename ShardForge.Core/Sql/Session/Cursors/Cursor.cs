@@ -1,7 +1,9 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Cursors;
@@ -10,7 +12,7 @@ namespace ShardForge.Sql.Session.Cursors;
 /// <remarks>
 /// Rows are read on demand and cached for backward fetches. A SCROLL cursor keeps all rows, and others keep only the most recent.
 /// </remarks>
-internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource source, bool? canScroll) : IAsyncDisposable
+internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource source, bool? canScroll) : IOpenCursor, IAsyncDisposable
 {
     private const long KeptBytesMax = 16 * 1024 * 1024;
 
@@ -65,7 +67,7 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     public async ValueTask<(List<SqlValue[]> Rows, long Count)> FetchAsync(Fetch fetch, CancellationToken cancellationToken)
     {
         if (source.HasFailed)
-            throw new SqlException(RuntimeState.NotInRequiredState, $"portal \"{Name}\" cannot be run");
+            throw new SqlException(SqlState.NotInRequiredState, $"portal \"{Name}\" cannot be run");
         long count = Math.Max(fetch.Count ?? long.MaxValue, -long.MaxValue);
         if (count != 0 && fetch.Direction is FetchDirection.Forward or FetchDirection.Backward)
         {
@@ -97,7 +99,8 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
             : Table?.Id != table.Id || Table.PrimaryKey.StorageId != table.PrimaryKey.StorageId || Table.StorageId != table.StorageId
             ? $"is not a simply updatable scan of table \"{table.Name}\""
             : _position == 0 || _position > KnownCount ? "is not positioned on a row" : null;
-        return fault is null ? RowAt(_position).AsSpan(Columns.Count) : throw new SqlException("24000", $"cursor \"{Name}\" {fault}");
+        return fault is null ? RowAt(_position).AsSpan(Columns.Count)
+            : throw new SqlException(SqlState.InvalidCursorState, $"cursor \"{Name}\" {fault}");
     }
 
     private static long Advance(long row, long count) => (long)Int128.Clamp((Int128)row + count, 0, long.MaxValue);
@@ -139,7 +142,7 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
 
     private SqlValue[] RowAt(long row) => row > _droppedCount ? _rows[(int)(row - _droppedCount - 1)] : throw OnlyForward();
 
-    private static SqlException OnlyForward() => new(RuntimeState.NotInRequiredState, "cursor can only scan forward")
+    private static SqlException OnlyForward() => new(SqlState.NotInRequiredState, "cursor can only scan forward")
     {
         Hint = "Declare it with SCROLL option to enable backward scan.",
     };

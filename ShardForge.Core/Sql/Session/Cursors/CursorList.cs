@@ -1,6 +1,8 @@
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Cursors;
 
@@ -12,11 +14,11 @@ internal sealed class CursorList(SessionTransaction transaction)
     public void CheckNew(DeclareCursor declare)
     {
         if (transaction.Status == TransactionStatus.Idle && !declare.IsHeld)
-            throw new SqlException(RuntimeState.NoActiveTransaction, "DECLARE CURSOR can only be used in transaction blocks");
+            throw new SqlException(SqlState.NoActiveTransaction, "DECLARE CURSOR can only be used in transaction blocks");
         if (declare.IsBinary)
             throw SqlException.NotSupported("A binary cursor", declare.Position);
         if (Find(declare.Name) is not null)
-            throw new SqlException(RuntimeState.DuplicateCursor, $"cursor \"{declare.Name}\" already exists");
+            throw new SqlException(SqlState.DuplicateCursor, $"cursor \"{declare.Name}\" already exists");
     }
 
     public IEnumerable<Cursor> All => _cursors.Keys.Select(Find).OfType<Cursor>();
@@ -50,12 +52,12 @@ internal sealed class CursorList(SessionTransaction transaction)
         && (cursor.Transaction is null || cursor.Transaction == transaction.Store) ? cursor : null;
 
     public Cursor Get(string name) =>
-        Find(name) ?? throw new SqlException(RuntimeState.UndefinedCursor, $"cursor \"{name}\" does not exist");
+        Find(name) ?? throw new SqlException(SqlState.UndefinedCursor, $"cursor \"{name}\" does not exist");
 
     public async ValueTask<StatementResult> FetchAsync(Fetch fetch, CancellationToken cancellationToken)
     {
         Cursor cursor = Get(fetch.Cursor);
-        (List<Types.SqlValue[]> rows, long count) = await cursor.FetchAsync(fetch, cancellationToken).ConfigureAwait(false);
+        (List<SqlValue[]> rows, long count) = await cursor.FetchAsync(fetch, cancellationToken).ConfigureAwait(false);
         return fetch.IsMove
             ? new StatementResult { Tag = "MOVE", ChangedCount = count }
             : new StatementResult

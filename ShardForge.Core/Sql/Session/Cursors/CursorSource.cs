@@ -1,7 +1,7 @@
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Execution.Spilling;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Plan;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Cursors;

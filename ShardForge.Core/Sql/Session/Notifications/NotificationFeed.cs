@@ -1,5 +1,4 @@
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Notifications;
@@ -154,6 +153,6 @@ internal sealed class NotificationFeed(StoreClient client)
             return;
         string reason = client.Context.Stopping.IsCancellationRequested ? "the node is stopping" : cause.Message;
         foreach (NotificationInbox inbox in inboxes)
-            inbox.Fail(new SqlException(RuntimeState.CannotConnectNow, $"notifications have ended: {reason}", innerException: cause));
+            inbox.Fail(new SqlException(SqlState.CannotConnectNow, $"notifications have ended: {reason}", innerException: cause));
     }
 }

@@ -1,4 +1,7 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Notifications;

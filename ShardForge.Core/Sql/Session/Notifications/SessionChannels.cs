@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
 using System.Text;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Session.Notifications;
 

@@ -1,11 +1,14 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Objects;
-using ShardForge.Sql.Security;
-using ShardForge.Sql.Session.Definitions;
-using ShardForge.Sql.Session.Leases;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Leases;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Temporary;
@@ -29,34 +32,6 @@ internal sealed class TemporaryObjects(SqlSession session)
 
     private string? Schema => session.Settings.TemporarySchema;
 
-    /// <returns>The name of the temporary object that the statement creates, or null if it creates none.</returns>
-    public static ObjectName? FindName(Statement statement)
-    {
-        (ObjectName? name, bool isTemporary) = statement switch
-        {
-            CreateTable create => (create.Name, create.Persistence == TablePersistence.Temporary),
-            CreateTableAs create => (create.Name, create.Persistence == TablePersistence.Temporary),
-            CreateSequence create => (create.Name, create.Persistence == TablePersistence.Temporary),
-            CreateView create => (create.Name, create.IsTemporary),
-            CreateRoutine create => (create.Name, false),
-            CreateEnum create => (create.Name, false),
-            CreateComposite create => (create.Name, false),
-            CreateDomain create => (create.Name, false),
-            _ => default,
-        };
-        return isTemporary || name?.Schema == "pg_temp" || TemporarySchemas.IsOne(name?.Schema ?? "") ? name
-            : ActionOf(statement) == OnCommitAction.PreserveRows ? null
-            : throw new SqlException(RuntimeState.InvalidTableDefinition, "ON COMMIT can only be used on temporary tables");
-    }
-
-    private static OnCommitAction ActionOf(Statement statement) =>
-        (statement as CreateTable)?.OnCommit ?? (statement as CreateTableAs)?.OnCommit ?? OnCommitAction.PreserveRows;
-
-    public static ObjectName InTemporarySchema(ObjectName name, string schema) => name.Schema is null or "pg_temp" || name.Schema == schema
-        ? name with { Schema = schema }
-        : throw new SqlException(RuntimeState.InvalidTableDefinition, "cannot create temporary relation in non-temporary schema",
-            name.Position);
-
     /// <summary>Creates the temporary schema if needed, and calls <paramref name="run"/> to create the object in it.</summary>
     public async ValueTask<StatementResult> CreateAsync(Statement statement, DefinitionContext context, Func<Statement, CatalogImage,
         ValueTask<StatementResult>> run)
@@ -68,7 +43,7 @@ internal sealed class TemporaryObjects(SqlSession session)
             Close();
             string schema = await schemas.TakeNameAsync(session.ProcessId, context.Cancellation).ConfigureAwait(false);
             _lease = await session.Lease.UseAsync(context.Cancellation).ConfigureAwait(false);
-            StoredEntry row = TemporarySchemas.RowOf(schema, _lease.Id);
+            StoredEntry row = ObjectTables.RowOfTemporarySchema(schema, _lease.Id);
             (session.Settings.TemporarySchema, _rowKey) = (schema, row.Key);
             context.Store.Put(row.Key, row.Value);
             context.Change.PutSchema(Schema!, Role.Administrator);
@@ -76,14 +51,14 @@ internal sealed class TemporaryObjects(SqlSession session)
             context = await context.ReloadAsync().ConfigureAwait(false);
         }
 
-        ObjectName name = InTemporarySchema(FindName(statement)!, Schema!);
+        ObjectName name = TemporaryNames.InTemporarySchema(TemporaryNames.FindName(statement)!, Schema!);
         StatementResult result = await run(Rename(statement, name), context.Catalog).ConfigureAwait(false);
         CatalogImage after = (await context.ReloadAsync().ConfigureAwait(false)).Catalog;
         if (!context.Catalog.IsTaken(Schema!, name.Name) && after.TryGetTable(Schema!, name.Name, out Table? table))
         {
             _actions.Remove(table.Id);
-            if (ActionOf(statement) != OnCommitAction.PreserveRows)
-                _actions[table.Id] = ActionOf(statement);
+            if (TemporaryNames.ActionOf(statement) != OnCommitAction.PreserveRows)
+                _actions[table.Id] = TemporaryNames.ActionOf(statement);
         }
 
         return result;

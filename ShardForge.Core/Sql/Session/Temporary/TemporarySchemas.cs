@@ -1,8 +1,10 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
-using ShardForge.Sql.Security;
-using ShardForge.Sql.Session.Leases;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Leases;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Temporary;
@@ -16,17 +18,10 @@ namespace ShardForge.Sql.Session.Temporary;
 /// </remarks>
 internal sealed class TemporarySchemas(SqlEngine engine)
 {
-    private const string Prefix = "pg_temp_";
-
     private CancellationToken Stopping => engine.Client.Context.Stopping;
 
-    public static bool IsOne(string schema) => schema.StartsWith(Prefix, StringComparison.Ordinal);
-
-    public static StoredEntry RowOf(string schema, Guid lease) =>
-        SecurityTables.Row(ObjectTables.Temporary, SqlValue.From(schema), SqlValue.From(lease));
-
     public async ValueTask<string> TakeNameAsync(int processId, CancellationToken cancellationToken) =>
-        $"{Prefix}{(await engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value}{processId}";
+        $"{SchemaNames.TemporaryPrefix}{(await engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value}{processId}";
 
     public async Task DropAsync(string schema, CancellationToken cancellationToken)
     {
@@ -71,7 +66,7 @@ internal sealed class TemporarySchemas(SqlEngine engine)
             await work().ConfigureAwait(false);
             return true;
         }
-        catch (Exception error) when (error is SqlException || NodeLeases.IsOutage(error))
+        catch (Exception error) when (error is SqlException || SystemTransactions.IsOutage(error))
         {
             return false;
         }

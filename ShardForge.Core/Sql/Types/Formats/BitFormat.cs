@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Types.Formats;
 

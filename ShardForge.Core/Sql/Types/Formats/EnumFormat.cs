@@ -1,6 +1,5 @@
 using System.Buffers;
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Formats;
 

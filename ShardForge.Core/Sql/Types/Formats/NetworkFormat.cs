@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.Globalization;
 using System.Net;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Formats;
 

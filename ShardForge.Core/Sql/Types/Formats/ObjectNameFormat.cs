@@ -1,5 +1,5 @@
 using System.Globalization;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Formats;
 
@@ -43,12 +43,12 @@ internal sealed class ObjectNameFormat(NamedKind kind) : OidFormat(NameOf(kind))
             return SqlValue.From(0L);
         if (trimmed.Length > 0 && !trimmed.AsSpan().ContainsAnyExceptInRange('0', '9'))
             return base.Parse(trimmed, context);
-        return context.Server is { } server
-            ? SqlValue.From((long)server.Names.Get(_kind, trimmed, context))
+        return context.Host is { } server
+            ? SqlValue.From((long)server.GetOid(_kind, trimmed, context))
             : throw new SqlException(SqlState.UndefinedObject, $"{NameOf(_kind)} \"{text}\" does not exist");
     }
 
     public override string Format(SqlValue value, EvaluationContext context) => value.Integer == 0
         ? "-"
-        : context.Server?.Names.Write(_kind, (uint)value.Integer, context) ?? value.Integer.ToString(CultureInfo.InvariantCulture);
+        : context.Host?.FindName(_kind, (uint)value.Integer, context) ?? value.Integer.ToString(CultureInfo.InvariantCulture);
 }

@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.Text;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Ranges;
 
 namespace ShardForge.Sql.Types.Formats;

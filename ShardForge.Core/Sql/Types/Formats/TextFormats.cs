@@ -1,7 +1,6 @@
 using System.Buffers;
 using System.Text;
-using ShardForge.Sql.Encodings;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Types.Formats;
@@ -105,5 +104,17 @@ internal sealed class JsonbFormat : TypeFormat
 
     public override int Compare(SqlValue left, SqlValue right) => left.Json.CompareTo(right.Json);
 
-    public override int Hash(SqlValue value) => SqlTypes.Bytea.Format.Hash(SqlValue.From(ContainerKey.Of(SqlTypes.Jsonb, value)));
+    public override int Hash(SqlValue value) => HashOf(value.Json);
+
+    // Values that compare as equal have equal hashes: 1.0 and 1.00 do, and an object's members are sorted by name.
+    private static int HashOf(JsonValue value) => StackGuard.Descend(value) switch
+    {
+        JsonString text => SqlTypes.Text.Format.Hash(SqlValue.From(text.Value)),
+        JsonNumber number => SqlTypes.Numeric.Format.Hash(SqlValue.From(number.Value)),
+        JsonBoolean flag => flag.Value ? 1 : 2,
+        JsonArray array => array.Items.Aggregate(3, static (hash, item) => (hash * 31) + HashOf(item)),
+        JsonObject members => members.Members.Aggregate(
+            4, static (hash, member) => (((hash * 31) + SqlTypes.Text.Format.Hash(SqlValue.From(member.Key))) * 31) + HashOf(member.Value)),
+        _ => 0,
+    };
 }

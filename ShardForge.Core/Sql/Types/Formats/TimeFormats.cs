@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Formats;

@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.Text;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Formats;
 

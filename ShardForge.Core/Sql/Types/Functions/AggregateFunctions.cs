@@ -1,6 +1,7 @@
 using System.Text;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Json;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;
@@ -133,13 +134,13 @@ internal static class AggregateFunctions
     private static SqlArray Stack(SqlType element, List<SqlValue> arrays)
     {
         if (arrays.Exists(array => array.IsNull))
-            throw new Language.SqlException(Language.SqlState.NullNotAllowed, "cannot accumulate null arrays");
+            throw new SqlException(SqlState.NullNotAllowed, "cannot accumulate null arrays");
         SqlArray first = arrays[0].Array;
         if (first.Lengths.Length == 0)
-            throw new Language.SqlException(Language.SqlState.ArraySubscriptError, "cannot accumulate empty arrays");
+            throw new SqlException(SqlState.ArraySubscriptError, "cannot accumulate empty arrays");
         if (arrays.Exists(array => !array.Array.Lengths.AsSpan().SequenceEqual(first.Lengths)
             || !array.Array.LowerBounds.AsSpan().SequenceEqual(first.LowerBounds)))
-            throw new Language.SqlException(Language.SqlState.ArraySubscriptError, "cannot accumulate arrays of different dimensionality");
+            throw new SqlException(SqlState.ArraySubscriptError, "cannot accumulate arrays of different dimensionality");
         return new SqlArray(element, [arrays.Count, .. first.Lengths], [1, .. first.LowerBounds],
             [.. arrays.SelectMany(array => array.Array.Elements)]);
     }

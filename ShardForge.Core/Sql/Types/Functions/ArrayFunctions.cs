@@ -1,7 +1,7 @@
 using System.Globalization;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Functions;
 
@@ -154,7 +154,7 @@ internal static class ArrayFunctions
 
     private static SqlArray RequireFlat(SqlArray array) => array.Lengths.Length <= 1
         ? array
-        : throw new SqlException("22000", "argument must be empty or one-dimensional array");
+        : throw new SqlException(SqlState.DataException, "argument must be empty or one-dimensional array");
 
     /// <summary>Concatenates arrays. An array of n dimensions also accepts an array of n - 1 dimensions as one more slice.</summary>
     private static SqlArray Join(SqlArray left, SqlArray right)

@@ -2,9 +2,9 @@ using System.Buffers;
 using System.Numerics;
 using System.Security.Cryptography;
 using System.Text;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Patterns;
 
 namespace ShardForge.Sql.Types.Functions;

@@ -1,7 +1,6 @@
-using ShardForge.Sql.Execution;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Functions;
 
@@ -23,7 +22,7 @@ internal static class EnumFunctions
 
     private static SqlValue GetEnd(SqlType type, Index end) => ((EnumFormat)type.Format).Values is { Count: > 0 } values
         ? values[end]
-        : throw new SqlException(RuntimeState.NotInRequiredState, $"enum {type} contains no values");
+        : throw new SqlException(SqlState.NotInRequiredState, $"enum {type} contains no values");
 
     private static SqlValue GetRange(SqlType type, SqlValue first, SqlValue last) => SqlValue.From(SqlArray.Of(type,
         [.. ((EnumFormat)type.Format)

@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Text;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Functions;
 

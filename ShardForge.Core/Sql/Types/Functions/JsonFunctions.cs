@@ -1,8 +1,8 @@
 using System.Globalization;
 using System.Text;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Json;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Functions;
 

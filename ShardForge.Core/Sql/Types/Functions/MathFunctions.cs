@@ -1,6 +1,7 @@
 using System.Numerics;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Functions;
 
@@ -24,7 +25,7 @@ internal static class MathFunctions
             if (seed is not (>= -1 and <= 1))
             {
                 throw new SqlException(SqlState.InvalidParameterValue,
-                    $"setseed parameter {Formats.FloatFormat.ToText(seed)} is out of allowed range [-1,1]");
+                    $"setseed parameter {FloatFormat.ToText(seed)} is out of allowed range [-1,1]");
             }
 
             (context.Random as SessionRandom)?.Restart(seed);

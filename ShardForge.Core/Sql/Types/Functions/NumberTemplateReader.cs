@@ -1,6 +1,6 @@
 using System.Numerics;
 using System.Text;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Functions;
 

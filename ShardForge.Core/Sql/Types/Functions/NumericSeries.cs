@@ -1,5 +1,5 @@
 using System.Numerics;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Functions;
 

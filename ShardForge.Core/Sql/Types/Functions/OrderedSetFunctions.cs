@@ -1,5 +1,6 @@
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;
@@ -65,7 +66,7 @@ internal static class OrderedSetFunctions
     private static double Check(double fraction) => fraction is >= 0 and <= 1
         ? fraction
         : throw new SqlException(SqlState.NumberOutOfRange,
-            $"percentile value {Formats.FloatFormat.ToText(fraction)} is not between 0 and 1");
+            $"percentile value {FloatFormat.ToText(fraction)} is not between 0 and 1");
 
     private static SqlValue Between(List<SqlValue> values, double fraction, Func<SqlValue, SqlValue, double, SqlValue> mix)
     {

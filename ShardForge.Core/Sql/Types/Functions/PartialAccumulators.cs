@@ -1,4 +1,4 @@
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Functions;
 

@@ -1,6 +1,6 @@
 using System.Text;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Patterns;
 using ShardForge.Sql.Types.Unicode;
 

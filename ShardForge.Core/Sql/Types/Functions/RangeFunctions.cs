@@ -1,5 +1,5 @@
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Ranges;
 
 namespace ShardForge.Sql.Types.Functions;
@@ -28,7 +28,7 @@ internal static class RangeFunctions
     private static SqlValue Create(SqlType element, SqlValue lower, SqlValue upper, SqlValue bounds)
     {
         if (bounds.IsNull)
-            throw new SqlException("22000", "range constructor flags argument must not be null");
+            throw new SqlException(SqlState.DataException, "range constructor flags argument must not be null");
         if (bounds.Text is not ("[]" or "[)" or "(]" or "()"))
         {
             throw new SqlException(SqlState.SyntaxError, "invalid range bound flags")

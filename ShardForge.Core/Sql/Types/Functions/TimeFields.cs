@@ -1,6 +1,6 @@
 using System.Numerics;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;

@@ -1,5 +1,6 @@
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Functions;
@@ -180,7 +181,7 @@ internal static class TimeFunctions
         double microseconds = Math.Round((seconds - TimeFields.SecondsFrom1970To2000) * Calendar.MicrosecondsPerSecond);
         return microseconds is >= Calendar.TimestampMin and < Calendar.TimestampEnd
             ? SqlValue.From((long)microseconds)
-            : throw new SqlException(SqlState.DateTimeOverflow, $"timestamp out of range: \"{Formats.FloatFormat.ToText(seconds)}\"");
+            : throw new SqlException(SqlState.DateTimeOverflow, $"timestamp out of range: \"{FloatFormat.ToText(seconds)}\"");
     }
 
     // ---- constructors
@@ -223,7 +224,7 @@ internal static class TimeFunctions
             ? (hour * Calendar.MicrosecondsPerHour) + (minute * Calendar.MicrosecondsPerMinute) + (long)Math.Round(
                 second * Calendar.MicrosecondsPerSecond)
             : throw new SqlException(SqlState.DateTimeOverflow,
-                $"time field value out of range: {hour}:{minute:D2}:{Formats.FloatFormat.ToText(second).PadLeft(2, '0')}");
+                $"time field value out of range: {hour}:{minute:D2}:{FloatFormat.ToText(second).PadLeft(2, '0')}");
     }
 
     /// <summary>Implements make_interval. The arguments are years, months, weeks, days, hours, minutes and seconds.</summary>

@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Text;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Times;
 using Calendar = ShardForge.Sql.Types.Times.Calendar;
 

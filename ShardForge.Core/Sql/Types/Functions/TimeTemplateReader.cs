@@ -1,5 +1,5 @@
 using System.Globalization;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Times;
 using Calendar = ShardForge.Sql.Types.Times.Calendar;
 using Piece = ShardForge.Sql.Types.Functions.TimeTemplate.Piece;

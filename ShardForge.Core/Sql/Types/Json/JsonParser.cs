@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Text;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Json;
 
@@ -208,7 +208,8 @@ internal ref struct JsonParser
         _at += 4;
         return code != 0 || _onlyChecks
             ? (char)code
-            : throw new SqlException("22P05", "unsupported Unicode escape sequence") { Detail = "\\u0000 cannot be converted to text." };
+            : throw new SqlException(SqlState.UntranslatableCharacter,
+                "unsupported Unicode escape sequence") { Detail = "\\u0000 cannot be converted to text." };
     }
 
     private SqlNumeric ReadNumber()

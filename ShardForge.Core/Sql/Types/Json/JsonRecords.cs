@@ -1,6 +1,6 @@
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Json;
 

@@ -1,7 +1,8 @@
 using System.Text;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Types.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Json;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.JsonPaths;
@@ -174,7 +175,7 @@ internal sealed class PathItems(EvaluationContext context, bool usesZone)
             throw Invalid("jsonpath item method .datetime() can only be applied to a string");
         if (template is not null)
         {
-            (SqlType type, SqlValue value, int secondsEast) = Functions.TimeTemplate.ParseAny(text.Value, template);
+            (SqlType type, SqlValue value, int secondsEast) = TimeTemplate.ParseAny(text.Value, template);
             return Create(type, value, secondsEast);
         }
 

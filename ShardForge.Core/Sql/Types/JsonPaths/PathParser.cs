@@ -1,5 +1,5 @@
 using System.Globalization;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.Patterns;
 

@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Text;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Types.JsonPaths;

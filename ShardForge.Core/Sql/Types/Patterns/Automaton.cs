@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
 using System.Text;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Patterns;
 
@@ -126,7 +127,7 @@ internal sealed class Automaton
 
     private bool Holds(LookAroundPattern look, PatternSearch search, int at)
     {
-        Language.StackGuard.Check();
+        StackGuard.Check();
         return look.IsNegated != _all.Of(look.Inner, look.IsBehind ? ScanKind.Backward : ScanKind.Forward)
             .Scan(search, at, look.IsBehind ? 0 : search.Text.Length, wantsNearest: true) >= 0;
     }

@@ -1,4 +1,4 @@
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Patterns;

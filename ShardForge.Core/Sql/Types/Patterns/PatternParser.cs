@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.Globalization;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Unicode;
 using static ShardForge.Sql.Types.Patterns.CharacterReader;
 

@@ -1,4 +1,4 @@
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Patterns;
 
@@ -13,7 +13,7 @@ internal sealed class PatternSearch(string text, CancellationToken cancellationT
 
     public string Text { get; } = text;
 
-    /// <exception cref="Language.SqlException">The search has used up its work budget (2201B).</exception>
+    /// <exception cref="SqlException">The search has used up its work budget (2201B).</exception>
     public void Spend(int work)
     {
         if ((_workLeft -= work) < 0)

@@ -1,4 +1,5 @@
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Functions;
 
 namespace ShardForge.Sql.Types.Ranges;
 
@@ -39,11 +40,9 @@ internal sealed record SqlRange(RangeBound Lower, RangeBound Upper, bool IsEmpty
                 upper with { IsInclusive = upper.IsInclusive && !upper.Value.IsNull });
         int order = element.Format.Compare(lower.Value, upper.Value);
         if (order > 0)
-            throw new SqlException(DataException, "range lower bound must be less than or equal to range upper bound");
+            throw new SqlException(SqlState.DataException, "range lower bound must be less than or equal to range upper bound");
         return order == 0 && !(lower.IsInclusive && upper.IsInclusive) ? Empty : new SqlRange(lower, upper);
     }
-
-    private const string DataException = "22000";
 
     private static RangeBound ToCanonical(SqlType element, RangeBound bound)
     {
@@ -51,7 +50,7 @@ internal sealed record SqlRange(RangeBound Lower, RangeBound Upper, bool IsEmpty
         if (!isDiscrete || bound.Value.IsNull || bound.IsInclusive == bound.IsLower
             || (element == SqlTypes.Date && !Times.Calendar.IsFiniteDate(bound.Value.Integer)))
             return bound;
-        return bound with { Value = Functions.NumberFunctions.Check((Int128)bound.Value.Integer + 1, element), IsInclusive = bound.IsLower };
+        return bound with { Value = NumberFunctions.Check((Int128)bound.Value.Integer + 1, element), IsInclusive = bound.IsLower };
     }
 
     // ---- relations
@@ -99,7 +98,7 @@ internal sealed record SqlRange(RangeBound Lower, RangeBound Upper, bool IsEmpty
 
     public SqlRange Union(SqlRange other, SqlType element) =>
         IsEmpty || other.IsEmpty || Overlaps(other, element) || IsAdjacent(other, element)
-            ? Merge(other, element) : throw new SqlException(DataException, "result of range union would not be contiguous");
+            ? Merge(other, element) : throw new SqlException(SqlState.DataException, "result of range union would not be contiguous");
 
     public SqlRange Subtract(SqlRange other, SqlType element)
     {
@@ -108,7 +107,7 @@ internal sealed record SqlRange(RangeBound Lower, RangeBound Upper, bool IsEmpty
         bool keepsStart = Lower.CompareTo(other.Lower, element) < 0;
         bool keepsEnd = Upper.CompareTo(other.Upper, element) > 0;
         if (keepsStart && keepsEnd)
-            throw new SqlException(DataException, "result of range difference would not be contiguous");
+            throw new SqlException(SqlState.DataException, "result of range difference would not be contiguous");
         if (!keepsStart && !keepsEnd)
             return Empty;
         return keepsStart ? Create(element, Lower, other.Lower.Flip()) : Create(element, other.Upper.Flip(), Upper);

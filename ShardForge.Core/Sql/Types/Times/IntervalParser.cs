@@ -1,6 +1,6 @@
 using System.Globalization;
-using ShardForge.Sql.Language;
-using ShardForge.Sql.Language.Syntax;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Types.Times;
 

@@ -1,5 +1,5 @@
 using System.Text;
-using ShardForge.Sql.Language;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Unicode;
 

@@ -1,0 +1,26 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Binder.Aggregates;
+
+/// <summary>One item of ORDER BY.</summary>
+internal sealed record SortKey(BoundExpression Value, bool IsDescending, bool IsNullsFirst)
+{
+    public static SortKey Ascending(BoundExpression value) => new(value, IsDescending: false, IsNullsFirst: false);
+
+    public static SortKey OfPlace(SqlType type, int place) => Ascending(new SlotValue(type, TypeModifier.None, place));
+
+    /// <summary>Returns the same sort order for a value that has been stored in a slot.</summary>
+    public SortKey AtPlace(int place) => this with { Value = new SlotValue(Value.Type, TypeModifier.None, place) };
+
+    public bool Matches(SortKey other) =>
+        IsDescending == other.IsDescending && IsNullsFirst == other.IsNullsFirst && Value.Matches(other.Value);
+
+    public int Compare(SqlValue left, SqlValue right)
+    {
+        if (left.IsNull || right.IsNull)
+            return left.IsNull == right.IsNull ? 0 : left.IsNull == IsNullsFirst ? -1 : 1;
+        int order = Value.Type.Format.Compare(left, right);
+        return IsDescending ? -order : order;
+    }
+}

@@ -1,0 +1,230 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Binder;
+
+/// <summary>The state of binding one statement: its catalog, its parameters, the slots of its rows, and the objects that it uses.</summary>
+/// <remarks>An expression can contain a subquery or call a routine, which needs a plan. The abstract members call up to the planner for
+/// that.</remarks>
+internal abstract class BindContext
+{
+    // Views that each reference another view twice double the work with each level, so both the depth and the number of expansions are
+    // limited.
+    private const int StoredDepthMax = 100;
+    private const int ViewsMax = 10_000;
+    private const int ReplansMax = 1_000;
+
+    private HashSet<long>? _openViews;
+    private int _storedDepth;
+    private int _viewCount;
+    private int _replanCount;
+
+    protected BindContext(CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
+    {
+        Catalog = catalog;
+        Evaluation = evaluation;
+        Parameters = parameters;
+        Types = new TypeBinder(this);
+        for (int i = 0; parameters.Variables is { AreInRow: true } && i < parameters.Types.Count; i++)
+            Layout.Allocate();
+        Expressions = new ExpressionBinder(this);
+    }
+
+    public CatalogImage Catalog { get; }
+
+    public EvaluationContext Evaluation { get; }
+
+    public ParameterTable Parameters { get; }
+
+    public RowLayout Layout { get; } = new();
+
+    /// <summary>
+    /// Counts volatile calls and locking clauses as they are bound. A query has side effects if the count grows while it is bound.
+    /// </summary>
+    public int SideEffects { get; set; }
+
+    public bool LocksRows { get; set; }
+
+    /// <summary>
+    /// Takes one unit from the replanning budget, and returns false once it is spent. Nested subqueries multiply the plans that are tried,
+    /// so conditions are pushed down only a limited number of times.
+    /// </summary>
+    public bool TryReplan() => ++_replanCount <= ReplansMax;
+
+    public TypeBinder Types { get; }
+
+    public ExpressionBinder Expressions { get; }
+
+    /// <summary>The ids of the tables whose rows are written or locked.</summary>
+    public List<long> Targets { get; } = [];
+
+    /// <summary>
+    /// Names the construct being bound, such as <c>a subquery</c>, if a recursive CTE reference is forbidden in it. Null where such a
+    /// reference is allowed.
+    /// </summary>
+    public string? NoRecursionIn { get; set; }
+
+    /// <summary>The tables and views that the statement references. A stored definition records them as dependencies.</summary>
+    public List<UsedRelation> Relations { get; } = [];
+
+    /// <summary>The tables and views whose row type a function in FROM returns, with the columns bound for them.</summary>
+    public List<UsedRowType> RowTypes => field ??= [];
+
+    /// <summary>The tables whose primary key a grouped query relies on in order to select columns that are not in GROUP BY.</summary>
+    public HashSet<long> GroupedByKey => field ??= [];
+
+    /// <summary>The user-defined types and routines that the statement references.</summary>
+    public List<UsedObject> Objects { get; } = [];
+
+    /// <summary>
+    /// Collects name bindings for a definition that the catalog stores as text. Null for other statements, and while a nested stored
+    /// definition is bound.
+    /// </summary>
+    public UsedNames? Names { get => IsInStoredText ? null : field; set; }
+
+    /// <summary>The table locks that the statement needs, in the order in which it names the relations.</summary>
+    public List<TableLock> TableLocks { get; } = [];
+
+    /// <summary>
+    /// Whether the statement must take row locks and cannot rely on optimistic validation, because its result depends on who holds its rows
+    /// or it must not run twice.
+    /// </summary>
+    public bool NeedsLocks { get; set; }
+
+    public void NoteRelation(long id)
+    {
+        if (!TableLocks.Exists(each => each.Id == id))
+            TableLocks.Add(new TableLock(id, TableLockMode.AccessShare));
+    }
+
+    public void AddTarget(long table, TableLockMode mode)
+    {
+        Targets.Add(table);
+        NoteRelation(table);
+        int at = TableLocks.FindIndex(each => each.Id == table);
+        TableLocks[at] = TableLocks[at].Mode < mode ? new TableLock(table, mode) : TableLocks[at];
+    }
+
+    public bool CallsVolatileRoutine { get; set; }
+
+    /// <summary>
+    /// The bound bodies of inlined functions, so that each is bound once. A null entry means that the function runs as a plan step.
+    /// </summary>
+    public Dictionary<string, BoundExpression?> FunctionBodies { get => field ??= []; protected init; }
+
+    /// <summary>The user-defined routines that the statement calls, including calls from inlined function bodies.</summary>
+    public List<Routine> CalledRoutines { get => field ??= []; protected init; }
+
+    /// <summary>The view whose definition is being bound, or null while the statement's own text is bound.</summary>
+    public View? View { get; private set; }
+
+    /// <summary>The bound constraints of user-defined types by OID, so that each is bound once; see <see cref="DomainBinder"/>.</summary>
+    public Dictionary<uint, ValueCheck?> DomainChecks { get => field ??= []; protected init; }
+
+    /// <summary>
+    /// Binds a definition stored in the catalog. The objects that it references are not recorded as dependencies of the statement.
+    /// </summary>
+    public T BindStoredText<T>(Func<T> bind)
+    {
+        StackGuard.Check();
+        (int relations, int objects, int rowTypes) = (Relations.Count, Objects.Count, RowTypes.Count);
+        _storedDepth++;
+        try
+        {
+            return _storedDepth > StoredDepthMax ? throw StackGuard.TooDeep() : bind();
+        }
+        finally
+        {
+            _storedDepth--;
+            Relations.RemoveRange(relations, Relations.Count - relations);
+            Objects.RemoveRange(objects, Objects.Count - objects);
+            RowTypes.RemoveRange(rowTypes, RowTypes.Count - rowTypes);
+        }
+    }
+
+    public bool IsInStoredText => _storedDepth > 0;
+
+    public T BindInside<T>(View view, Func<T> bind)
+    {
+        if (!(_openViews ??= []).Add(view.Id))
+            throw new SqlException(SqlState.InvalidObjectDefinition,
+                $"infinite recursion detected in rules for relation \"{view.Name}\"");
+        if (++_viewCount > ViewsMax)
+            throw new SqlException(SqlState.StatementTooComplex, $"the statement expands more than {ViewsMax} views");
+        (View? outer, View) = (View, view);
+        T bound = bind();
+        View = outer;
+        _openViews.Remove(view.Id);
+        return bound;
+    }
+
+    /// <summary>
+    /// Returns the schemas to search for a name. A view's definition has qualified names, so the reader's search path does not apply inside
+    /// it.
+    /// </summary>
+    public IReadOnlyList<string> SchemasOf(ObjectName name) =>
+        name.Schema is { } schema ? [Evaluation.ResolveSchema(schema)] : View is null ? Evaluation.SearchPath : [];
+
+    /// <summary>
+    /// Finds the routines with a name. A temporary function must be schema-qualified, so that it cannot shadow another function.
+    /// </summary>
+    public IReadOnlyList<Routine> FindRoutines(ObjectName name) =>
+        Catalog.Defined.FindRoutines(name.Name,
+            SchemasOf(name).Where(schema => name.Schema is not null || !SchemaNames.IsTemporary(schema)));
+
+    /// <summary>Finds a view by name. Returns null if there is none, or if a table earlier in the search path shadows it.</summary>
+    public View? FindView(ObjectName name)
+    {
+        foreach (string each in SchemasOf(name))
+        {
+            if (Catalog.TryGetView(each, name.Name, out View? view))
+                return view;
+            if (Catalog.TryGetTable(each, name.Name, out _))
+                return null;
+        }
+
+        return null;
+    }
+
+    /// <summary>Finds a table in the given schema or the search path. Returns null if there is none, or if a view shadows it.</summary>
+    public Table? FindTable(ObjectName name)
+    {
+        foreach (string each in SchemasOf(name))
+        {
+            if (Catalog.TryGetTable(each, name.Name, out Table? table) || Catalog.TryGetView(each, name.Name, out _))
+                return table;
+        }
+
+        return null;
+    }
+
+    /// <exception cref="SqlException">42P01: the table does not exist.</exception>
+    public Table GetTable(ObjectName name) => FindTable(name) ?? throw (FindView(name) is null
+        ? MissingRelation(name)
+        : ObjectFinder.WrongKind(ObjectKind.Table, name));
+
+    public static SqlException MissingRelation(ObjectName name) =>
+        new(SqlState.UndefinedTable, $"relation \"{name}\" does not exist", name.Position);
+
+    /// <summary>Creates a context with its own row layout, for an expression such as a domain's CHECK.</summary>
+    public abstract BindContext CreateInner(EvaluationContext? evaluation = null, ParameterTable? parameters = null);
+
+    /// <summary>Plans a subquery and returns its value, or returns null if the expression is not a subquery.</summary>
+    public abstract BoundExpression? TryBindSubquery(Expression expression, Scope scope);
+
+    /// <summary>Plans a subquery that yields one row, and returns the values of its columns.</summary>
+    public abstract BoundExpression[] BindRowSubquery(Query query, Scope scope);
+
+    /// <summary>Binds a call of a user-defined function or procedure, or returns null if a built-in function is meant.</summary>
+    public abstract BoundExpression? TryBindRoutine(FunctionCall call, Scope scope);
+
+    /// <summary>Binds a call of a built-in function that returns a set, in a select list.</summary>
+    public abstract BoundExpression BindSetCall(FunctionCall call, Scope scope);
+
+    /// <summary>Binds a call of a built-in function that has to wait, such as <c>nextval</c>, or returns null for any other.</summary>
+    public abstract BoundExpression? TryBindWaitingCall(FunctionCall call, BoundExpression[] arguments, Scope scope);
+}

@@ -1,0 +1,119 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Binder;
+
+/// <summary>Throws if a value violates a constraint of its domain.</summary>
+internal delegate void ValueCheck(SqlValue value, EvaluationRun run);
+
+/// <summary>Binds domain constraints, including those of domains that are array elements or fields of a composite type.</summary>
+internal sealed class DomainBinder(BindContext plan)
+{
+    /// <summary>Wraps a value in the constraint checks of <paramref name="type"/>. The value must already have the base type.</summary>
+    public BoundExpression Constrain(BoundExpression value, SqlType type) =>
+        GetCheck(type) is var check && (check is not null || type.Parent is not null) ? new DomainValue(type, value, check) : value;
+
+    /// <summary>Wraps a set-returning function, so that each result column is checked against the domain constraints of its type.</summary>
+    public SetFunctionBody Constrain(SetFunctionBody body, SqlType[] columns)
+    {
+        ValueCheck?[] checks = Array.ConvertAll(columns, GetCheck);
+        return Array.TrueForAll(checks, static check => check is null) ? body : Check;
+
+        IEnumerable<SqlValue[]> Check(SqlValue[] arguments, EvaluationContext context)
+        {
+            EvaluationRun run = EvaluationRun.Of(context);
+            foreach (SqlValue[] row in body(arguments, context))
+            {
+                for (int i = 0; i < checks.Length; i++)
+                    checks[i]?.Invoke(row[i], run);
+                yield return row;
+            }
+        }
+    }
+
+    /// <summary>Returns the check for values of a type, or null if the type has no constraints.</summary>
+    private ValueCheck? GetCheck(SqlType type)
+    {
+        if (!type.IsUserDefined)
+            return null;
+        if (plan.DomainChecks.TryGetValue(type.Oid, out ValueCheck? check))
+            return check;
+
+        // A check may cast to its own domain, directly or through others. That cast calls the check which is being bound here, and
+        // ends with 54001 if it never stops.
+        plan.DomainChecks[type.Oid] = (value, run) => check?.Invoke(value, run);
+        bool isBound = false;
+        try
+        {
+            (check, isBound) = (BindCheck(type, type), true);
+            return plan.DomainChecks[type.Oid] = check;
+        }
+        finally
+        {
+            // After an error the caller may try another binding, and must not find the placeholder, which accepts every value.
+            if (!isBound)
+                plan.DomainChecks.Clear();
+        }
+    }
+
+    /// <summary>
+    /// Binds the constraints of a type. Errors name the <paramref name="outermost"/> domain, even for an inherited constraint.
+    /// </summary>
+    private ValueCheck? BindCheck(SqlType type, SqlType outermost)
+    {
+        StackGuard.Check();
+        if (type.Definition is not { Kind: UserTypeKind.Domain } domain)
+            return BindParts(type);
+        ValueCheck? inherited = BindCheck(type.Parent!, outermost);
+        (string Name, BoundExpression Condition)[] conditions =
+            [.. domain.Checks.OrderBy(static check => check.Name, StringComparer.Ordinal)
+            .Select(check => (check.Name, BindCondition(plan.CreateInner(), check.Condition, type.Base)))];
+        return (value, run) =>
+        {
+            if (value.IsNull && domain.IsNotNull)
+                throw Violation(outermost, constraint: null);
+            inherited?.Invoke(value, run);
+            foreach ((string name, BoundExpression condition) in conditions)
+            {
+                if (condition.Evaluate([value], run) is { IsNull: false, Boolean: false })
+                    throw Violation(outermost, name);
+            }
+        };
+    }
+
+    private ValueCheck? BindParts(SqlType type)
+    {
+        ValueCheck?[] checks = type.Element is { } element
+            ? [GetCheck(element)] : [.. (type.Fields ?? []).Select(field => GetCheck(field.Type))];
+        if (Array.TrueForAll(checks, static check => check is null))
+            return null;
+        return (value, run) =>
+        {
+            SqlValue[] parts = value.IsNull ? [] : type.IsArray ? value.Array.Elements : value.Record.Values;
+            for (int i = 0; i < parts.Length; i++)
+                checks[type.IsArray ? 0 : i]?.Invoke(parts[i], run);
+        };
+    }
+
+    /// <summary>
+    /// Binds a domain's CHECK condition, which reads VALUE from slot 0. <paramref name="plan"/> must not have allocated any slots.
+    /// </summary>
+    public static BoundExpression BindCondition(BindContext plan, string condition, SqlType type)
+    {
+        Scope scope = new(outer: null);
+        scope.Tables.Add(new ScopeTable("", [new ScopeColumn(plan.Layout, "value", type, TypeModifier.None)]));
+        BoundExpression bound = plan.Expressions.BindCondition(SqlParser.ParseExpression(condition), scope, "CHECK");
+        return scope.Subqueries.Count == 0
+            ? bound : throw SqlException.NotSupported("A function that runs statements, in the check of a domain,");
+    }
+
+    private static SqlException Violation(SqlType domain, string? constraint)
+    {
+        (string state, string message) = constraint is null
+            ? (SqlState.NotNullViolation, $"domain {domain} does not allow null values")
+            : (SqlState.CheckViolation, $"value for domain {domain} violates check constraint \"{constraint}\"");
+        return new SqlException(state, message) { SchemaName = domain.Schema, DataTypeName = domain.Name, ConstraintName = constraint };
+    }
+}

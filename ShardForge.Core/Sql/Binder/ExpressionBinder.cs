@@ -1,0 +1,480 @@
+using System.Globalization;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Binder;
+
+/// <summary>Turns an expression's syntax tree into a bound expression: resolves names, operators and types, from the leaves up.</summary>
+internal sealed class ExpressionBinder
+{
+    private readonly BindContext _plan;
+    private readonly CallBinder _calls;
+
+    public ExpressionBinder(BindContext plan)
+    {
+        _plan = plan;
+        _calls = new CallBinder(plan, this);
+    }
+
+    private TypeBinder Types => _plan.Types;
+
+    /// <summary>Binds a boolean condition, as in WHERE, ON, HAVING or CHECK.</summary>
+    public BoundExpression BindCondition(Expression expression, Scope scope, string clause) =>
+        Types.ToBoolean(Bind(expression, scope), clause, expression.Position);
+
+    /// <summary>Binds an expression whose context does not supply a type. An untyped literal or parameter gets its default type.</summary>
+    public BoundExpression BindValue(Expression expression, Scope scope) => Types.Settle(Bind(expression, scope));
+
+    public BoundExpression[] BindAll(IReadOnlyList<Expression> expressions, Scope scope)
+    {
+        BoundExpression[] bound = new BoundExpression[expressions.Count];
+        for (int i = 0; i < bound.Length; i++)
+            bound[i] = Bind(expressions[i], scope);
+        return bound;
+    }
+
+    /// <summary>
+    /// Binds an expression. Its type may still be <see cref="SqlTypes.Unknown"/>, in which case the context determines the type.
+    /// </summary>
+    public BoundExpression Bind(Expression expression, Scope scope)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(_plan.Evaluation.GetCancellation());
+        StackGuard.Check();
+        int firstSubquery = scope.Subqueries.Count;
+        BoundExpression bound = BindAsWritten(expression, scope);
+        if (expression is FunctionCall && (VolatilityCheck.IsVolatile(bound) || scope.Subqueries is [.., { IsCall: true }]))
+            _plan.SideEffects++;
+        if (scope.Groups?.Replace(bound) is not { } grouped || grouped == bound)
+            return bound;
+
+        // The grouping set has the value, so the subqueries of this copy never run.
+        scope.Subqueries.RemoveRange(firstSubquery, scope.Subqueries.Count - firstSubquery);
+        return grouped;
+    }
+
+    private BoundExpression BindAsWritten(Expression expression, Scope scope) => expression switch
+    {
+        ColumnReference column => BindName(column, scope) ?? throw scope.Missing(column.Parts, column.Position),
+        AllColumns all => new RowBinder(_plan).TryBindWhole(all.Qualifier, all.Position, scope, hasStar: true)
+            ?? BindVariable(all.Qualifier, all.Position)
+            ?? throw scope.Missing([.. all.Qualifier, "*"], all.Position),
+        AllFields all => Bind(all.Operand, scope),
+        ParameterReference parameter => BindParameter(parameter.Number, parameter.Position),
+        NamedParameter parameter => BindParameter(_plan.Parameters.NumberOf(parameter.Name, parameter.Position), parameter.Position),
+        StringLiteral literal => new ConstantValue(SqlTypes.Unknown, SqlValue.From(literal.Value)) { Position = literal.Position },
+        NumberLiteral literal => BindNumber(literal),
+        NullLiteral => new ConstantValue(SqlTypes.Unknown, SqlValue.Null),
+        BooleanLiteral literal => new ConstantValue(SqlTypes.Boolean, SqlValue.From(literal.Value)),
+        CastExpression cast => BindCast(cast, scope),
+        BinaryOperation operation => BindOperator(operation, scope),
+        UnaryOperation operation => Operate(operation.Operator, null, Bind(operation.Operand, scope)),
+        AndExpression and => BindLogic(isAnd: true, and.Operands, scope),
+        OrExpression or => BindLogic(isAnd: false, or.Operands, scope),
+        NotExpression not => new NotValue(BindCondition(not.Operand, scope, "NOT")),
+        NullTest test => new NullTestValue(BindValue(test.Operand, scope), test.IsNegated),
+        BooleanTest test => new BooleanTestValue(BindCondition(test.Operand, scope, NameOf(test)), test.Value, test.IsNegated),
+        DistinctTest test => BindDistinct(test, scope),
+        BetweenExpression between => SharedOperand.Bind(Bind(between.Operand, scope), value => BindBetween(between, value, scope)),
+        InList list => BindInList(list, scope),
+        ArrayComparison comparison => BindArrayComparison(comparison, scope),
+        CaseExpression @case => WithoutSets(scope, () => @case.Operand is null ? BindCase(@case, operand: null, scope)
+            : SharedOperand.Bind(BindValue(@case.Operand, scope), operand => BindCase(@case, operand, scope))),
+        CoalesceExpression coalesce => WithoutSets(scope, () => BindCoalesce(coalesce, scope)),
+        NullIfExpression nullIf => SharedOperand.Bind(Bind(nullIf.Left, scope), left => BindNullIf(nullIf, left, scope)),
+        ExtremeExpression extreme => BindExtreme(extreme, scope),
+        ArrayConstructor array => BindArray(array, scope),
+        ArrayElement or ArraySlice => new SubscriptBinder(_plan).Bind(expression, scope),
+        FieldSelection selection =>
+            new RowBinder(_plan).BindField(Bind(selection.Operand, scope), selection.Field, selection.Position, offset: 1),
+        BitStringLiteral bits => new ConstantValue(SqlTypes.Bit, BitFormat.Parse(bits)),
+        RowConstructor row => new RowBinder(_plan).Bind(row, scope),
+        CollateExpression collate => BindCollate(collate, scope),
+        SessionValue value => CallBinder.BindSessionValue(value),
+        FunctionCall call => _calls.Bind(call, scope),
+        GroupingCall grouping => BindGrouping(grouping, scope),
+        DefaultValue => throw new SqlException(SqlState.SyntaxError, "DEFAULT is not allowed in this context", expression.Position),
+        _ => _plan.TryBindSubquery(expression, scope)
+            ?? throw SqlException.NotSupported(expression.GetType().Name, expression.Position),
+    };
+
+    private static string NameOf(BooleanTest test) =>
+        $"IS {(test.IsNegated ? "NOT " : "")}{(test.Value is { } value ? value ? "TRUE" : "FALSE" : "UNKNOWN")}";
+
+    // ---- values
+
+    /// <summary>Resolves a name as a column, then as a whole-row reference to a table, and then as a routine variable.</summary>
+    private BoundExpression? BindName(ColumnReference name, Scope scope)
+    {
+        BoundExpression? column = scope.TryResolve(name, _plan.Names)
+            ?? new RowBinder(_plan).TryBindWhole(name.Parts, name.Position, scope);
+        if (column is null)
+            return name.IsStored ? null : BindVariable(name.Parts, name.Position);
+        return name is { IsStored: false, Parts: [var only] }
+            && _plan is { View: null, Parameters.Variables: { RefusesConflicts: true } variables } && variables.ContainsKey(only)
+            ? throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{only}\" is ambiguous", name.Position)
+            : column;
+    }
+
+    private BoundExpression? BindVariable(IReadOnlyList<string> parts, int position)
+    {
+        if (_plan.Parameters.Variables is not { } variables || parts.Count == 0)
+            return null;
+        int first = parts.Count > 1 && parts[0] == variables.Qualifier && variables.ContainsKey(parts[1]) ? 1 : 0;
+        if (!variables.TryGetValue(parts[first], out int number))
+            return null;
+        if (parts.Count == 1)
+            _plan.Names?.Parameters[position] = number;
+        else if (first > 0)
+            _plan.Names?.RoutineNames.Add(position);
+        BoundExpression value = BindParameter(number, position);
+        for (int i = first + 1; i < parts.Count; i++)
+            value = new RowBinder(_plan).BindField(value, parts[i], position, offset: 2 * i);
+        return value;
+    }
+
+    private BoundExpression BindParameter(int number, int position)
+    {
+        // A prepared statement may know a user-defined type from an older catalog.
+        SqlType type = _plan.Parameters.TypeOf(number, position);
+        if (type.IsUserDefined)
+            _plan.Parameters.Settle(number - 1, type = _plan.Catalog.Types.Get(type.Oid));
+        return _plan.Parameters.Variables is { AreInRow: true }
+            ? new SlotValue(type, TypeModifier.None, number - 1) : new ParameterValue(type, number - 1);
+    }
+
+    private static ConstantValue BindNumber(NumberLiteral literal)
+    {
+        if (long.TryParse(literal.Text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out long value))
+            return new ConstantValue(value is >= int.MinValue and <= int.MaxValue ? SqlTypes.Int4 : SqlTypes.Int8, SqlValue.From(value));
+        return new ConstantValue(SqlTypes.Numeric, SqlTypes.Numeric.Format.Parse(literal.Text, EvaluationContext.Default));
+    }
+
+    private BoundExpression BindCast(CastExpression cast, Scope scope)
+    {
+        BoundExpression operand = cast.Operand is ArrayConstructor { Elements.Count: > 0 } array
+            && Types.Resolve(cast.Type).Base is { IsArray: true } type
+            ? BindArray(array, type, scope)
+            : Bind(cast.Operand, scope);
+        try
+        {
+            return Types.Cast(operand, cast.Type);
+        }
+        catch (SqlException error)
+        {
+            throw error.At(cast.Operand is StringLiteral ? cast.Operand.Position : cast.Position);
+        }
+    }
+
+    private BoundExpression BindCollate(CollateExpression collate, Scope scope)
+    {
+        BoundExpression operand = Types.Settle(Bind(collate.Operand, scope));
+        Collations.Require(collate.Collation, operand.Type);
+        return operand;
+    }
+
+    /// <summary>
+    /// Binds GROUPING(). Like an aggregate, the call belongs to the innermost query whose columns its arguments reference.
+    /// </summary>
+    private BoundExpression BindGrouping(GroupingCall grouping, Scope scope)
+    {
+        StackGuard.Check();
+        AggregateLevel level = new(scope);
+        (GroupList? groups, int firstInner) = (scope.Groups, scope.Subqueries.Count);
+        scope.Groups = null;
+        BoundExpression[] arguments = BindAll(grouping.Arguments, scope);
+        scope.Groups = groups;
+        scope.Subqueries.RemoveRange(firstInner, scope.Subqueries.Count - firstInner);
+        if (level.TakeOuter() is { } outer)
+        {
+            if (outer.Groups is { Sets: not null } sets)
+                scope.Refer(outer, new SlotValue(SqlTypes.Int4, TypeModifier.None, sets.SetSlot));
+            return BindGrouping(grouping, outer);
+        }
+
+        if (scope.Aggregates is null)
+            throw new SqlException(SqlState.GroupingError, "grouping operations are not allowed here", grouping.Position);
+        scope.AsksForGrouping = true;
+        return groups?.BindGrouping(grouping, arguments) ?? new ConstantValue(SqlTypes.Int4, SqlValue.From(0L));
+    }
+
+    // ---- operators
+
+    private BoundExpression BindOperator(BinaryOperation operation, Scope scope)
+    {
+        if (operation.Left is RowConstructor left && operation.Right is RowConstructor right)
+            return BindRowComparison(operation, left, right, scope);
+        if (operation is { Left: RowConstructor row, Right: ScalarQuery query })
+            return CompareRows(operation.Operator, new RowBinder(_plan).BindFields(row, scope),
+                _plan.BindRowSubquery(query.Query, scope));
+        return Operate(operation.Operator, Bind(operation.Left, scope), Bind(operation.Right, scope));
+    }
+
+    public BoundExpression Operate(OperatorName name, BoundExpression? left, BoundExpression right)
+    {
+        if (name.Schema is not (null or "pg_catalog"))
+            throw new SqlException(SqlState.UndefinedFunction, $"operator does not exist: {name.Schema}.{name.Symbol}", name.Position);
+        ResolvedFunction resolved =
+            OverloadResolver.ResolveOperator(FunctionCatalog.BuiltIn, name.Symbol, left?.Type, right.Type, name.Position);
+        return Call(resolved, left is null ? [right] : [left, right], name.Position);
+    }
+
+    public BoundExpression Equal(BoundExpression left, BoundExpression right, int position) =>
+        Operate(new OperatorName(position, null, "="), left, right);
+
+    public BoundExpression Call(ResolvedFunction resolved, BoundExpression[] arguments, int position)
+    {
+        BoundExpression[] cast = new BoundExpression[arguments.Length];
+        for (int i = 0; i < cast.Length; i++)
+            cast[i] = Types.CastImplicitly(arguments[i], resolved.Arguments[i], position);
+        return TypeBinder.Fold(new FunctionValue(WithActualTypes(resolved, cast), cast));
+    }
+
+    /// <summary>Replaces each parameter of the pseudo-type "any" with the type of the actual argument.</summary>
+    public static ResolvedFunction WithActualTypes(ResolvedFunction resolved, BoundExpression[] arguments) => resolved with
+    {
+        Arguments = [.. resolved.Arguments.Select((type, i) => type == SqlTypes.Any ? arguments[i].Type : type)],
+    };
+
+    /// <summary>
+    /// Expands a row comparison such as <c>(a, b) = (1, 2)</c> into field comparisons, so that an index can be used for each field.
+    /// </summary>
+    private BoundExpression BindRowComparison(BinaryOperation operation, RowConstructor left, RowConstructor right, Scope scope) =>
+        CompareRows(operation.Operator, new RowBinder(_plan).BindFields(left, scope), new RowBinder(_plan).BindFields(right, scope));
+
+    public BoundExpression CompareRows(OperatorName name, BoundExpression[] lefts, BoundExpression[] rights)
+    {
+        if (lefts.Length != rights.Length)
+            throw new SqlException(SqlState.SyntaxError, "unequal number of entries in row expressions", name.Position);
+        if (lefts.Length > SqlParser.NestingMax / 2)
+            throw StackGuard.TooDeep();
+        if (lefts.Length == 0)
+            throw new SqlException(SqlState.FeatureNotSupported, "cannot compare rows of zero length", name.Position);
+        string symbol = name.Symbol;
+        if (symbol is "=" or "<>")
+            return new LogicValue(symbol == "=", [.. lefts.Select((field, i) => Operate(name, field, rights[i]))]);
+        if (symbol is not ("<" or "<=" or ">" or ">="))
+            throw SqlException.NotSupported($"Operator {symbol} between rows", name.Position);
+
+        // (a, b) < (c, d) means a < c or (a = c and b < d).
+        OperatorName strict = name with { Symbol = symbol[..1] };
+        BoundExpression result = Operate(name, lefts[^1], rights[^1]);
+        for (int i = lefts.Length - 2; i >= 0; i--)
+        {
+            result = new LogicValue(isAnd: false,
+                [Operate(strict, lefts[i], rights[i]),
+                    new LogicValue(isAnd: true, [Equal(lefts[i], rights[i], name.Position), result])]);
+        }
+
+        return result;
+    }
+
+    private BoundExpression BindLogic(bool isAnd, IReadOnlyList<Expression> operands, Scope scope) =>
+        TypeBinder.Fold(new LogicValue(isAnd, isAnd ? [.. operands.Select(operand => BindCondition(operand, scope, "AND"))]
+            : new BranchGuards(scope).BindInTurn(operands, operand => BindCondition(operand, scope, "OR"),
+                static value => new BooleanTestValue(value, expected: true, isNegated: true))));
+
+    private BoundExpression BindDistinct(DistinctTest test, Scope scope)
+    {
+        if (test is { Left: RowConstructor { Fields: var lefts }, Right: RowConstructor { Fields: var rights } }
+            && lefts.Count == rights.Count)
+            return new LogicValue(test.IsNegated,
+                [.. lefts.Select((field, i) => Bind(test with { Left = field, Right = rights[i] }, scope))]);
+        BoundExpression left = Bind(test.Left, scope);
+        BoundExpression right = Bind(test.Right, scope);
+        return left.Operands.Count > 0 ? SharedOperand.Bind(left, shared => BindDistinct(test, shared, right))
+            : SharedOperand.Bind(right, shared => BindDistinct(test, left, shared));
+    }
+
+    private DistinctTestValue BindDistinct(DistinctTest test, BoundExpression left, BoundExpression right)
+    {
+        BoundExpression equality = test.Left is NullLiteral || test.Right is NullLiteral
+            ? new ConstantValue(SqlTypes.Boolean, SqlValue.Null) : Equal(left, right, test.Position);
+        return new DistinctTestValue(Types.Settle(left), Types.Settle(right), equality, test.IsNegated);
+    }
+
+    private BoundExpression BindBetween(BetweenExpression between, BoundExpression value, Scope scope)
+    {
+        BoundExpression low = Bind(between.Low, scope);
+        BoundExpression high = Bind(between.High, scope);
+        BoundExpression within = Within(low, high);
+        if (between.IsSymmetric)
+            within = new LogicValue(isAnd: false, [within, Within(high, low)]);
+        return between.IsNegated ? new NotValue(within) : within;
+
+        LogicValue Within(BoundExpression from, BoundExpression to) => new(isAnd: true,
+            [Operate(new OperatorName(between.Position, null, ">="), value, from),
+                Operate(new OperatorName(between.Position, null, "<="), value, to)]);
+    }
+
+    private BoundExpression BindInList(InList list, Scope scope)
+    {
+        BoundExpression within;
+        if (list.Operand is RowConstructor row)
+        {
+            within = new LogicValue(isAnd: false, [.. list.Values.Select(value => value is RowConstructor other
+                ? BindRowComparison(new BinaryOperation(list.Position, new OperatorName(list.Position, null, "="), row, other), row, other,
+                    scope)
+                : Equal(Bind(row, scope), Bind(value, scope), value.Position))]);
+        }
+        else
+        {
+            within = SharedOperand.Bind(Bind(list.Operand, scope), operand =>
+                new LogicValue(isAnd: false,
+                    [.. BindList(list, operand.Type, scope).Select(value => Equal(operand, value, list.Position))]));
+        }
+
+        return list.IsNegated ? new NotValue(within) : within;
+    }
+
+    /// <summary>
+    /// Binds the values of an IN list. If several reference no column, they are cast to their common type with the operand, if there is
+    /// one.
+    /// </summary>
+    /// <remarks>
+    /// So <c>0.1::real in (0.1, 0.2)</c> is true, although the operand equals neither value as a <c>double precision</c>.
+    /// </remarks>
+    private BoundExpression[] BindList(InList list, SqlType operand, Scope scope)
+    {
+        BoundExpression[] values = new BoundExpression[list.Values.Count];
+        List<int> free = [];
+        for (int i = 0; i < values.Length; i++)
+        {
+            int columnUses = scope.ColumnUses;
+            values[i] = Bind(list.Values[i], scope);
+            if (scope.ColumnUses == columnUses)
+                free.Add(i);
+        }
+
+        if (free.Count > 1 && CommonType.Find([operand, .. free.Select(i => values[i].Type)]) is { IsRow: false, IsArray: false } common)
+            free.ForEach(i => values[i] = Types.CastImplicitly(values[i], common, list.Values[i].Position));
+        return values;
+    }
+
+    private BoundExpression BindArrayComparison(ArrayComparison comparison, Scope scope)
+    {
+        BoundExpression left = Bind(comparison.Left, scope);
+        BoundExpression array = Bind(comparison.Array, scope);
+        if (array.Type == SqlTypes.Unknown)
+        {
+            array = Types.CastImplicitly(array, (left.Type == SqlTypes.Unknown ? SqlTypes.Text : left.Type).Array,
+                comparison.Array.Position);
+        }
+
+        if (array.Type.Element is not { } element)
+            throw new SqlException(SqlState.WrongObjectType, "op ANY/ALL (array) requires array on right side", comparison.Position);
+        ResolvedFunction resolved = OverloadResolver.ResolveOperator(
+            FunctionCatalog.BuiltIn, comparison.Operator.Symbol, left.Type, element, comparison.Operator.Position);
+        if (resolved.Result != SqlTypes.Boolean)
+            throw new SqlException(SqlState.WrongObjectType, "op ANY/ALL (array) requires operator to yield boolean", comparison.Position);
+        return new ArrayComparisonValue(
+            Types.CastImplicitly(left, resolved.Arguments[0], comparison.Position),
+            element.IsRow
+                ? array : Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position), resolved, comparison.IsAll);
+    }
+
+    // ---- conditional expressions
+
+    private BoundExpression[] ToCommonType(string construct, BoundExpression[] values, int position)
+    {
+        SqlType common = CommonType.Require(construct, Array.ConvertAll(values, static value => value.Type), position);
+        return Array.ConvertAll(values, value => Types.CastImplicitly(value, common, position));
+    }
+
+    private static int CommonModifier(IEnumerable<BoundExpression> values)
+    {
+        int[] modifiers = [.. values.Select(static value => value.Modifier).Distinct()];
+        return modifiers.Length == 1 ? modifiers[0] : TypeModifier.None;
+    }
+
+    /// <summary>
+    /// Binds with set-returning functions forbidden, because the branch of a conditional expression is chosen row by row.
+    /// </summary>
+    private static BoundExpression WithoutSets(Scope scope, Func<BoundExpression> bind)
+    {
+        SetCallList? sets = scope.SetFunctions;
+        scope.SetFunctions = null;
+        BoundExpression bound = bind();
+        scope.SetFunctions = sets;
+        return bound;
+    }
+
+    private BoundExpression BindCase(CaseExpression @case, BoundExpression? operand, Scope scope)
+    {
+        BranchGuards guards = new(scope);
+        BoundExpression[] conditions = new BoundExpression[@case.Branches.Count];
+        BoundExpression[] values = new BoundExpression[conditions.Length];
+        foreach ((int index, CaseBranch branch) in @case.Branches.Index())
+        {
+            conditions[index] = guards.Bind(() => operand is null
+                ? BindCondition(branch.When, scope, "CASE/WHEN") : Equal(operand, Bind(branch.When, scope), branch.When.Position));
+            values[index] = guards.Bind(() => Bind(branch.Then, scope), conditions[index]);
+            guards.Pass(new BooleanTestValue(conditions[index], expected: true, isNegated: true));
+        }
+
+        // As in PostgreSQL, the ELSE result comes first when the common type is resolved.
+        BoundExpression otherwise = guards.Bind(() => Bind(@case.Else ?? new NullLiteral(0), scope));
+        BoundExpression[] results = ToCommonType("CASE", [otherwise, .. values], @case.Position);
+        List<BoundExpression> branches = [];
+        for (int i = 0; i < conditions.Length; i++)
+        {
+            branches.Add(conditions[i]);
+            branches.Add(results[i + 1]);
+        }
+
+        branches.Add(results[0]);
+        return TypeBinder.Fold(new CaseValue(results[0].Type, CommonModifier(results), branches));
+    }
+
+    private BoundExpression BindCoalesce(CoalesceExpression coalesce, Scope scope)
+    {
+        BoundExpression[] values =
+            ToCommonType("COALESCE", new BranchGuards(scope).BindInTurn(coalesce.Arguments, argument => Bind(argument, scope),
+            static value => new NullTestValue(value, isNegated: false)), coalesce.Position);
+        return TypeBinder.Fold(new CoalesceValue(values[0].Type, CommonModifier(values), values));
+    }
+
+    private BoundExpression BindNullIf(NullIfExpression nullIf, BoundExpression left, Scope scope)
+    {
+        BoundExpression right = Bind(nullIf.Right, scope);
+        ResolvedFunction resolved =
+            OverloadResolver.ResolveOperator(FunctionCatalog.BuiltIn, "=", left.Type, right.Type, nullIf.Position);
+        BoundExpression equality = Call(resolved, [left, right], nullIf.Position);
+
+        // The result has the type that the first argument was cast to for the comparison.
+        SqlType type = resolved.Arguments[0].IsPseudo ? left.Type : resolved.Arguments[0];
+        return TypeBinder.Fold(new NullIfValue(Types.CastImplicitly(left, type, nullIf.Position), equality));
+    }
+
+    private BoundExpression BindExtreme(ExtremeExpression extreme, Scope scope)
+    {
+        BoundExpression[] values = ToCommonType(extreme.IsGreatest
+            ? "GREATEST" : "LEAST", BindAll(extreme.Arguments, scope), extreme.Position);
+        return TypeBinder.Fold(new ExtremeValue(values[0].Type, extreme.IsGreatest, values));
+    }
+
+    private BoundExpression BindArray(ArrayConstructor array, Scope scope)
+    {
+        if (array.Elements.Count == 0)
+            return new ConstantValue(SqlTypes.Unknown, SqlValue.From("{}"));
+        BoundExpression[] values = ToCommonType("ARRAY", BindAll(array.Elements, scope), array.Position);
+        return TypeBinder.Fold(new ArrayValue(values[0].Type.IsArray ? values[0].Type : values[0].Type.Array, values));
+    }
+
+    /// <summary>Binds an array constructor under a cast. Each element is cast separately, so the elements need no common type.</summary>
+    private BoundExpression BindArray(ArrayConstructor array, SqlType type, Scope scope)
+    {
+        StackGuard.Check();
+        BoundExpression[] values = [.. array.Elements.Select(element => element is ArrayConstructor { Elements.Count: > 0 } inner
+            ? BindArray(inner, type, scope) : Bind(element, scope))];
+        SqlType part = values.Any(static value => value.Type.IsArray) || array.Elements[0] is ArrayConstructor ? type : type.Element!;
+        return TypeBinder.Fold(new ArrayValue(type, [.. values.Select(value =>
+            Types.Convert(value, part, TypeModifier.None, CastContext.Explicit, array.Position)
+                ?? throw CastErrors.CannotCast(value.Type, part, array.Position))]));
+    }
+}

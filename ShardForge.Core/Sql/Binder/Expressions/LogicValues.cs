@@ -1,0 +1,112 @@
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Binder.Expressions;
+
+/// <summary>AND or OR over any number of operands, in three-valued logic.</summary>
+internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> operands) : BoundExpression(SqlTypes.Boolean)
+{
+    private readonly Lazy<ValueSet?>? _list = isAnd || operands.Count < ValueSet.ValuesMin
+        ? null : new(() => ValueSet.Of(operands), LazyThreadSafetyMode.PublicationOnly);
+
+    public bool IsAnd { get; } = isAnd;
+
+    private BoundExpression[] Parts => field ??= [.. operands];
+
+    protected override IReadOnlyList<BoundExpression> Children => operands;
+
+    public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
+    {
+        CheckStack();
+        if (_list?.Value is { } list)
+            return list.Contains(operands[0].Operands[0].Evaluate(row, run));
+        bool hasNull = false;
+        foreach (BoundExpression part in Parts)
+        {
+            SqlValue value = part.Evaluate(row, run);
+            if (value.IsNull)
+                hasNull = true;
+            else if (value.Boolean != IsAnd)
+                return value;
+        }
+
+        return hasNull ? SqlValue.Null : SqlValue.From(IsAnd);
+    }
+
+    protected override bool HasSameData(BoundExpression other) => ((LogicValue)other).IsAnd == IsAnd;
+}
+
+internal sealed class NotValue(BoundExpression operand) : BoundExpression(SqlTypes.Boolean)
+{
+    protected override IReadOnlyList<BoundExpression> Children => field ??= [operand];
+
+    public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
+    {
+        CheckStack();
+        SqlValue value = operand.Evaluate(row, run);
+        return value.IsNull ? value : SqlValue.From(!value.Boolean);
+    }
+}
+
+/// <summary>IS [NOT] NULL. For a row value, IS NULL means that all fields are NULL, and IS NOT NULL means that none is.</summary>
+internal sealed class NullTestValue(BoundExpression operand, bool isNegated) : BoundExpression(SqlTypes.Boolean)
+{
+    public bool IsNegated { get; } = isNegated;
+
+    protected override IReadOnlyList<BoundExpression> Children => field ??= [operand];
+
+    public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
+    {
+        CheckStack();
+        SqlValue value = operand.Evaluate(row, run);
+        if (!value.IsNull && operand.Type.IsRow)
+            return SqlValue.From(Array.TrueForAll(value.Record.Values, field => field.IsNull != IsNegated));
+        return SqlValue.From(value.IsNull != IsNegated);
+    }
+
+    protected override bool HasSameData(BoundExpression other) => ((NullTestValue)other).IsNegated == IsNegated;
+}
+
+/// <summary>IS [NOT] TRUE, FALSE or UNKNOWN. The result is never NULL.</summary>
+internal sealed class BooleanTestValue(BoundExpression operand, bool? expected, bool isNegated) : BoundExpression(SqlTypes.Boolean)
+{
+    private readonly bool? _expected = expected;
+    private readonly bool _isNegated = isNegated;
+
+    /// <summary>The operand value that IS TRUE or IS FALSE accepts. Null for IS UNKNOWN and for the negated forms.</summary>
+    public bool? Only => _isNegated ? null : _expected;
+
+    public string Words => $"IS {(_isNegated ? "NOT " : "")}{_expected switch { true => "TRUE", false => "FALSE", null => "UNKNOWN" }}";
+
+    protected override IReadOnlyList<BoundExpression> Children => field ??= [operand];
+
+    public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
+    {
+        CheckStack();
+        SqlValue value = operand.Evaluate(row, run);
+        bool? found = value.IsNull ? null : value.Boolean;
+        return SqlValue.From(found == _expected != _isNegated);
+    }
+
+    protected override bool HasSameData(BoundExpression other) =>
+        ((BooleanTestValue)other)._expected == _expected && ((BooleanTestValue)other)._isNegated == _isNegated;
+}
+
+/// <summary>IS [NOT] DISTINCT FROM, a comparison that treats NULL as an ordinary value.</summary>
+/// <remarks><paramref name="equality"/> compares the two operands when neither is NULL.</remarks>
+internal sealed class DistinctTestValue(BoundExpression left, BoundExpression right, BoundExpression equality, bool isNegated)
+    : BoundExpression(SqlTypes.Boolean)
+{
+    public bool IsNegated { get; } = isNegated;
+
+    protected override IReadOnlyList<BoundExpression> Children { get; } = [left, right, equality];
+
+    public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
+    {
+        bool leftIsNull = Operands[0].Evaluate(row, run).IsNull;
+        bool rightIsNull = Operands[1].Evaluate(row, run).IsNull;
+        bool isDistinct = leftIsNull || rightIsNull ? leftIsNull != rightIsNull : !Operands[2].Evaluate(row, run).Boolean;
+        return SqlValue.From(isDistinct != IsNegated);
+    }
+
+    protected override bool HasSameData(BoundExpression other) => ((DistinctTestValue)other).IsNegated == IsNegated;
+}

@@ -1,0 +1,89 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Binder;
+
+/// <summary>Resolves an object kind and name, as written in a statement, to a catalog object.</summary>
+internal sealed class ObjectFinder(BindContext plan)
+{
+    public NamedObject Get(ObjectKind kind, ObjectName name) => Find(kind, name) ?? throw Missing(kind, name);
+
+    /// <exception cref="SqlException">42501: the user does not own the object.</exception>
+    public NamedObject GetOwn(ObjectKind kind, ObjectName name)
+    {
+        NamedObject found = Get(kind, name);
+        Authorization.CheckOwner(plan.Evaluation, found);
+        return found;
+    }
+
+    /// <summary>Finds an object, or returns null. The kind TABLE matches a relation of any kind.</summary>
+    /// <exception cref="SqlException">42809: the name refers to an object of another kind.</exception>
+    public NamedObject? Find(ObjectKind kind, ObjectName name)
+    {
+        NamedObject? found = kind switch
+        {
+            ObjectKind.Schema => plan.Catalog.Objects.FindSchema(name.Name) is { } schema ? NamedObject.Of(schema) : null,
+            ObjectKind.Database => name.Name == plan.Evaluation.DatabaseName ? NamedObject.Database(name.Name) : null,
+            ObjectKind.Role => plan.Catalog.Security.Find(name.Name) is { } role ? new NamedObject(kind, role.Oid, null, role.Name) : null,
+            ObjectKind.Extension =>
+                plan.Catalog.Defined.Extensions.Where(each => each.Name == name.Name).Select(NamedObject.Of).FirstOrDefault(),
+            ObjectKind.Type or ObjectKind.Domain => FindType(name),
+            ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine => FindRoutine(kind, name),
+            _ => plan.Catalog.Objects.FindRelation(name.Schema is null
+                ? [name.Name] : [name.Schema, name.Name], plan.Evaluation) is { } relation ? NamedObject.Of(relation) : null,
+        };
+        return found is null || found.Kind == kind || kind is ObjectKind.Table or ObjectKind.Type or ObjectKind.Routine
+            ? found : throw WrongKind(kind, name);
+    }
+
+    public static SqlException WrongKind(ObjectKind kind, ObjectName name) =>
+        new(SqlState.WrongObjectType, $"\"{name}\" is not {(kind == ObjectKind.Index ? "an" : "a")} {NamedObject.WordOf(kind)}");
+
+    private NamedObject? FindType(ObjectName name) => plan.Catalog.Types.Find(name, plan.SchemasOf(name)) switch
+    {
+        null => null,
+        { Definition: { } definition } => NamedObject.Of(definition),
+        var other => throw new SqlException(SqlState.WrongObjectType,
+            $"{other} is a built-in type, an array type or the row type of a table"),
+    };
+
+    private NamedObject? FindRoutine(ObjectKind kind, ObjectName name)
+    {
+        IEnumerable<Routine> found = plan.FindRoutines(name).DistinctBy(static routine => string.Join(',', routine.InputTypes));
+        if (name.Parameters is { } parameters && found.Any())
+        {
+            uint[] types =
+                [.. parameters.Where(static each => each.Mode != ParameterMode.Out).Select(each => plan.Types.Find(each.Type)?.Oid ?? 0)];
+            found = found.Where(routine => routine.InputTypes.SequenceEqual(types)
+                || (routine.IsProcedure && routine.Parameters.Select(static each => each.Type).SequenceEqual(types)));
+        }
+        else if (kind != ObjectKind.Routine)
+        {
+            found = found.Where(routine => routine.IsProcedure == (kind == ObjectKind.Procedure));
+        }
+
+        return found.ToArray() switch
+        {
+            [] => null,
+            [var only] => NamedObject.Of(only),
+            _ => throw new SqlException(SqlState.AmbiguousFunction, $"{NamedObject.WordOf(kind)} name \"{name}\" is not unique"),
+        };
+    }
+
+    public SqlException Missing(ObjectKind kind, ObjectName name)
+    {
+        if (name.Schema is { } schema && plan.Catalog.Objects.FindSchema(plan.Evaluation.ResolveSchema(schema)) is null)
+            return Missing(ObjectKind.Schema, new ObjectName(name.Position, null, schema));
+        (string state, string word) = kind switch
+        {
+            ObjectKind.Schema => (SqlState.UndefinedSchema, "schema"),
+            ObjectKind.Database => (SqlState.UndefinedDatabase, "database"),
+            ObjectKind.Type or ObjectKind.Domain => (SqlState.UndefinedObject, "type"),
+            ObjectKind.Role or ObjectKind.Extension => (SqlState.UndefinedObject, NamedObject.WordOf(kind)),
+            ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine => (SqlState.UndefinedFunction, NamedObject.WordOf(kind)),
+            _ => (SqlState.UndefinedTable, "relation"),
+        };
+        return new SqlException(state, $"{word} \"{name}\" does not exist");
+    }
+}

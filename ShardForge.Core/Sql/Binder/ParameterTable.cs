@@ -1,0 +1,39 @@
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Binder;
+
+/// <summary>A statement's parameters and their types, which are either given by the client or inferred from context.</summary>
+/// <remarks>
+/// <paramref name="types"/> has the types of $1, $2 and so on, with <see cref="SqlTypes.Unknown"/> for a type to infer. The statement may
+/// use more parameters than are given. <paramref name="names"/> maps named parameters to their numbers, and is null if there are none.
+/// </remarks>
+internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDictionary<string, int>? names)
+{
+    private const int CountMax = 65_535;
+
+    private readonly List<SqlType> _types = [.. types];
+
+    public IReadOnlyList<SqlType> Types => _types;
+
+    public VariableNames? Variables => names as VariableNames;
+
+    /// <summary>Returns a parameter's type. <paramref name="number"/> is one-based.</summary>
+    public SqlType TypeOf(int number, int position)
+    {
+        if (number < 1 || number > (Variables is null ? CountMax : _types.Count))
+            throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${number}", position);
+        while (_types.Count < number)
+            _types.Add(SqlTypes.Unknown);
+        return _types[number - 1];
+    }
+
+    public int NumberOf(string name, int position) => names is not null && names.TryGetValue(name, out int number)
+        ? number
+        : throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter @{name}", position);
+
+    /// <summary>
+    /// Records the type inferred for a parameter. The first use that needs a type decides. <paramref name="index"/> is zero-based.
+    /// </summary>
+    public void Settle(int index, SqlType type) => _types[index] = type;
+}

@@ -1,0 +1,130 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Binder;
+
+/// <summary>Binds composite values: row constructors, whole-row references, field selections, and casts to a composite type.</summary>
+internal sealed class RowBinder(BindContext plan)
+{
+    public RowValue Bind(RowConstructor row, Scope scope)
+    {
+        BoundExpression[] written = BindFields(row, scope);
+        SizeLimits.CheckEntries(written.Length, "ROW expressions", row.Position);
+        return new RowValue(Array.ConvertAll(written, field => field is ParameterValue && field.Type == SqlTypes.Unknown
+            ? field : plan.Types.Settle(field)))
+        { Written = written };
+    }
+
+    /// <summary>Binds the fields of a row constructor. In <c>row(t.*, 1)</c> the star expands to the table's columns.</summary>
+    public BoundExpression[] BindFields(RowConstructor row, Scope scope) => BindList(row.Fields, scope);
+
+    public static bool HasStar(IReadOnlyList<Expression> list) => list.Any(static each => each is AllColumns or AllFields);
+
+    public BoundExpression[] BindList(IReadOnlyList<Expression> list, Scope scope) =>
+        [.. list.SelectMany(field => field is AllColumns or AllFields
+        ? BindAllFields(plan.Expressions.Bind(field, scope), field.Position).Select(static column => column.Value)
+        : [plan.Expressions.Bind(field, scope)])];
+
+    /// <summary>Binds a whole-row reference, or returns null if no table in scope has that name.</summary>
+    public BoundExpression? TryBindWhole(IReadOnlyList<string> name, int position, Scope scope, bool hasStar = false)
+    {
+        if (name.Count == 0 || scope.FindOwner(name) is not { } owner)
+            return null;
+        ScopeTable table = owner.FindTable(name)!;
+        plan.Names?.Columns.Add(new UsedColumn(position, name.Count, table, Column: null));
+        ScopeColumn[] columns = [.. table.Columns.Where(static column => column.IsShown || column.IsNewerThanView)];
+        if (table.IsScalar && !hasStar)
+            return Read(columns[0]);
+        if (table.WholeRow is { } whole)
+            return Read(whole);
+        SqlType? named = table.RelationOid == 0 ? null : plan.Catalog.Types.Find(table.RelationOid | CatalogTypes.RowBit);
+        SqlType type = named?.Fields!.Count == columns.Length
+            ? named : SqlTypes.RecordOf([.. columns.Select(static column => new TypeField(column.Name, column.Type, column.Modifier))]);
+        RowValue row = new([.. columns.Select(Read)], type);
+        if (!table.IsNullable)
+            return row;
+
+        // In a row that an outer join null-extended, the whole-row value is NULL, and not a row of NULLs.
+        BoundExpression isMissing = new NullTestValue(table.NeverNull is { } marker ? Read(marker) : row, isNegated: false);
+        return new CaseValue(type, TypeModifier.None, [isMissing, new ConstantValue(type, SqlValue.Null), row]);
+
+        BoundExpression Read(ScopeColumn column) => scope.ReadForWholeRow(owner, table, column, position);
+    }
+
+    /// <summary>
+    /// Binds a field selection. The field's name is <paramref name="offset"/> tokens after <paramref name="position"/>, which a rename
+    /// needs to know.
+    /// </summary>
+    public BoundExpression BindField(BoundExpression row, string name, int position, int offset)
+    {
+        BoundExpression field = FindViewFields(row)?.FirstOrDefault(each => each.Name == name)?.Value ?? GetField(row, name, position);
+        plan.Names?.Fields.Add(new UsedField(position, offset, row.Type, name));
+        return field;
+    }
+
+    /// <summary>Binds <c>(value).*</c>, and records the fields that it uses.</summary>
+    public IEnumerable<OutputColumn> BindAllFields(BoundExpression row, int position)
+    {
+        OutputColumn[] fields = [.. FindViewFields(row) ?? Expand(row, position)];
+        plan.Names?.Fields.AddRange(fields.Select(field => new UsedField(0, 0, row.Type, field.Name)));
+        return fields;
+    }
+
+    /// <summary>
+    /// Returns the fields that a row type had when the view being bound was created, or null if the view did not record them. A table's
+    /// fields also keep their old names. A renamed attribute of a composite type is rewritten in the view's text instead.
+    /// </summary>
+    private IEnumerable<OutputColumn>? FindViewFields(BoundExpression row)
+    {
+        uint oid = CatalogTypes.SourceOf(row.Type.Oid);
+        if (row.Type.Fields is null
+            || plan.View?.Reads.Where(each => Oids.Of(each.Relation) == oid).ToArray() is not [_, ..] known
+            || !plan.Catalog.Objects.TryGetRelation(oid, out RelationEntry? relation))
+            return null;
+        return known.Join(relation.Columns.Index(), static then => then.Column, static now => now.Item.Id,
+            (then, now) => new OutputColumn(relation.Kind == 'c' ? now.Item.Name : then.Name, FieldAt(row, now.Index)));
+    }
+
+    /// <summary>Returns an expression for each field of a composite value.</summary>
+    public static IEnumerable<OutputColumn> Expand(BoundExpression row, int position) =>
+        row.Type.Fields?.Select((field, i) => new OutputColumn(field.Name, FieldAt(row, i)))
+        ?? throw new SqlException(SqlState.WrongObjectType, row.Type.IsRow
+            ? "record type has not been registered" : $"type {row.Type} is not composite", position);
+
+    public static BoundExpression? FindField(BoundExpression row, string name) =>
+        row.Type.Fields is null ? null : Expand(row, 0).FirstOrDefault(column => column.Name == name)?.Value;
+
+    public static BoundExpression GetField(BoundExpression row, string name, int position) => FindField(row, name) ?? throw (row.Type.IsRow
+        ? new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" not found in data type {row.Type}", position)
+        : new SqlException(SqlState.WrongObjectType, $"column notation .{name} applied to type {row.Type}, which is not a composite type",
+            position));
+
+    private static BoundExpression FieldAt(BoundExpression row, int index) =>
+        row is RowValue ? row.Operands[index] : new FieldValue(row.Type.Fields![index].Type, row.Type.Fields[index].Modifier, row, index);
+
+    /// <summary>Converts a row field by field.</summary>
+    public BoundExpression Convert(BoundExpression row, SqlType type, CastContext context, int position)
+    {
+        StackGuard.Check();
+        IReadOnlyList<BoundExpression> given = row is RowValue written ? written.Written ?? written.Operands
+            : [.. row.Type.Fields!.Select(static (field, i) => new SlotValue(field.Type, field.Modifier, i))];
+        IReadOnlyList<TypeField> fields = type.Fields!;
+        if (given.Count != fields.Count)
+            throw CannotCast($"Input has too {(given.Count < fields.Count ? "few" : "many")} columns.");
+        RowValue converted = new([.. fields.Select((field, i) => plan.Types.Convert(given[i], field.Type, field.Modifier, context, position)
+            ?? throw CannotCast($"Cannot cast type {given[i].Type} to {field.Type} in column {i + 1}."))], type);
+        if (row is RowValue)
+            return converted;
+        SqlCast cast = new(row.Type, type, context,
+            (arguments, evaluation) => converted.Evaluate(arguments[0].Record.Values, EvaluationRun.Of(evaluation)), Volatility.Stable);
+        return new CastValue(row, cast, TypeModifier.None, context == CastContext.Explicit);
+
+        SqlException CannotCast(string detail) =>
+            new(SqlState.CannotCoerce, $"cannot cast type record to {type}", position) { Detail = detail };
+    }
+}

@@ -1,0 +1,338 @@
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Binder;
+
+/// <summary>Allocates the slots of a statement's row.</summary>
+/// <remarks>
+/// A statement uses one row layout from its scans to its result. Each referenced column and each computed value has its own slot. An
+/// operator copies its input row and fills in its own slots, so a correlated subquery or the inner side of a join sees the outer row
+/// without any parameter passing.
+/// </remarks>
+internal sealed class RowLayout
+{
+    private HashSet<int>? _unread;
+
+    public int Count { get; private set; }
+
+    public int Allocate() => Count++;
+
+    public bool IsUnread(int slot) => _unread?.Contains(slot) == true;
+
+    /// <summary>
+    /// Marks every slot allocated so far as unread, except those in <paramref name="read"/>; see <c>ReadPlaces</c>.
+    /// </summary>
+    public void KeepOnly(HashSet<int> read) => _unread = [.. Enumerable.Range(0, Count).Where(slot => !read.Contains(slot))];
+}
+
+/// <summary>A column that is in scope. Its slot is allocated on first use, so scans decode only the referenced columns.</summary>
+internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, int modifier)
+{
+    private int _slot = -1;
+
+    public string Name { get; } = name;
+
+    public SqlType Type => DeclaredType.Base;
+
+    public SqlType DeclaredType { get; } = type;
+
+    public int Modifier { get; } = type.ModifierOr(modifier);
+
+    /// <summary>Whether the column is included in <c>*</c> and in the whole row.</summary>
+    public bool IsShown => !IsHidden;
+
+    /// <summary>Whether the statement itself reads the column, as opposed to a constraint or index of its table.</summary>
+    public bool IsNamed { get; private set; }
+
+    /// <summary>
+    /// Whether the column is read individually, and not only as part of a whole row. A view that does so prevents dropping the column.
+    /// </summary>
+    public bool IsNeeded { get; private set; }
+
+    /// <summary>
+    /// Whether the column was added after the view being bound was created. Only a whole-row reference includes such a column.
+    /// </summary>
+    public bool IsNewerThanView { get; init; }
+
+    /// <summary>The permission error for reading the column, or null if the user may read it.</summary>
+    public string? Denial { get; set; }
+
+    /// <summary>
+    /// Returns an expression that reads the column. Every column reference goes through this method, which checks privileges.
+    /// </summary>
+    /// <exception cref="SqlException">42501: the user may not read the column.</exception>
+    public SlotValue Read(string? table, int position = 0, bool isStored = false, bool isOfWholeRow = false)
+    {
+        for (ScopeColumn? column = this; column is not null && !isStored; column = column.Original)
+        {
+            column.IsNamed = column.Denial is null ? true : throw AccessErrors.Denied(column.Denial);
+            column.IsNeeded |= !isOfWholeRow;
+        }
+
+        return new SlotValue(DeclaredType, Modifier, Slot)
+        {
+            ColumnName = table is null ? null : $"{table}.{Name}",
+            Position = position,
+            Origin = Original?.Origin ?? Origin,
+            Definition = Original?.Definition ?? Definition,
+        };
+    }
+
+    public ColumnOrigin Origin { get; init; }
+
+    public InnerColumn? Definition { get; set; }
+
+    /// <summary>
+    /// Whether this is a system column such as <c>xmin</c>, which is hidden but can be referenced by name. It follows the table's own
+    /// columns.
+    /// </summary>
+    public bool IsSystem { get; private init; }
+
+    public static ScopeColumn OfSystem(RowLayout layout, string name, SqlType type) =>
+        new(layout, name, type, TypeModifier.None) { IsHidden = true, IsSystem = true };
+
+    /// <summary>
+    /// Whether the column is hidden from <c>*</c> and from name lookup, like the generated key of a table without a primary key.
+    /// </summary>
+    public bool IsHidden { get; init; }
+
+    /// <summary>Whether USING merged this column into another column, to which the unqualified name now refers.</summary>
+    public bool IsMerged { get; set; }
+
+    /// <summary>The column that this column is an alias of, or null if it is not an alias.</summary>
+    public ScopeColumn? Original { get; set; }
+
+    /// <summary>The column's slot, or -1 if the column has not been referenced.</summary>
+    public int UsedSlot => Original is null ? _slot : StackGuard.Descend(Original).UsedSlot;
+
+    /// <summary>
+    /// The slot that a scan must fill, or -1 if the column was never referenced or was pruned. Valid once the statement is planned.
+    /// </summary>
+    public int FilledSlot => layout.IsUnread(UsedSlot) ? -1 : UsedSlot;
+
+    public int Slot => Original is not null ? StackGuard.Descend(Original).Slot : _slot >= 0 ? _slot : _slot = layout.Allocate();
+}
+
+/// <summary>
+/// A table, subquery or function that is in scope, under the name that the query gives it (a range table entry in PostgreSQL).
+/// </summary>
+internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns)
+{
+    public string Name { get; } = name;
+
+    public string? Schema { get; init; }
+
+    /// <summary>The OID of the table or view that defines the row type, or 0 if the rows are anonymous records.</summary>
+    public uint RelationOid { get; set; }
+
+    /// <summary>Whether this is a function that returns a scalar, so that the table's name refers to that value.</summary>
+    public bool IsScalar { get; set; }
+
+    /// <summary>A hidden column that holds the whole row, or null if the whole row is assembled from the columns.</summary>
+    public ScopeColumn? WholeRow { get; init; }
+
+    /// <summary>Whether the table is on the nullable side of an outer join.</summary>
+    public bool IsNullable { get; set; }
+
+    /// <summary>A column that is NULL only in null-extended rows, or null if no such column is known.</summary>
+    public ScopeColumn? NeverNull { get; init; }
+
+    public IReadOnlyList<ScopeColumn> Columns { get; } = columns;
+
+    /// <summary>The USING columns of the joins that start with this table. <c>*</c> lists them before the table's own columns.</summary>
+    public List<ScopeColumn> Leading { get; } = [];
+
+    /// <summary>Returns the index of the column that has a slot, or -1 if there is none.</summary>
+    public int FindSlot(int slot)
+    {
+        int i = Columns.Count - 1;
+        while (i >= 0 && Columns[i].UsedSlot != slot)
+            i--;
+        return i;
+    }
+
+    /// <summary>The slot of <c>xmin</c>, or -1 if that column is not referenced.</summary>
+    public int TransactionSlot => Columns is [.., { IsSystem: true, Name: "xmin" } last] ? last.UsedSlot : -1;
+}
+
+/// <summary>The names that the expressions of one query level can reference. Lookup continues in the scopes of the outer queries.</summary>
+internal sealed class Scope(Scope? outer)
+{
+    private Scope? _whole;
+
+    public List<ScopeTable> Tables { get; } = [];
+
+    public Scope? Outer { get; } = outer;
+
+    /// <summary>The number of references from this query to outer queries.</summary>
+    public int OuterUses { get; private set; }
+
+    /// <summary>The number of references to this query's columns, including those from subqueries.</summary>
+    public int ColumnUses { get; private set; }
+
+    /// <summary>Whether this query references an outer query, and so must run for each outer row.</summary>
+    public bool IsCorrelated => OuterUses > 0;
+
+    /// <summary>Collects this query's aggregate calls. Null where aggregates are not allowed.</summary>
+    public AggregateList? Aggregates { get; set; }
+
+    /// <summary>Collects this query's window function calls. Null where they are not allowed.</summary>
+    public WindowList? Windows { get; set; }
+
+    /// <summary>Collects the select list's set-returning function calls. Null where they are not allowed.</summary>
+    public SetCallList? SetFunctions { get; set; }
+
+    /// <summary>The GROUP BY clause, while the output of a query with grouping sets or GROUPING() is bound. Null otherwise.</summary>
+    public GroupList? Groups { get; set; }
+
+    /// <summary>Whether GROUPING() was bound before GROUP BY was known, so that the select list must be bound again.</summary>
+    public bool AsksForGrouping { get; set; }
+
+    /// <summary>The columns of this query that subqueries reference.</summary>
+    public List<SlotValue> InnerReferences { get; } = [];
+
+    /// <summary>The subqueries of the expressions bound so far that have not been placed in a plan yet.</summary>
+    public List<Subquery> Subqueries { get; private init; } = [];
+
+    /// <summary>The CTEs defined at this level, by name.</summary>
+    public Dictionary<string, ICteName> CommonTables { get; } = new(StringComparer.Ordinal);
+
+    public ICteName? FindCommonTable(string name, int position)
+    {
+        for (Scope? scope = this; scope is not null; scope = scope.Outer)
+        {
+            if (!scope.CommonTables.TryGetValue(name, out ICteName? found))
+                continue;
+            found.Prepare(position);
+            for (Scope inner = this; found.IsCorrelated && inner != scope; inner = inner.Outer!)
+                inner.MarkCorrelated();
+            return found;
+        }
+
+        return null;
+    }
+
+    /// <summary>Returns a scope at the same level without this query's tables, for a FROM item that must not see its siblings.</summary>
+    public Scope WithoutTables()
+    {
+        Scope beside = new(Outer) { _whole = this };
+        foreach ((string name, ICteName table) in CommonTables)
+            beside.CommonTables.Add(name, table);
+        return beside;
+    }
+
+    /// <summary>
+    /// Returns a scope with only the tables from <paramref name="firstTable"/> on. A join condition sees only the join's own tables.
+    /// </summary>
+    public Scope From(int firstTable)
+    {
+        Scope part = new(Outer) { Subqueries = Subqueries, _whole = this };
+        part.Tables.AddRange(Tables.Skip(firstTable));
+        foreach ((string name, ICteName table) in CommonTables)
+            part.CommonTables.Add(name, table);
+        return part;
+    }
+
+    /// <summary>Resolves a column reference in this scope or an outer scope. Returns null if no column has that name.</summary>
+    public SlotValue? TryResolve(ColumnReference name, UsedNames? names = null)
+    {
+        for (Scope? scope = this; scope is not null; scope = scope.Outer)
+        {
+            if (scope.Find(name.Parts, name.Position, name.IsStored, names) is { } found)
+                return Refer(scope, found);
+        }
+
+        return null;
+    }
+
+    /// <summary>Returns the innermost scope that has a table with the name, or null.</summary>
+    public Scope? FindOwner(IReadOnlyList<string> table)
+    {
+        Scope? scope = this;
+        while (scope is not null && scope.FindTable(table) is null)
+            scope = scope.Outer;
+        return scope;
+    }
+
+    public SlotValue ReadForWholeRow(Scope owner, ScopeTable table, ScopeColumn column, int position) => Refer(owner,
+        column.Read(column.IsHidden ? null : table.Name, position, column is { IsHidden: true, IsNewerThanView: false },
+            isOfWholeRow: table.RelationOid != 0));
+
+    /// <summary>Records a reference from this query to a slot of <paramref name="owner"/>, which is this scope or an outer scope.</summary>
+    public SlotValue Refer(Scope owner, SlotValue found)
+    {
+        owner.ColumnUses++;
+        if (owner != this)
+            owner.InnerReferences.Add(found);
+        for (Scope inner = this; inner != owner; inner = inner.Outer!)
+            inner.MarkCorrelated();
+        return found;
+    }
+
+    private void MarkCorrelated()
+    {
+        for (Scope? scope = this; scope is not null; scope = scope._whole)
+            scope.OuterUses++;
+    }
+
+    private SlotValue? Find(IReadOnlyList<string> parts, int position, bool isStored, UsedNames? names)
+    {
+        SlotValue? found = null;
+        foreach (ScopeTable table in Tables)
+        {
+            if (!IsMeant(table, parts))
+                continue;
+            foreach (ScopeColumn column in table.Columns)
+            {
+                if (column.Name != parts[^1] || column is { IsHidden: true, IsSystem: false } || (parts.Count == 1 && column.IsMerged))
+                    continue;
+                if (found is not null)
+                    throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{parts[^1]}\" is ambiguous", position);
+                found = column.Read(table.Name, position, isStored);
+                names?.Columns.Add(new UsedColumn(position, parts.Count - 1, table, column));
+            }
+        }
+
+        return found;
+    }
+
+    private static bool IsMeant(ScopeTable table, IReadOnlyList<string> parts) => parts.Count switch
+    {
+        1 => true,
+        2 => table.Name == parts[0],
+        _ => table.Name == parts[^2] && table.Schema == parts[^3],
+    };
+
+    /// <summary>The columns that <c>*</c> expands to. USING columns come first, and only once.</summary>
+    public IEnumerable<ScopeColumn> ShownColumns => ShownColumnsOf(Tables);
+
+    public static IEnumerable<ScopeColumn> ShownColumnsOf(IEnumerable<ScopeTable> tables) => tables
+        .SelectMany(static table => table.Leading.Concat(table.Columns)).Where(static column => column.IsShown && !column.IsMerged)
+        .Distinct();
+
+    public bool HasColumn(string name) =>
+        Tables.Exists(table => table.Columns.Any(column => column.Name == name && (!column.IsHidden || column.IsSystem)));
+
+    public ScopeTable? FindTable(IReadOnlyList<string> parts) =>
+        Tables.Find(table => table.Name == parts[^1] && (parts.Count == 1 || table.Schema == parts[^2]));
+
+    public SqlException Missing(IReadOnlyList<string> parts, int position)
+    {
+        if (parts[^1] is "ctid" or "tableoid" or "xmax" or "cmin" or "cmax" && Tables.Count > 0)
+            return SqlException.NotSupported($"The system column {parts[^1]}", position);
+        if (parts.Count == 1)
+            return new SqlException(SqlState.UndefinedColumn, $"column \"{parts[0]}\" does not exist", position);
+        for (Scope? scope = this; scope is not null; scope = scope.Outer)
+        {
+            if (scope.FindTable([.. parts.Take(parts.Count - 1)]) is not null)
+                return new SqlException(SqlState.UndefinedColumn, $"column {string.Join('.', parts)} does not exist", position);
+        }
+
+        return new SqlException(SqlState.UndefinedTable, $"missing FROM-clause entry for table \"{parts[^2]}\"", position);
+    }
+}

@@ -1,0 +1,70 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Binder;
+
+/// <summary>Finds and replaces the slot references in expressions.</summary>
+internal static class SlotFinder
+{
+    public static IEnumerable<SlotValue> Leaves(BoundExpression expression) =>
+        expression is SlotValue slot ? [slot] : expression.Operands.SelectMany(Leaves);
+
+    public static IEnumerable<int> All(IEnumerable<BoundExpression> expressions) =>
+        expressions.SelectMany(Leaves).Select(static leaf => leaf.Slot);
+
+    /// <summary>
+    /// Substitutes expressions for slot references. Returns null if an affected node is of a kind that cannot be rebuilt.
+    /// </summary>
+    public static BoundExpression? Replace(BoundExpression expression, Func<int, BoundExpression?> valueOf)
+    {
+        if (expression is SlotValue slot)
+            return valueOf(slot.Slot) ?? slot;
+        BoundExpression[] operands = [.. expression.Operands.Select(operand => Replace(operand, valueOf)).OfType<BoundExpression>()];
+        return operands.Length < expression.Operands.Count ? null : Rebuild(expression, operands);
+    }
+
+    /// <summary>Copies a node with new operands. Returns null if that kind of node cannot be rebuilt.</summary>
+    public static BoundExpression? Rebuild(BoundExpression expression, BoundExpression[] operands) =>
+        operands.SequenceEqual(expression.Operands) ? expression : expression switch
+        {
+            FunctionValue call => call.With(operands),
+            CastValue cast => cast.With(operands[0]),
+            ArrayComparisonValue comparison => comparison.With(operands[0], operands[1]),
+            LogicValue logic => new LogicValue(logic.IsAnd, operands),
+            NotValue => new NotValue(operands[0]),
+            NullTestValue test => new NullTestValue(operands[0], test.IsNegated),
+            _ => null,
+        };
+
+    public static bool Any(BoundExpression expression, Func<int, bool> isMeant)
+    {
+        if (expression is SlotValue slot)
+            return isMeant(slot.Slot);
+        for (int i = 0; i < expression.Operands.Count; i++)
+        {
+            if (Any(expression.Operands[i], isMeant))
+                return true;
+        }
+
+        return false;
+    }
+}
+
+internal static class VolatilityCheck
+{
+    /// <summary>
+    /// Returns whether an expression calls a volatile function, and so must be evaluated exactly as often as the statement specifies.
+    /// </summary>
+    public static bool IsVolatile(BoundExpression expression)
+    {
+        if (expression is FunctionValue { Function.Volatility: Volatility.Volatile })
+            return true;
+        for (int i = 0; i < expression.Operands.Count; i++)
+        {
+            if (IsVolatile(expression.Operands[i]))
+                return true;
+        }
+
+        return false;
+    }
+}

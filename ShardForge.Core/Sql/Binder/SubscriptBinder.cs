@@ -1,0 +1,64 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Binder;
+
+/// <summary>Binds subscripts and slices: <c>a[1][2]</c>, <c>a[2:3]</c> and <c>json['key']</c>.</summary>
+internal sealed class SubscriptBinder(BindContext plan)
+{
+    // A value of type name can be subscripted as a zero-based array of "char".
+    private static readonly SqlCast s_lettersOfName = new(SqlTypes.Name, SqlTypes.InternalChar.Array, CastContext.Explicit,
+        static (arguments, _) => Cell.Vector(SqlTypes.InternalChar, arguments[0].Text.Select(Cell.Letter)));
+
+    public BoundExpression Bind(Expression expression, Scope scope)
+    {
+        List<Expression> steps = [];
+        Expression operand = expression;
+        while (operand is ArrayElement or ArraySlice)
+        {
+            steps.Insert(0, operand);
+            operand = operand is ArrayElement element ? element.Operand : ((ArraySlice)operand).Operand;
+        }
+
+        BoundExpression whole = plan.Expressions.Bind(operand, scope);
+        if (whole.Type == SqlTypes.Jsonb)
+            return TypeBinder.Fold(new JsonElementValue(whole, [.. steps.Select(step => BindKey(step, scope))]));
+        if (whole.Type == SqlTypes.Name)
+            whole = new CastValue(whole, s_lettersOfName, TypeModifier.None, isExplicit: true);
+        if (!whole.Type.IsArray)
+        {
+            throw new SqlException(SqlState.DatatypeMismatch,
+                $"cannot subscript type {whole.Type} because it does not support subscripting", expression.Position);
+        }
+
+        if (!steps.Exists(static step => step is ArraySlice))
+            return TypeBinder.Fold(new ArrayElementValue(whole, [.. steps.Select(step => BindIndex(((ArrayElement)step).Index, scope)!)]));
+
+        // If any subscript is a slice, a plain subscript n means the slice 1:n.
+        return TypeBinder.Fold(new ArraySliceValue(whole, [.. steps.Select(step => step is ArraySlice slice
+            ? new ArrayBounds(BindIndex(slice.Lower, scope), BindIndex(slice.Upper, scope))
+            : new ArrayBounds(new ConstantValue(SqlTypes.Int4, SqlValue.From(1L)), BindIndex(((ArrayElement)step).Index, scope)))]));
+    }
+
+    public BoundExpression? BindIndex(Expression? index, Scope scope)
+    {
+        if (index is null)
+            return null;
+        BoundExpression bound = plan.Expressions.Bind(index, scope);
+        return plan.Types.Convert(bound, SqlTypes.Int4, TypeModifier.None, CastContext.Assignment, index.Position)
+            ?? throw new SqlException(SqlState.DatatypeMismatch, "array subscript must have type integer", index.Position);
+    }
+
+    public BoundExpression BindKey(Expression step, Scope scope)
+    {
+        if (step is not ArrayElement element)
+            throw new SqlException(SqlState.DatatypeMismatch, "jsonb subscript does not support slices", step.Position);
+        BoundExpression key = plan.Expressions.Bind(element.Index, scope);
+        return key.Type == SqlTypes.Int4 ? key : plan.Types.Convert(
+            key, SqlTypes.Text, TypeModifier.None, CastContext.Implicit, step.Position)
+            ?? throw new SqlException(SqlState.DatatypeMismatch, $"subscript type {key.Type} is not supported", step.Position);
+    }
+}

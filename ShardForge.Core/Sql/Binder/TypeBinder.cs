@@ -1,0 +1,190 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Binder;
+
+/// <summary>Resolves type names, inserts casts, and folds constant expressions.</summary>
+internal sealed class TypeBinder(BindContext plan)
+{
+    /// <summary>Whether a literal such as 'today' was converted to a value, which makes the plan valid for this execution only.</summary>
+    public bool HasReadClock { get; private set; }
+
+    private EvaluationContext ForLiterals => field ??= plan.Evaluation with { OnLiteralReadsClock = () => HasReadClock = true };
+
+    public DomainBinder Domains => field ??= new DomainBinder(plan);
+
+    /// <exception cref="SqlException">42704: the type does not exist.</exception>
+    public SqlType Resolve(TypeReference reference) => Find(reference) ?? throw (MissingFeatures.IsType(reference.Name)
+        ? SqlException.NotSupported($"Type {reference.Name.Name}", reference.Position)
+        : new ObjectFinder(plan).Missing(ObjectKind.Type, reference.Name).At(reference.Position));
+
+    public SqlType? Find(TypeReference reference)
+    {
+        ObjectName name = reference.Name;
+        if (reference.IsOfColumn)
+            return GetColumn(name).Type;
+        if (plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is not { } type)
+            return null;
+        if (type.IsUserDefined)
+            plan.Objects.Add(new UsedObject(type.Oid, type.Schema, type.Name, name.Position));
+        type = reference.ArrayDimensions > 0 && !type.IsArray ? type.Array : type;
+        return type.Base.Element is { IsArray: true }
+            ? throw SqlException.NotSupported("An array of a domain over an array", name.Position) : type.Oid == 0 ? null : type;
+    }
+
+    /// <summary>Resolves the column in a type reference such as <c>users.id%type</c>.</summary>
+    public ColumnEntry GetColumn(ObjectName name) =>
+        new ObjectFinder(plan).Get(ObjectKind.Table, new ObjectName(name.Position, name.Catalog, name.Schema ?? ""))
+            .Relation!.GetColumn(name.Name);
+
+    /// <summary>Applies an assignment cast, as when a value is stored in a column.</summary>
+    public BoundExpression Assign(BoundExpression operand, SqlType type, int modifier, int position) =>
+        Convert(operand, type, modifier, CastContext.Assignment, position)
+        ?? throw new SqlException(SqlState.DatatypeMismatch, $"expression is of type {operand.Type}, but type {type} is expected",
+            position);
+
+    /// <summary>Casts a row to the field types of <paramref name="record"/>, if those are known.</summary>
+    public BoundExpression ToShape(BoundExpression row, SqlType record) => record.Fields is null ? row
+        : row.Type.Fields is null ? throw CastErrors.CannotCast(row.Type, record, 0)
+        : new RowBinder(plan).Convert(row, record, CastContext.Assignment, 0);
+
+    /// <summary>Binds an explicit cast.</summary>
+    public BoundExpression Cast(BoundExpression operand, TypeReference reference)
+    {
+        SqlType type = Resolve(reference);
+        return Convert(operand, type, TypeModifier.Encode(type, reference), CastContext.Explicit, reference.Position)
+            ?? throw CastErrors.CannotCast(operand.Type, type, reference.Position);
+    }
+
+    /// <summary>Applies an implicit cast, such as that of an argument to the parameter type of the resolved overload.</summary>
+    public BoundExpression CastImplicitly(BoundExpression operand, SqlType type, int position = 0) =>
+        type.IsPseudo && operand.Type != SqlTypes.Unknown ? operand
+            : Convert(operand, type.IsPseudo && !type.IsRow ? SqlTypes.Text : type, TypeModifier.None, CastContext.Implicit, position)
+                ?? throw CastErrors.CannotCast(operand.Type, type, position);
+
+    /// <summary>Resolves an expression that is still untyped to text.</summary>
+    public BoundExpression Settle(BoundExpression operand) =>
+        operand.Type == SqlTypes.Unknown ? CastImplicitly(operand, SqlTypes.Text) : operand;
+
+    /// <summary>Casts a condition to boolean. <paramref name="clause"/>, such as <c>WHERE</c>, is used in the error message.</summary>
+    public BoundExpression ToBoolean(BoundExpression operand, string clause, int position) =>
+        Convert(operand, SqlTypes.Boolean, TypeModifier.None, CastContext.Implicit, position)
+            ?? throw new SqlException(SqlState.DatatypeMismatch, $"argument of {clause} must be type boolean, not type {operand.Type}",
+                position);
+
+    /// <summary>Casts an expression, or returns null if the cast is not allowed in this context.</summary>
+    public BoundExpression? Convert(BoundExpression operand, SqlType type, int modifier, CastContext castContext, int position)
+    {
+        if (!type.IsUserDefined)
+            return ConvertBase(operand, type, modifier, castContext, position);
+
+        // Any other value of the type must be checked, because a parameter or a NULL from an outer join has never passed the constraints.
+        if (operand.DeclaredType == type && operand is DomainValue)
+            return operand;
+        BoundExpression? converted = ConvertBase(operand, type.Base, type.ModifierOr(modifier), castContext, position);
+        return converted is null || (converted == operand && type.Parent is null && castContext == CastContext.Implicit)
+            ? converted : Domains.Constrain(converted, type);
+    }
+
+    private BoundExpression? ConvertBase(BoundExpression operand, SqlType type, int modifier, CastContext castContext, int position)
+    {
+        if (type.Category == TypeCategory.Composite && operand.Type is { IsPseudo: true, Fields: not null })
+            return new RowBinder(plan).Convert(operand, type, castContext, position);
+        if (type == SqlTypes.Record && operand.Type.IsRow)
+            return operand;
+        if (operand.Type == SqlTypes.Unknown && type != SqlTypes.Unknown)
+        {
+            if (operand is ConstantValue constant)
+                return ParseLiteral(constant, type, modifier, castContext == CastContext.Explicit, position);
+            if (operand is ParameterValue parameter)
+            {
+                plan.Parameters.Settle(parameter.Index, type);
+                operand = new ParameterValue(type, parameter.Index);
+            }
+        }
+
+        if (operand.Type == type && (modifier < 0 || modifier == operand.Modifier)
+            && (castContext != CastContext.Explicit || operand.DeclaredType == type))
+            return operand;
+        return CastTable.TryFind(operand.Type, type, castContext, out SqlCast? cast)
+            ? Fold(new CastValue(operand, cast, modifier, castContext == CastContext.Explicit))
+            : null;
+    }
+
+    private ConstantValue ParseLiteral(ConstantValue literal, SqlType type, int modifier, bool isExplicit, int position)
+    {
+        if (literal.Value.IsNull)
+            return new ConstantValue(type, SqlValue.Null, modifier);
+        try
+        {
+            SqlValue value = type.Format.Parse(literal.Value.Text, modifier, ForLiterals);
+            NoteLiteral(literal, type, value);
+            return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier);
+        }
+        catch (SqlException error)
+        {
+            throw error.At(position);
+        }
+    }
+
+    /// <summary>
+    /// Records a literal for definitions that are stored as text: the objects that it depends on, and its value if another session would
+    /// parse it differently.
+    /// </summary>
+    private void NoteLiteral(ConstantValue literal, SqlType type, SqlValue value)
+    {
+        // The fields that an interval's minus sign applies to depend on IntervalStyle.
+        bool isTime = Holds(type, TypeCategory.DateTime)
+            || (Holds(type, TypeCategory.TimeSpan) && literal.Value.Text.Contains('-', StringComparison.Ordinal));
+        if (isTime || type.IsUserDefined)
+        {
+            plan.Objects.Add(
+                new UsedObject(type.Oid, type.Schema, type.Name, literal.Position) { LiteralType = type, Time = isTime ? value : null });
+        }
+        else if (type == SqlTypes.RegClass && plan.Catalog.Objects.TryGetRelation((uint)value.Integer, out RelationEntry? named)
+            && plan.Catalog.HasSchema(named.Schema.Name))
+        {
+            plan.Objects.Add(new UsedObject(named.Oid, named.Schema.Name, named.Name, literal.Position) { LiteralType = type });
+        }
+        else if (type == SqlTypes.RegType && plan.Catalog.Types.Find((uint)value.Integer) is { IsUserDefined: true, IsArray: false } other)
+        {
+            plan.Objects.Add(
+                new UsedObject(CatalogTypes.SourceOf(other.Oid), other.Schema, other.Name, literal.Position) { LiteralType = type });
+        }
+        else if (type == SqlTypes.RegProc && plan.Catalog.Defined.Routines.TryGetValue((uint)value.Integer, out Routine? routine))
+        {
+            plan.Objects.Add(new UsedObject(routine.Oid, routine.Schema, routine.Name, literal.Position) { LiteralType = type });
+        }
+    }
+
+    /// <summary>Whether the type is of the category, or is an array, range, domain or composite type with such a part.</summary>
+    private static bool Holds(SqlType type, TypeCategory category) => type.Category == category
+        || (type.IsUserDefined || type.Fields is not null ? type.Contains(part => part.Category == category)
+            : (type.Element ?? type.RangeElement) is { } part && Holds(StackGuard.Descend(part), category));
+
+    /// <summary>
+    /// Constant folding: evaluates a constant expression at plan time. If evaluation fails, the expression is kept, so that the error is
+    /// raised only when a row needs the value.
+    /// </summary>
+    public static BoundExpression Fold(BoundExpression expression)
+    {
+        if (expression is ConstantValue || !expression.IsConstant)
+            return expression;
+        try
+        {
+            return new ConstantValue(expression.Type, expression.Evaluate([], EvaluationRun.ForPlanning), expression.Modifier)
+            {
+                ChosenModifier = expression is CaseValue or CoalesceValue or NullIfValue or ExtremeValue
+                    ? new ConstantChoices(0, 0).ModifierOf(expression) : null,
+            };
+        }
+        catch (Exception error) when (error is SqlException or OperationCanceledException)
+        {
+            return expression;
+        }
+    }
+}

@@ -1,0 +1,43 @@
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Binder;
+
+/// <summary>What the column and field names of a stored text were bound to, so that a rename can rewrite them.</summary>
+/// <remarks>Positions are those of the first token of a dotted name.</remarks>
+internal sealed class UsedNames
+{
+    public List<UsedColumn> Columns { get; } = [];
+
+    public List<UsedField> Fields { get; } = [];
+
+    /// <summary>Maps the position of each unqualified reference to a routine parameter to the parameter's number.</summary>
+    public Dictionary<int, int> Parameters { get; } = [];
+
+    /// <summary>The positions at which the routine's own name qualifies a parameter.</summary>
+    public HashSet<int> RoutineNames { get; } = [];
+
+    /// <summary>The columns that each <c>*</c> of a select list stands for.</summary>
+    public Dictionary<int, (ScopeTable Table, ScopeColumn Column)[]> Stars { get; } = [];
+
+    /// <summary>Column references that are a whole item of a select list, and so give the item its name.</summary>
+    public HashSet<int> OutputNames { get; } = [];
+
+    /// <summary>Columns that the text inserts into or updates.</summary>
+    public HashSet<ScopeColumn> Assigned { get; } = [];
+}
+
+/// <summary>A reference to a column. If <paramref name="Column"/> is null, the reference is to all columns or to the whole row.</summary>
+/// <remarks>
+/// <paramref name="Qualifiers"/> counts the name parts that identify the table: 0 in <c>x</c>, and 2 in <c>public.t.x</c>.
+/// </remarks>
+internal sealed record UsedColumn(int Position, int Qualifiers, ScopeTable Table, ScopeColumn? Column)
+{
+    /// <summary>Whether the column is the target of an assignment, which cannot be qualified.</summary>
+    public bool IsTarget { get; init; }
+}
+
+/// <summary>
+/// A reference to a field of a named row type. The field's name is <paramref name="Offset"/> tokens after <paramref name="Position"/>,
+/// which is 0 if the field comes from <c>(value).*</c>.
+/// </summary>
+internal sealed record UsedField(int Position, int Offset, SqlType Row, string Name);

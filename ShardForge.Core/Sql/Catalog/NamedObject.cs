@@ -1,0 +1,67 @@
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Catalog;
+
+/// <summary>A database object that can have an owner, privileges or a comment.</summary>
+internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, string Name)
+{
+    public RelationEntry? Relation { get; private init; }
+
+    public SchemaObject? Definition { get; private init; }
+
+    /// <summary>The name of the <c>pg_catalog</c> table that lists objects of this kind.</summary>
+    public string Class => Kind switch
+    {
+        ObjectKind.Schema => "pg_namespace",
+        ObjectKind.Type or ObjectKind.Domain => "pg_type",
+        ObjectKind.Function or ObjectKind.Procedure => "pg_proc",
+        ObjectKind.Extension => "pg_extension",
+        ObjectKind.Database => "pg_database",
+        ObjectKind.Role => "pg_authid",
+        _ => "pg_class",
+    };
+
+    public override string ToString() => $"{WordOf(Kind)} {Name}";
+
+    public static string WordOf(ObjectKind kind) =>
+        kind == ObjectKind.MaterializedView ? "materialized view" : kind.ToString().ToLowerInvariant();
+
+    public static NamedObject Database(string name) => new(ObjectKind.Database, Oids.Database, Schema: null, name);
+
+    public static NamedObject Of(SchemaEntry schema) => new(ObjectKind.Schema, schema.Oid, Schema: null, schema.Name);
+
+    public static NamedObject Of(RelationEntry relation)
+    {
+        ObjectKind kind = relation.Kind switch
+        {
+            'v' => ObjectKind.View,
+            'm' => ObjectKind.MaterializedView,
+            'i' => ObjectKind.Index,
+            'S' => ObjectKind.Sequence,
+            'c' => ObjectKind.Type,
+            _ => ObjectKind.Table,
+        };
+        return new NamedObject(kind, relation.Oid, relation.Schema.Name, relation.Name) { Relation = relation };
+    }
+
+    public static NamedObject Of(SchemaObject defined)
+    {
+        ObjectKind kind = defined switch
+        {
+            UserType type => type.Kind == UserTypeKind.Domain ? ObjectKind.Domain : ObjectKind.Type,
+            Routine routine => routine.IsProcedure ? ObjectKind.Procedure : ObjectKind.Function,
+            _ => ObjectKind.Extension,
+        };
+        return new NamedObject(kind, defined.Oid, defined.Schema, defined.Name) { Definition = defined };
+    }
+
+    /// <summary>Returns all schemas and the user-defined objects in them, except indexes.</summary>
+    public static IEnumerable<NamedObject> AllOf(CatalogImage catalog) =>
+    [
+        .. catalog.Schemas.Select(name => Of(catalog.Objects.FindSchema(name)!)),
+        .. catalog.Objects.Relations.Where(static each => each.Kind is not ('i' or 'c') && !CatalogObjects.IsSystem(each.Schema))
+            .Select(Of),
+        .. catalog.Defined.All.Select(Of),
+    ];
+}

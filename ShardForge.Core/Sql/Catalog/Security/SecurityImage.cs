@@ -1,0 +1,149 @@
+using System.Collections.Concurrent;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Catalog.Security;
+
+/// <summary>An immutable snapshot of the roles, owners and privileges in one catalog version, with the queries on them.</summary>
+internal sealed class SecurityImage
+{
+    private readonly Dictionary<string, Role> _roles;
+    private readonly Dictionary<uint, Role> _rolesByOid;
+    private readonly ConcurrentDictionary<uint, HashSet<uint>> _identities = new();
+    private readonly Dictionary<uint, uint> _owners;
+
+    public SecurityImage(
+        IEnumerable<Role> roles, IEnumerable<Membership> members, Dictionary<uint, uint> owners)
+    {
+        _roles = Role.BuiltIn.ToDictionary(static role => role.Name, StringComparer.Ordinal);
+        foreach (Role role in roles)
+            _roles[role.Name] = role;
+        _rolesByOid = _roles.Values.ToDictionary(static role => role.Oid);
+        Members = [.. members];
+        _owners = owners;
+    }
+
+    /// <summary>The image of a new database, which has only the predefined roles.</summary>
+    public static SecurityImage Empty { get; } = new([], [], []);
+
+    /// <summary>The ACL of each object and column. Column 0 stands for the whole object.</summary>
+    public Dictionary<(uint Oid, int Column), IReadOnlyList<PrivilegeGrant>> Grants { get; init; } = [];
+
+    public Dictionary<DefaultAccessKey, IReadOnlyList<PrivilegeGrant>> Defaults { get; init; } = [];
+
+    public IReadOnlyCollection<Role> Roles => _roles.Values;
+
+    public IReadOnlyList<Membership> Members { get; }
+
+    public Role? Find(string name) => _roles.GetValueOrDefault(name);
+
+    public Role? Find(uint oid) => _rolesByOid.GetValueOrDefault(oid);
+
+    /// <exception cref="SqlException">42704: the role was dropped.</exception>
+    public Role Get(uint oid) => Find(oid) ?? throw new SqlException(SqlState.UndefinedObject, $"invalid role OID: {oid}");
+
+    /// <summary>Returns a role's current definition. A dropped role has no name, and only the privileges of PUBLIC.</summary>
+    public Role Current(Role role) => Find(role.Oid) ?? new Role(role.Oid, "") { Attributes = RoleAttributes.None };
+
+    /// <summary>Returns a copy that also has the owners and privileges of the given objects from another image.</summary>
+    public SecurityImage WithObjectsOf(SecurityImage other, HashSet<uint> objects) => objects.Count == 0 ? this
+        : new(Roles, Members, _owners.Concat(other._owners.Where(each => objects.Contains(each.Key))).DistinctBy(static each => each.Key)
+            .ToDictionary())
+        {
+            Grants = Grants.Concat(other.Grants.Where(each => objects.Contains(each.Key.Oid))).DistinctBy(static each => each.Key)
+                .ToDictionary(),
+            Defaults = Defaults,
+        };
+
+    /// <returns>The stored ACL, or null if the default applies because nothing was granted or revoked.</returns>
+    public IReadOnlyList<PrivilegeGrant>? GrantsOn(uint oid, int column = 0) => Grants.GetValueOrDefault((oid, column));
+
+    /// <summary>Whether the role owns an object or is the grantor or grantee of a privilege, so that it cannot be dropped.</summary>
+    public bool IsNeeded(uint role) => _owners.ContainsValue(role) || Defaults.Keys.Any(key => key.Owner == role)
+        || Grants.Values.Concat(Defaults.Values).Any(grants => grants.Any(grant => grant.Grantee == role || grant.Grantor == role));
+
+    public uint OwnerOf(uint oid) =>
+        _owners.GetValueOrDefault(oid, (oid == CatalogObjects.PublicOid ? Role.DatabaseOwner : Role.Administrator).Oid);
+
+    public Role GetOwner(uint oid) => Find(OwnerOf(oid)) ?? new Role(OwnerOf(oid), "");
+
+    // ---- membership and privilege queries
+
+    /// <summary>Whether any chain of grants leads from the role to the group, whatever their options.</summary>
+    public bool IsMember(Role role, Role group) => role.IsSuperuser || GroupsOf(role.Oid, MembershipOptions.None).Contains(group.Oid);
+
+    public bool CanSetRole(Role role, Role group) => role.IsSuperuser || GroupsOf(role.Oid, MembershipOptions.Set).Contains(group.Oid);
+
+    public bool HasPrivilegesOf(Role role, uint group) => role.IsSuperuser || IdentitiesOf(role).Contains(group);
+
+    /// <summary>Whether the role has the admin option on the group. No role has it on itself.</summary>
+    public bool IsAdminOf(Role role, Role group) =>
+        role.IsSuperuser || (role.Oid != group.Oid && FindAdmin(role, group, MembershipOptions.None) is not null);
+
+    /// <summary>
+    /// Returns the nearest role with the admin option on the group, among the role itself and its groups through the given options.
+    /// </summary>
+    public uint? FindAdmin(Role role, Role group, MembershipOptions through) => GroupsOf(role.Oid, through).Cast<uint?>().FirstOrDefault(
+        oid => Members.Any(each => each.Role == group.Oid && each.Member == oid && each.Has(MembershipOptions.Admin)));
+
+    /// <summary>Whether the role has the privileges of the object's owner, as a superuser always does.</summary>
+    public bool Owns(Role role, uint oid) => HasPrivilegesOf(role, OwnerOf(oid));
+
+    /// <summary>Whether the role has any of the privileges on the whole object, or on the column with the id.</summary>
+    public bool May(Role role, NamedObject item, Privileges anyOf, int column = 0) =>
+        role.IsSuperuser || (HeldBy(role, item, column).Privileges & anyOf) != Privileges.None;
+
+    public bool MayAnyColumn(Role role, NamedObject relation, Privileges anyOf) =>
+        May(role, relation, anyOf) || relation.Relation!.Columns.Any(column => May(role, relation, anyOf, column.Id));
+
+    public (Privileges Privileges, Privileges Grantable) HeldBy(Role role, NamedObject item, int column)
+    {
+        IReadOnlySet<uint> identities = IdentitiesOf(role);
+        Privileges held = role.IsSuperuser ? AccessList.AllOf(item.Kind) : Privileges.None;
+        Privileges grantable = Owns(role, item.Oid) ? AccessList.AllOf(item.Kind) : Privileges.None;
+        foreach (PrivilegeGrant grant in (GrantsOn(item.Oid) ?? AccessList.DefaultOf(item, OwnerOf(item.Oid)))
+            .Concat(GrantsOn(item.Oid, column) ?? []))
+        {
+            if (identities.Contains(grant.Grantee))
+                (held, grantable) = (held | grant.Privileges, grantable | grant.Grantable);
+        }
+
+        if (identities.Contains(Role.Reader.Oid))
+            held |= item.Kind == ObjectKind.Schema ? Privileges.Usage : Privileges.Select;
+        if (identities.Contains(Role.Writer.Oid))
+            held |= item.Kind == ObjectKind.Schema ? Privileges.Usage : Privileges.Insert | Privileges.Update | Privileges.Delete;
+        return (held, grantable);
+    }
+
+    /// <summary>
+    /// Returns the roles whose privileges a role has without SET ROLE: itself, PUBLIC, and the roles that it inherits from.
+    /// </summary>
+    public IReadOnlySet<uint> IdentitiesOf(Role role)
+    {
+        if (_identities.TryGetValue(role.Oid, out HashSet<uint>? known))
+            return known;
+        HashSet<uint> found = [Role.Public, .. GroupsOf(role.Oid, MembershipOptions.Inherit)];
+        return Find(role.Oid) is null ? found : _identities[role.Oid] = found;
+    }
+
+    /// <summary>Returns the role and the groups that it reaches through grants with the given options, nearest first.</summary>
+    public List<uint> GroupsOf(uint role, MembershipOptions through)
+    {
+        List<uint> found = [role];
+        HashSet<uint> seen = [role];
+        for (int i = 0; i < found.Count; i++)
+        {
+            foreach (Membership membership in Members)
+            {
+                if (membership.Member == found[i] && membership.Has(through) && seen.Add(membership.Role))
+                    found.Add(membership.Role);
+            }
+        }
+
+        return found;
+    }
+
+    /// <summary>Returns a copy with other memberships, for a statement that makes several grants.</summary>
+    public SecurityImage WithMembers(IEnumerable<Membership> members) =>
+        new(Roles, members, _owners) { Grants = Grants, Defaults = Defaults };
+}

@@ -1,0 +1,22 @@
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
+
+namespace ShardForge.Sql.Catalog.Sessions;
+
+/// <summary>What the catalog needs from a session. Each later stage that needs more extends this interface.</summary>
+internal interface ICatalogSession
+{
+    int ProcessId { get; }
+
+    string DatabaseName { get; }
+
+    SessionSettings Settings { get; }
+
+    SessionNotices Notices { get; }
+
+    /// <inheritdoc cref="IEvaluationServer.GetOid"/>
+    uint GetOid(NamedKind kind, string text, EvaluationContext context);
+
+    /// <inheritdoc cref="IEvaluationServer.FindName"/>
+    string? FindName(NamedKind kind, uint oid, EvaluationContext context);
+}

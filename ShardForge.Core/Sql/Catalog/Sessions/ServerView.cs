@@ -1,0 +1,57 @@
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
+
+namespace ShardForge.Sql.Catalog.Sessions;
+
+/// <summary>What a statement sees of the server: the catalog as of its snapshot, its session, and the role that it runs as.</summary>
+internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) : IEvaluationServer
+{
+    public CatalogImage Catalog { get; } = catalog;
+
+    public ICatalogSession Session { get; } = session;
+
+    /// <summary>The role that the statement runs as.</summary>
+    public Role User
+    {
+        get => field ?? Catalog.Security.Current(Session.Settings.Identity.CurrentUser);
+        init;
+    }
+
+    public Role SessionUser => Catalog.Security.Current(Session.Settings.Identity.SessionUser);
+
+    /// <exception cref="SqlException">42704: the role was dropped.</exception>
+    public string NameOf(Role role) => Catalog.Security.Get(role.Oid).Name;
+
+    /// <summary>Resolves a role name, including <c>current_user</c>, <c>current_role</c> and <c>session_user</c>.</summary>
+    public Role GetRole(string name) => name switch
+    {
+        "current_user" or "current_role" => Catalog.Security.Get(User.Oid),
+        "session_user" => Catalog.Security.Get(SessionUser.Oid),
+        _ => Catalog.Security.Find(name) ?? throw AccessErrors.MissingRole(name),
+    };
+
+    public CatalogObjects Objects => Catalog.Objects;
+
+    /// <summary>What the system views have loaded for this statement. Only the PgCatalog stage knows its type.</summary>
+    public object? LoadedState { get; set; }
+
+    string IEvaluationServer.UserName => NameOf(User);
+
+    string IEvaluationServer.SessionUserName => NameOf(SessionUser);
+
+    /// <summary>Returns the session as a later stage declares it. One class implements the interfaces of all stages.</summary>
+    public T SessionAs<T>()
+        where T : class, ICatalogSession => (T)Session;
+
+    public ServerView As(Role role) => new(Catalog, Session) { User = role };
+
+    public ServerView With(CatalogImage other) => new(other, Session) { User = User };
+
+    bool IEvaluationServer.HasSchema(string name) => Catalog.HasSchema(name);
+
+    uint IEvaluationServer.GetOid(NamedKind kind, string text, EvaluationContext context) => Session.GetOid(kind, text, context);
+
+    string? IEvaluationServer.FindName(NamedKind kind, uint oid, EvaluationContext context) => Session.FindName(kind, oid, context);
+}

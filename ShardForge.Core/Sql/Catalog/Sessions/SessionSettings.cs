@@ -1,0 +1,350 @@
+using System.Collections.Immutable;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Times;
+
+namespace ShardForge.Sql.Catalog.Sessions;
+
+/// <summary>
+/// A session's configuration parameters, for SET and SHOW. The names are PostgreSQL's. Parameters that have no effect here are accepted
+/// too, because drivers send them.
+/// </summary>
+internal sealed class SessionSettings
+{
+    private static readonly ImmutableSortedDictionary<string, string> s_defaults = new Dictionary<string, string>(TuningSettings.All)
+    {
+        ["application_name"] = "",
+        ["array_nulls"] = "on",
+        ["bytea_output"] = "hex",
+        ["check_function_bodies"] = "on",
+        ["client_encoding"] = "UTF8",
+        ["client_min_messages"] = "notice",
+        ["createrole_self_grant"] = "",
+        ["datestyle"] = "ISO, MDY",
+        ["default_table_access_method"] = "heap",
+        ["default_tablespace"] = "",
+        ["default_transaction_isolation"] = "read committed",
+        ["default_transaction_read_only"] = "off",
+        ["default_with_oids"] = "off",
+        ["escape_string_warning"] = "on",
+        ["extra_float_digits"] = "1",
+        ["idle_in_transaction_session_timeout"] = "0",
+        ["idle_session_timeout"] = "0",
+        ["in_hot_standby"] = "off",
+        ["integer_datetimes"] = "on",
+        ["intervalstyle"] = "postgres",
+        ["is_superuser"] = "on",
+        ["jit"] = "off",
+        ["lc_messages"] = "C",
+        ["lc_monetary"] = "C",
+        ["lc_numeric"] = "C",
+        ["lc_time"] = "C",
+        ["lock_timeout"] = "0",
+        ["transaction_timeout"] = "5min",
+        ["deadlock_timeout"] = "1s",
+
+        // This applies only to waits for nodes below feature level 4. Otherwise DDL waits as long as lock_timeout allows.
+        ["schema_change_wait"] = "20s",
+        ["max_connections"] = "1000",
+        ["max_identifier_length"] = "63",
+        ["max_index_keys"] = "32",
+        ["max_prepared_transactions"] = "0",
+        ["password_encryption"] = "scram-sha-256",
+        ["quote_all_identifiers"] = "off",
+        ["role"] = NoRole,
+        ["row_security"] = "on",
+        ["session_replication_role"] = "origin",
+        ["scram_iterations"] = "4096",
+        ["search_path"] = "\"$user\", public",
+        ["server_encoding"] = "UTF8",
+        ["server_version"] = "16.0",
+        ["server_version_num"] = "160000",
+        ["session_authorization"] = Role.Administrator.Name,
+        ["standard_conforming_strings"] = "on",
+        ["statement_timeout"] = "0",
+        ["synchronize_seqscans"] = "on",
+        ["synchronous_commit"] = "on",
+        ["temp_file_limit"] = "-1",
+        ["timezone"] = "UTC",
+        ["transaction_isolation"] = "read committed",
+        ["transaction_read_only"] = "off",
+        ["transform_null_equals"] = "off",
+        ["work_mem"] = "64MB",
+        ["xmloption"] = "content",
+    }.Concat(FastPathNames.All.Select(static path => KeyValuePair.Create(FastPathNames.SettingOf(path), "on")))
+        .ToImmutableSortedDictionary(StringComparer.Ordinal);
+
+    private const int SettingsMax = 10_000;
+
+    /// <summary>The value of <c>role</c> after SET ROLE NONE, when the current user is the session user.</summary>
+    public const string NoRole = "none";
+
+    private static readonly HashSet<string> s_fixed = new(StringComparer.Ordinal)
+    {
+        "in_hot_standby", "integer_datetimes", "is_superuser", "max_identifier_length", "scram_iterations", "server_encoding",
+        "server_version", "server_version_num", "max_connections", "max_index_keys", "max_prepared_transactions",
+    };
+
+    private static readonly SettingsView s_defaultView = SettingsView.Create(s_defaults);
+
+    private ImmutableSortedDictionary<string, string> _values = s_defaults;
+    private ImmutableDictionary<string, string?> _beforeTransaction = ImmutableDictionary<string, string?>.Empty;
+    private ImmutableSortedDictionary<string, string> _defaults = s_defaults;
+    private SettingsView? _view;
+
+    // The identity that the session returns to when its transaction ends. It differs from Identity only after SET LOCAL.
+    private SessionIdentity _lastingIdentity = SessionIdentity.Administrator;
+
+    /// <summary>The state that a rollback restores.</summary>
+    public readonly record struct State(ImmutableSortedDictionary<string, string> Values, ImmutableDictionary<string, string?> Hidden,
+        SessionIdentity Identity, SessionIdentity LastingIdentity);
+
+    public State Current
+    {
+        get => new(_values, _beforeTransaction, Identity, _lastingIdentity);
+        set => (Values, _beforeTransaction, Identity, _lastingIdentity) = value;
+    }
+
+    public SessionIdentity Identity
+    {
+        get;
+        private set => (_view, field) = (ReferenceEquals(value, field) ? _view : null, value);
+    } = SessionIdentity.Administrator;
+
+    /// <summary>The identity that RESET ROLE and DISCARD ALL restore.</summary>
+    public SessionIdentity DefaultIdentity { get; private set; } = SessionIdentity.Administrator;
+
+    /// <summary>The current values. The dictionary is immutable, so a caller can keep it and restore it later.</summary>
+    public ImmutableSortedDictionary<string, string> Values
+    {
+        get => _values;
+        set => (_values, _view) = (value, value == _values ? _view : null);
+    }
+
+    /// <summary>Returns a parameter's name as PostgreSQL spells it. A few names have capitals, such as <c>TimeZone</c>.</summary>
+    public static string ProperName(string name) => name.ToLowerInvariant() switch
+    {
+        "datestyle" => "DateStyle",
+        "intervalstyle" => "IntervalStyle",
+        "timezone" => "TimeZone",
+        var plain => plain,
+    };
+
+    public static bool IsIdentity(string setting) => setting is "role" or "session_authorization";
+
+    public string Get(string name) => _values.TryGetValue(name.ToLowerInvariant(), out string? value) ? value : throw Unknown(name);
+
+    /// <returns>The value, or null if there is no such parameter.</returns>
+    public string? Find(string name) => _values.GetValueOrDefault(name.ToLowerInvariant());
+
+    /// <summary>Sets a parameter, or resets it if <paramref name="values"/> is empty. <paramref name="isLocal"/> means SET LOCAL.</summary>
+    public void Set(string name, IReadOnlyList<string> values, bool isLocal)
+    {
+        string key = name.ToLowerInvariant();
+        string? before = _values.GetValueOrDefault(key);
+        Set(name, values);
+        if (isLocal)
+            _beforeTransaction = _beforeTransaction.ContainsKey(key) ? _beforeTransaction : _beforeTransaction.Add(key, before);
+        else
+            _beforeTransaction = _beforeTransaction.Remove(key);
+    }
+
+    /// <summary>Restores the values that SET LOCAL has overridden.</summary>
+    public void EndTransaction()
+    {
+        if (!ReferenceEquals(Identity, _lastingIdentity))
+            Become(_lastingIdentity);
+        if (_beforeTransaction.IsEmpty)
+            return;
+        ImmutableSortedDictionary<string, string> values = _values;
+        foreach ((string key, string? before) in _beforeTransaction)
+            values = values.SetItem(key, before ?? "");
+        Values = values;
+        _beforeTransaction = _beforeTransaction.Clear();
+    }
+
+    private void Set(string name, IReadOnlyList<string> values)
+    {
+        string key = name.ToLowerInvariant();
+        if (!s_defaults.ContainsKey(key) && !key.Contains('.', StringComparison.Ordinal))
+            throw Unknown(name);
+        if (_values.Count >= SettingsMax && !_values.ContainsKey(key))
+            throw new SqlException(SqlState.LimitExceeded, $"a session can have {SettingsMax} settings at most");
+        if (s_fixed.Contains(key))
+            throw new SqlException(SqlState.CannotChangeParameter, $"parameter \"{name}\" cannot be changed");
+        string value = values.Count == 0 ? _defaults.GetValueOrDefault(key, "") : string.Join(", ", values);
+        ImmutableSortedDictionary<string, string> before = Values;
+        Values = before.SetItem(key, key == "datestyle" ? DateStyles.Normalize(value, before[key]) : SettingParser.Normalize(key, value));
+        try
+        {
+            _ = View;
+        }
+        catch (SqlException)
+        {
+            Values = before;
+            throw;
+        }
+    }
+
+    public static string DefaultOf(string name) => s_defaults.GetValueOrDefault(name, "");
+
+    /// <summary>The role that logged in. A session without a login, such as an in-process one, has the administrator role.</summary>
+    public Role Login { get; private set; } = Role.Administrator;
+
+    public void LogIn(Role role, int connectionsMax)
+    {
+        Login = role;
+        Values = _values.SetItem("max_connections", FormattableString.Invariant($"{connectionsMax}"));
+        Become(_lastingIdentity = DefaultIdentity = new SessionIdentity(role));
+    }
+
+    /// <summary>Changes the session's identity. The caller must have checked that the session may assume the role.</summary>
+    public void SetIdentity(Func<SessionIdentity, SessionIdentity> change, bool isLocal)
+    {
+        bool isLasting = ReferenceEquals(Identity, _lastingIdentity);
+        Become(change(Identity));
+        if (!isLocal)
+            _lastingIdentity = isLasting ? Identity : change(_lastingIdentity);
+    }
+
+    private void Become(SessionIdentity identity)
+    {
+        Identity = identity;
+        Values = _values.SetItem("session_authorization", identity.SessionUser.Name).SetItem("role", identity.SetRole?.Name ?? NoRole)
+            .SetItem("is_superuser", SettingParser.NameOf(identity.CurrentUser.IsSuperuser));
+    }
+
+    /// <summary>Runs RESET ALL, which resets everything except the session's identity.</summary>
+    public void ResetAll()
+    {
+        (Values, _beforeTransaction) = (_defaults, _beforeTransaction.Clear());
+        Become(Identity);
+    }
+
+    public void Discard()
+    {
+        Identity = _lastingIdentity = DefaultIdentity with { SessionUser = Login };
+        ResetAll();
+    }
+
+    /// <summary>Makes the current values, which include the client's startup parameters, the ones that RESET restores.</summary>
+    public void UseAsDefaults() => (_defaults, DefaultIdentity) = (_values, Identity);
+
+    public static SqlException Unknown(string name) => new(SqlState.UndefinedObject, $"unrecognized configuration parameter \"{name}\"");
+
+    /// <summary>The parsed settings that affect evaluation and planning.</summary>
+    public SettingsView View => _view ??= ForSession(_values == s_defaults ? s_defaultView : SettingsView.Create(_values));
+
+    /// <summary>
+    /// The session's temporary schema, or null. It is first on the search path, so a session that has one shares no plans with others.
+    /// </summary>
+    public string? TemporarySchema { get; set => (field, _view) = (value, null); }
+
+    private SettingsView ForSession(SettingsView view) => view with
+    {
+        Key = FormattableString.Invariant($"{view.Key}|{Identity.CurrentUser.Oid}|{Identity.SessionUser.Oid}|{TemporarySchema}"),
+        TemporarySchema = TemporarySchema,
+        Identity = Identity,
+    };
+}
+
+/// <summary>An immutable, parsed view of a session's settings.</summary>
+/// <remarks>Sessions with an equal <paramref name="Key"/> can share cached plans.</remarks>
+internal sealed record SettingsView(
+    string Key, SqlTimeZone TimeZone, DateOrder DateOrder, IntervalStyle IntervalStyle, IReadOnlyList<string> SearchPath,
+        TimeSpan StatementTimeout)
+{
+    public SessionIdentity Identity { get; init; } = SessionIdentity.Administrator;
+
+    /// <summary>How long a statement waits for a row, table or advisory lock. Zero means no limit.</summary>
+    public TimeSpan LockTimeout { get; private init; }
+
+    private Tuple<CatalogImage, string[]>? _path;
+
+    public SqlIsolationLevel DefaultLevel { get; private init; }
+
+    public bool IsReadOnlyByDefault { get; private init; }
+
+    /// <summary>
+    /// Whether the default transaction modes are not the standard ones, so that even a single statement needs a full transaction.
+    /// </summary>
+    public bool HasModes => IsReadOnlyByDefault || DefaultLevel is SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable;
+
+    /// <summary>Resolves the search path. <c>$user</c> stands for the schema with the current user's name, if it exists.</summary>
+    public IReadOnlyList<string> GetPath(CatalogImage catalog) =>
+        (_path is { } known && known.Item1 == catalog ? known : _path = new(catalog, FindPath(catalog))).Item2;
+
+    public string? TemporarySchema { get; init; }
+
+    public DateStyle DateStyle { get; private init; }
+
+    public FastPaths DisabledFastPaths { get; private init; }
+
+    private string[] FindPath(CatalogImage catalog) =>
+        SearchPaths.Resolve(SearchPath, catalog.Security.Current(Identity.CurrentUser), TemporarySchema, catalog);
+
+    /// <summary>How long a client may be idle before its connection is closed. Zero means no limit.</summary>
+    public TimeSpan IdleTimeout { get; private init; }
+
+    /// <summary>How long a client may be idle inside a transaction before its connection is closed. Zero means no limit.</summary>
+    public TimeSpan IdleInTransactionTimeout { get; private init; }
+
+    /// <summary>How long a statement waits for a lock before it looks for a deadlock.</summary>
+    public TimeSpan DeadlockTimeout { get; private init; }
+
+    /// <summary>How long a statement with a strong table lock waits for a session on a node below feature level 4.</summary>
+    public TimeSpan SchemaChangeWait { get; private init; }
+
+    /// <summary>The options for the session's read-write transactions.</summary>
+    public TransactionOptions Transactions { get; private init; } = null!;
+
+    public static SettingsView Create(ImmutableSortedDictionary<string, string> values)
+    {
+        string dateStyle = values["datestyle"];
+        DateOrder order = dateStyle.Contains("DMY", StringComparison.Ordinal) ? DateOrder.DayMonthYear
+            : dateStyle.Contains("YMD", StringComparison.Ordinal) ? DateOrder.YearMonthDay : DateOrder.MonthDayYear;
+        IntervalStyle style = values["intervalstyle"].ToLowerInvariant() switch
+        {
+            "postgres" => IntervalStyle.Postgres,
+            "postgres_verbose" => IntervalStyle.PostgresVerbose,
+            "sql_standard" => IntervalStyle.SqlStandard,
+            "iso_8601" => IntervalStyle.Iso8601,
+            _ => throw new SqlException(SqlState.InvalidParameterValue,
+                $"invalid value for parameter \"IntervalStyle\": \"{values["intervalstyle"]}\""),
+        };
+        string[] path = SettingParser.SplitNames(values["search_path"]);
+        FastPaths disabled = FastPathNames.All.Where(each => values[FastPathNames.SettingOf(each)] == "off")
+            .Aggregate(FastPaths.None, static (all, each) => all | each);
+        return new SettingsView(
+            $"{values["timezone"]}|{order}|{style}|{(int)disabled}|{values["search_path"]}",
+                SqlTimeZone.FindForSession(values["timezone"]), order, style,
+            path, ParseTime(values, "statement_timeout"))
+        {
+            DateStyle = Enum.Parse<DateStyle>(dateStyle.Split(',')[0], ignoreCase: true),
+            DisabledFastPaths = disabled,
+            DefaultLevel = SettingParser.LevelOf(values["default_transaction_isolation"]),
+            IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
+            LockTimeout = ParseTime(values, "lock_timeout"),
+            DeadlockTimeout = ParseTime(values, "deadlock_timeout"),
+            SchemaChangeWait = ParseTime(values, "schema_change_wait"),
+            Transactions = OptionsFor(ParseTime(values, "transaction_timeout")),
+            IdleTimeout = ParseTime(values, "idle_session_timeout"),
+            IdleInTransactionTimeout = ParseTime(values, "idle_in_transaction_session_timeout"),
+        };
+    }
+
+    private static TimeSpan ParseTime(ImmutableSortedDictionary<string, string> values, string name) =>
+        TimeSpan.FromMilliseconds(SettingParser.ToMilliseconds(name, values[name]));
+
+    /// <summary>Returns the options for a SQL transaction. A <paramref name="timeout"/> of zero selects the maximum.</summary>
+    public static TransactionOptions OptionsFor(TimeSpan timeout) => new()
+    {
+        Isolation = IsolationLevel.Serializable,
+        Timeout = timeout > TimeSpan.Zero && timeout < TransactionOptions.PatientTimeoutMax
+            ? timeout : TransactionOptions.PatientTimeoutMax,
+        IsPatient = true,
+        MaxAttempts = 1_000,
+    };
+}

@@ -1,0 +1,34 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.Objects;
+
+/// <summary>Runs COMMENT ON.</summary>
+internal sealed class CommentRunner(DefinitionContext context)
+{
+    public void Run(Comment comment)
+    {
+        bool isPart = comment.Kind is ObjectKind.Column or ObjectKind.Constraint;
+        NamedObject target = context.Finder.GetOwn(isPart ? ObjectKind.Table : comment.Kind, comment.Name);
+        if (comment.Kind == ObjectKind.Table && target.Kind != ObjectKind.Table)
+            throw ObjectFinder.WrongKind(comment.Kind, comment.Name);
+        CommentKey key = comment switch
+        {
+            { Column: null } => new CommentKey(target.Class, target.Oid),
+            { Kind: ObjectKind.Column } => new CommentKey("pg_class", target.Oid, target.Relation!.GetColumn(comment.Column).Id),
+            _ => new CommentKey("pg_constraint", FindConstraint(target, comment.Column)
+                ?? throw new SqlException(SqlState.UndefinedObject, $"constraint \"{comment.Column}\" for {target} does not exist")),
+        };
+        StoredEntry row = ObjectTables.RowOf(key, comment.Text);
+        context.Store.Put(row.Key, string.IsNullOrEmpty(comment.Text) ? null : row.Value);
+    }
+
+    private uint? FindConstraint(NamedObject target, string name) => target.Definition is UserType domain
+        ? domain.Checks.Where(check => check.Name == name).Select(static check => (uint?)Oids.Of(check.Id)).FirstOrDefault()
+        : context.Catalog.Objects.Constraints.FirstOrDefault(each => each.Relation.Oid == target.Oid && each.Name == name)?.Oid;
+}

@@ -1,0 +1,141 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.Objects;
+
+/// <summary>An object, or a part of one such as a column, that depends on the objects whose oids are in <paramref name="Needs"/>.</summary>
+/// <remarks>
+/// <paramref name="Removal"/> is the statement that drops the part from <paramref name="Whole"/>, or null for a whole object.
+/// </remarks>
+internal sealed record Dependent(NamedObject Whole, string Description, IEnumerable<uint> Needs, Statement? Removal = null);
+
+/// <summary>The dependencies between all objects of the catalog, for DROP … CASCADE and RESTRICT.</summary>
+internal sealed class DependencyGraph(DefinitionContext context)
+{
+    private static readonly uint[] s_derivedTypes = [CatalogTypes.RowBit | UserTypes.ArrayBit, CatalogTypes.RowBit, UserTypes.ArrayBit, 0];
+
+    private readonly CatalogImage _catalog = context.Catalog;
+    private readonly StoredTexts _texts = new(context);
+
+    /// <summary>
+    /// Returns everything that must be dropped with the targets, each with the object that it depends on, in PostgreSQL's order.
+    /// </summary>
+    public List<(Dependent Item, string Source)> FindDependents(IReadOnlyList<NamedObject> targets)
+    {
+        ILookup<uint, Dependent> users = NamedObject.AllOf(_catalog).OrderBy(static each => each.Oid).SelectMany(PartsOf)
+            .SelectMany(static part => part.Needs.Distinct(), static (part, needed) => (part, needed))
+            .ToLookup(static edge => edge.needed, static edge => edge.part);
+        ILookup<uint, NamedObject> owned = NamedObject.AllOf(_catalog).Where(static each => each.Relation?.Sequence?.OwnerTable > 0)
+            .ToLookup(static each => Oids.Of(each.Relation!.Sequence!.OwnerTable));
+        HashSet<uint> gone = [.. targets.Select(static target => target.Oid)];
+        List<(Dependent Item, string Source)> found = [];
+        Stack<(Dependent Item, string Source)> open = new(targets.SelectMany(UsersOf).Reverse());
+        while (open.TryPop(out (Dependent Item, string Source) next))
+        {
+            if (next.Item.Removal is null && !gone.Add(next.Item.Whole.Oid))
+                continue;
+            found.Add(next);
+            foreach ((Dependent, string) user in next.Item.Removal is null ? UsersOf(next.Item.Whole).Reverse() : [])
+                open.Push(user);
+        }
+
+        return [.. found.Where(each => each.Item.Removal is null || !gone.Contains(each.Item.Whole.Oid))
+            .DistinctBy(static each => each.Item.Description)];
+
+        // The dependents of an object's array type and row type are listed before those of the object itself.
+        IEnumerable<(Dependent, string)> UsersOf(NamedObject source) =>
+            s_derivedTypes.SelectMany(bits => users[source.Oid | bits], (bits, user) =>
+            (user, bits == 0 ? Describe(source) : $"type {_catalog.Types.Get(source.Oid | bits).NameIn(context.Evaluation)}"))
+            .Concat(owned[source.Oid].SelectMany(UsersOf));
+    }
+
+    public string Describe(NamedObject item) => item switch
+    {
+        { Definition: Routine routine } => $"function {routine.Describe(_catalog, context.Evaluation)}",
+        { Schema: null } or { Definition: Extension } => item.ToString(),
+        _ => $"{(item.Definition is UserType ? "type" : NamedObject.WordOf(item.Kind))} "
+            + SearchPaths.Qualify(item.Schema, item.Name, context.Evaluation),
+    };
+
+    public IEnumerable<Dependent> PartsOf(NamedObject item)
+    {
+        if (item.Schema is null || item.Relation?.Sequence?.OwnerTable > 0)
+            return [];
+        IEnumerable<uint> needs = item switch
+        {
+            { Definition: Routine routine } => NeedsOf(routine),
+            { Definition: UserType { Kind: UserTypeKind.Domain } domain } =>
+                [domain.Parts[0].Type, .. domain.Default is null ? [] : _texts.Bind(domain.Default, domain, isDefault: true).Needs],
+            { Relation.View: { } view } =>
+                [.. _texts.Bind(view).Needs, .. view.Sources.Select(Oids.Of),
+                    .. view.Columns.Select(static column => column.TypeOid)],
+            _ => [],
+        };
+        Dependent whole =
+            new(item, Describe(item), [_catalog.Objects.FindSchema(item.Schema)!.Oid, .. needs]);
+        return [whole, .. item.Definition is UserType type ? PartsOf(item, type) : item.Relation?.Table is { } table
+            ? PartsOf(item, table) : []];
+    }
+
+    private IEnumerable<uint> NeedsOf(Routine routine) =>
+    [
+        routine.Result,
+        .. routine.Parameters.SelectMany(each => each.Default is null
+            ? [each.Type] : _texts.Bind(each.Default, []).Needs.Append(each.Type)),
+        .. _texts.Bind(routine).Needs,
+        .. _catalog.Defined.Extensions.Where(each => each.Name == routine.Extension).Select(static each => each.Oid),
+    ];
+
+    private static Alter Change(NamedObject item, AlterAction action) =>
+        new(0, item.Kind, new ObjectName(0, item.Schema, item.Name), IfExists: false, [action]);
+
+    private static Alter WithoutConstraint(NamedObject item, string name) =>
+        Change(item, new DropConstraint(0, name, IfExists: true, IsCascade: true));
+
+    private static Alter WithoutColumn(NamedObject item, string name) =>
+        Change(item, new DropColumn(0, name, IfExists: true, IsCascade: true));
+
+    private IEnumerable<Dependent> PartsOf(NamedObject item, UserType type) => type.Kind == UserTypeKind.Composite
+        ? type.Parts.Reverse()
+            .Select(part => new Dependent(item, $"column {part.Name} of composite {Describe(item)}", [part.Type],
+            WithoutColumn(item, part.Name)))
+        : type.Checks.Select(check => new Dependent(item, $"constraint {check.Name}",
+            _texts.Bind(check.Condition, type, isDefault: false).Needs, WithoutConstraint(item, check.Name)));
+
+    private IEnumerable<Dependent> PartsOf(NamedObject item, Table table)
+    {
+        string name = Describe(item);
+        foreach (Column column in table.Columns.Reverse())
+        {
+            uint type = CatalogTypes.SourceOf(column.DeclaredType.Oid);
+            yield return new Dependent(item, $"column {column.Name} of {name}", [column.DeclaredType.Oid, .. Needs(column.Generated)],
+                WithoutColumn(item, column.Name));
+            yield return new Dependent(item, $"default value for column {column.Name} of {name}",
+                column is { SequenceId: { } sequence, Identity: IdentityKind.None }
+                    ? [Oids.Of(sequence)] : _texts.Bind(column.Default ?? "NULL", [], column.Type).Needs.Except([type]),
+                Change(item, new SetColumnDefault(0, column.Name, Value: null)));
+        }
+
+        foreach (CheckRule check in table.Checks)
+            yield return new Dependent(item, $"constraint {check.Name} on {name}", NeedsBeyondColumns(check.Condition),
+                WithoutConstraint(item, check.Name));
+        foreach (ForeignKey key in table.ForeignKeys)
+            yield return new Dependent(item, $"constraint {key.Name} on {name}", [Oids.Of(key.ReferencedTable)],
+                WithoutConstraint(item, key.Name));
+        foreach (TableIndex index in table.Indexes)
+        {
+            yield return new Dependent(item, $"index {SearchPaths.Qualify(table.Schema, index.Name, context.Evaluation)}",
+                index.Expressions.SelectMany(NeedsBeyondColumns),
+                new Drop(0, ObjectKind.Index, [new ObjectName(0, table.Schema, index.Name)], IfExists: true, IsCascade: true));
+        }
+
+        IEnumerable<uint> Needs(string? text) => text is null ? [] : _texts.Bind(text, table.Columns).Needs;
+
+        // A CHECK constraint or index is dropped with any of its columns, and is then not listed separately.
+        IEnumerable<uint> NeedsBeyondColumns(string text) => Needs(text).Except(table.Columns
+            .Where(column => ExpressionColumns.Mentions(text, column.Name))
+                .Select(static column => CatalogTypes.SourceOf(column.DeclaredType.Oid)));
+    }
+}

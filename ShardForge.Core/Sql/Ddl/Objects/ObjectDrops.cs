@@ -1,0 +1,97 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.Objects;
+
+/// <summary>
+/// Drops objects of any kind together with their dependents. Relations and their parts are dropped by separate statements in sequence, so
+/// that the catalog is consistent after each step.
+/// </summary>
+internal sealed class ObjectDrops(DefinitionContext context)
+{
+    /// <summary>
+    /// Whether a DROP needs the dependency graph. If only tables and views are involved, <see cref="DropRunner"/> is enough.
+    /// </summary>
+    public static bool IsNeeded(Drop drop, DefinitionContext context) => !context.Evaluation.ChecksNothing
+        && drop.Kind is ObjectKind.Table or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence or ObjectKind.Schema
+        && (drop.Kind is ObjectKind.MaterializedView or ObjectKind.Sequence || context.Catalog.Defined.All.Any()
+            || context.Catalog.Views.Any(static view => view.IsMaterialized || BoundText.MayNameRelation(view.Text))
+            || context.Catalog.Tables.Any(static table => table.Columns.Any(static column => BoundText.MayNameRelation(column.Default))
+                || table.Checks.Any(static check => BoundText.MayNameRelation(check.Condition))));
+
+    public async ValueTask RunAsync(Drop drop)
+    {
+        List<NamedObject> targets = [];
+        foreach (ObjectName name in drop.Names)
+        {
+            if (context.Finder.Find(drop.Kind, name) is not { } target)
+            {
+                context.Skip(context.Finder.Missing(drop.Kind, name), drop.IfExists);
+                continue;
+            }
+
+            if (drop.Kind == ObjectKind.Table && target.Kind != ObjectKind.Table)
+                throw ObjectFinder.WrongKind(drop.Kind, name);
+            if (!context.Catalog.HasSchema(target.Schema ?? target.Name))
+                throw AccessErrors.Denied($"permission denied: \"{name}\" is a system catalog");
+            Authorization.CheckOwner(context.Evaluation, target, isDrop: true);
+            if (target.Definition is Routine { Extension: { } extension })
+                throw new SqlException(SqlState.StillNeeded, $"cannot drop {target} because extension {extension} requires it");
+            targets.Add(target);
+        }
+
+        await DropAsync(targets, drop.IsCascade).ConfigureAwait(false);
+    }
+
+    public async ValueTask DropAsync(IReadOnlyList<NamedObject> targets, bool isCascade)
+    {
+        if (targets.Count == 0)
+            return;
+        DependencyGraph graph = new(context);
+        List<(Dependent Item, string Source)> dependents = graph.FindDependents(targets);
+        (Dependent Item, string Source)[] listed =
+            [.. dependents.Where(static each => each.Item.Whole.Definition is not Routine { Extension: not null })];
+        if (listed.Length > 0 && !isCascade)
+        {
+            throw Dependents.StillNeeded(targets is [var only] ? graph.Describe(only) : "desired object(s)",
+                listed.Select(each => $"{each.Item.Description} depends on {each.Source}"));
+        }
+
+        Statement[] parts = [.. dependents.Select(static each => each.Item.Removal).OfType<Statement>()
+            .OrderBy(static removal => removal is Alter { Actions: [DropColumn] })];
+        if (parts.Any(static removal => removal is Alter { Kind: ObjectKind.Type }))
+            throw SqlException.NotSupported("DROP … CASCADE of the type of a field in a composite type");
+        if (listed.Length > 0)
+            context.Notice($"drop cascades to {(listed is [var one] ? one.Item.Description : $"{listed.Length} other objects")}");
+        await RemoveAsync([.. targets.DistinctBy(static each => each.Oid), .. dependents.Where(static each => each.Item.Removal is null)
+            .Select(static each => each.Item.Whole)], parts).ConfigureAwait(false);
+    }
+
+    private async ValueTask RemoveAsync(NamedObject[] wholes, Statement[] parts)
+    {
+        await RunAsync([.. DropsOf(ObjectKind.View), .. DropsOf(ObjectKind.MaterializedView), .. parts, .. DropsOf(ObjectKind.Table)])
+            .ConfigureAwait(false);
+        DefinitionContext current = await context.ReloadAsync().ConfigureAwait(false);
+        foreach (SchemaObject defined in wholes.Select(static each => each.Definition).OfType<SchemaObject>())
+            current.Change.Delete(defined);
+        current.Change.Finish();
+        await RunAsync([.. DropsOf(ObjectKind.Sequence), .. DropsOf(ObjectKind.Schema)]).ConfigureAwait(false);
+
+        Drop[] DropsOf(ObjectKind kind) =>
+            wholes.Where(each => each.Kind == kind).Select(static each => new ObjectName(0, each.Schema, each.Name))
+                .ToArray() is [_, ..] names
+                ? [new Drop(0, kind == ObjectKind.MaterializedView ? ObjectKind.Table : kind, names, IfExists: true, IsCascade: true)]
+                : [];
+    }
+
+    private async ValueTask RunAsync(Statement[] steps)
+    {
+        foreach (Statement step in steps)
+            await context.RunStepAsync(step).ConfigureAwait(false);
+    }
+}

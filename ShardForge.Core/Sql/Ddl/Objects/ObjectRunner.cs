@@ -1,0 +1,182 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Security;
+using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.Objects;
+
+/// <summary>
+/// Runs the DDL for types, routines, extensions, materialized views, ownership and comments, inside the session's transaction.
+/// </summary>
+/// <remarks><code>
+/// ObjectFinder ─► EnumDefinitions, DomainDefinitions, CompositeDefinitions, RoutineDefinitions, CommentRunner ─► CatalogChange
+///             └─► ObjectDrops, a rename ─► StoredTexts (the stored SQL that names the object)
+/// </code></remarks>
+internal sealed class ObjectRunner(DefinitionContext context)
+{
+    public static bool CanRun(Statement statement) =>
+        statement is ObjectStatement or CreateEnum or AddEnumLabel or RenameEnumLabel or CreateExtension or Comment
+            or Alter { Actions: [SetOwner], Kind: not ObjectKind.Database } or CreateTableAs { IsMaterializedView: true }
+            or Alter { Kind: ObjectKind.Schema, Actions: [RenameTo] } or CreateSchema { Elements.Count: > 0 }
+            or Alter { Kind: ObjectKind.View, Actions: [RenameColumn or SetOptions] }
+        || (statement is Alter alter && IsSchemaObject(alter.Kind)) || (statement is Drop drop && IsSchemaObject(drop.Kind));
+
+    private static bool IsSchemaObject(ObjectKind kind) =>
+        kind is ObjectKind.Type or ObjectKind.Domain or ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine
+            or ObjectKind.Extension;
+
+    /// <returns>The command tag for the client.</returns>
+    public async ValueTask<string> RunAsync(Statement statement)
+    {
+        string tag = await ApplyAsync(statement).ConfigureAwait(false);
+        if (context.Catalog.Defined.Routines.Count > 0
+            && context.Catalog.Tables.Any(static table => table.Indexes.Any(static index => index.Expressions.Any())))
+            StoredTexts.VerifyIndexes(await context.ReloadAsync().ConfigureAwait(false));
+        return tag;
+    }
+
+    private async ValueTask<string> ApplyAsync(Statement statement)
+    {
+        switch (statement)
+        {
+            case Drop drop:
+                await new ObjectDrops(context).RunAsync(drop).ConfigureAwait(false);
+                return $"DROP {NamedObject.WordOf(drop.Kind).ToUpperInvariant()}";
+            case RefreshView refresh:
+                await new MaterializedViews(context).RefreshAsync(refresh).ConfigureAwait(false);
+                return "REFRESH MATERIALIZED VIEW";
+            case CreateTableAs create:
+                return await new MaterializedViews(context).CreateAsync(create).ConfigureAwait(false);
+            case CreateSchema create:
+                await new SchemaDefinitions(context).CreateAsync(create).ConfigureAwait(false);
+                return "CREATE SCHEMA";
+            case DropOwned drop:
+                await new Ownership(context).DropAsync(drop).ConfigureAwait(false);
+                return "DROP OWNED";
+            case Alter alter:
+                await AlterAsync(alter).ConfigureAwait(false);
+                return $"ALTER {NamedObject.WordOf(alter.Kind).ToUpperInvariant()}";
+            case CreateRoutine create:
+                await new RoutineDefinitions(context).CreateAsync(create).ConfigureAwait(false);
+                return create.IsProcedure ? "CREATE PROCEDURE" : "CREATE FUNCTION";
+            default:
+                string tag = Define(statement);
+                context.Change.Finish();
+                return tag;
+        }
+    }
+
+    private string Define(Statement statement)
+    {
+        switch (statement)
+        {
+            case CreateEnum create:
+                new EnumDefinitions(context).Create(Begin(create.Name, UserTypeKind.Enum), create.Labels);
+                return "CREATE TYPE";
+            case CreateComposite create:
+                new CompositeDefinitions(context).Create(Begin(create.Name, UserTypeKind.Composite), create.Fields);
+                return "CREATE TYPE";
+            case CreateDomain create:
+                new DomainDefinitions(context).Create(Begin(create.Name, UserTypeKind.Domain), create.Value);
+                return "CREATE DOMAIN";
+            case AddEnumLabel add:
+                new EnumDefinitions(context).Add(add);
+                return "ALTER TYPE";
+            case RenameEnumLabel rename:
+                new EnumDefinitions(context).Rename(rename);
+                return "ALTER TYPE";
+            case CreateExtension create:
+                new RoutineDefinitions(context).Install(create);
+                return "CREATE EXTENSION";
+            case Comment comment:
+                new CommentRunner(context).Run(comment);
+                return "COMMENT";
+            case AlterDefaultPrivileges alter:
+                new GrantRunner(context).Run(alter);
+                return "ALTER DEFAULT PRIVILEGES";
+            case ReassignOwned reassign:
+                new Ownership(context).Reassign(reassign);
+                return "REASSIGN OWNED";
+            default:
+                throw SqlException.NotSupported(statement.GetType().Name, statement.Position);
+        }
+    }
+
+    private UserType Begin(ObjectName name, UserTypeKind kind)
+    {
+        UserType type = new(context.Change.TakeId(), context.SchemaOf(name), name.Name, kind);
+        RequireFree(type);
+        return type;
+    }
+
+    private void RequireFree(SchemaObject defined)
+    {
+        if (defined is Routine routine && RoutineDefinitions.FindSame(context.Catalog, routine) is not null)
+            throw RoutineDefinitions.Duplicate(routine);
+        if (defined is UserType && context.Catalog.Types.Find(defined.Schema, defined.Name) is not null)
+            throw new SqlException(SqlState.DuplicateObject, $"type \"{defined.Name}\" already exists");
+        if (defined is UserType { Kind: UserTypeKind.Composite } && context.Catalog.IsTaken(defined.Schema, defined.Name))
+            throw new SqlException(SqlState.DuplicateTable, $"relation \"{defined.Name}\" already exists");
+    }
+
+    private async ValueTask AlterAsync(Alter alter)
+    {
+        if (alter.IfExists && context.Finder.Find(alter.Kind, alter.Name) is null)
+            return;
+        NamedObject target = context.Finder.GetOwn(alter.Kind, alter.Name);
+        switch (target.Definition, alter.Actions[0])
+        {
+            case (Extension, _):
+                throw SqlException.NotSupported("ALTER EXTENSION", alter.Position);
+            case (_, SetOwner set):
+                new Ownership(context).Give(target, set.Owner);
+                break;
+            case ({ } old, RenameTo rename):
+                await MoveAsync(old with { Schema = context.SchemaOf(alter.Name with { Schema = old.Schema }), Name = rename.NewName })
+                    .ConfigureAwait(false);
+                return;
+            case ({ } old, SetSchema set):
+                if (set.Schema != old.Schema)
+                    await MoveAsync(old with { Schema = context.SchemaOf(alter.Name with { Schema = set.Schema }) }).ConfigureAwait(false);
+                return;
+            case (null, RenameTo rename):
+                await new SchemaDefinitions(context).RenameAsync(target.Name, rename.NewName).ConfigureAwait(false);
+                return;
+            case (null, var action):
+                new ViewBuilder(context).Alter(target.Relation!, action);
+                break;
+            case (Routine routine, SetOptions set):
+                new RoutineDefinitions(context).Alter(routine, set.Options);
+                break;
+            case (UserType { Kind: UserTypeKind.Domain } domain, var action) when alter.Kind == ObjectKind.Domain:
+                await new DomainDefinitions(context).AlterAsync(domain, action).ConfigureAwait(false);
+                break;
+            case (UserType { Kind: UserTypeKind.Composite } composite, _):
+                new CompositeDefinitions(context).Alter(composite, alter.Actions);
+                await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);
+                return;
+            default:
+                throw new SqlException(SqlState.WrongObjectType, $"{alter.Name} is not a composite type");
+        }
+
+        context.Change.Finish();
+    }
+
+    private async ValueTask MoveAsync(SchemaObject moved)
+    {
+        if (moved is Routine { Extension: not null } member && context.Catalog.Defined.Routines[member.Oid].Name != member.Name)
+            throw SqlException.NotSupported("A new name for a function of an extension");
+        RequireFree(moved);
+        new StoredTexts(context).Follow(new NewName(moved.Oid, moved.Schema, moved.Name));
+        if (moved is Routine { BodyKind: not RoutineBodyKind.Text } routine)
+        {
+            BoundText body = new StoredTexts(context).Bind(context.Catalog.Defined.Routines[routine.Oid]);
+            moved = routine with { Body = body.WithOwnName(routine.Name) };
+        }
+
+        context.Change.Put(moved);
+        await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,236 @@
+using System.Globalization;
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Routines;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Ddl.Objects;
+
+/// <summary>Runs CREATE and ALTER for functions and procedures, and CREATE EXTENSION, which installs functions.</summary>
+internal sealed class RoutineDefinitions(DefinitionContext context)
+{
+    private const int ParametersMax = 100;
+
+    private readonly PlanContext _plan = context.CreatePlan();
+
+    public static Routine? FindSame(CatalogImage catalog, Routine routine) =>
+        catalog.Defined.FindRoutines(routine.Name, [routine.Schema])
+            .FirstOrDefault(other => other.InputTypes.SequenceEqual(routine.InputTypes));
+
+    public static SqlException Duplicate(Routine routine) =>
+        new(SqlState.DuplicateFunction, $"function \"{routine.Name}\" already exists with same argument types");
+
+    private static SqlException Invalid(string message, string? detail = null) =>
+        new(SqlState.InvalidFunctionDefinition, message) { Detail = detail };
+
+    public async ValueTask CreateAsync(CreateRoutine create)
+    {
+        Routine routine = Build(create);
+        Routine? old = FindSame(context.Catalog, routine);
+        if (old is not null)
+            CheckReplacement(create.IsReplaced ? old : throw Duplicate(routine), routine);
+        else
+            context.Change.OverloadedNames.Add((routine.Schema, routine.Name));
+        routine = routine with { Id = old?.Id ?? context.Change.TakeId() };
+        SqlType[] inputs = [.. routine.InputTypes.Select(context.Catalog.Types.Get)];
+        bool isPolymorphic = inputs.Any(PolymorphicTypes.Is);
+        if (routine.BodyKind != RoutineBodyKind.Text)
+        {
+            routine = isPolymorphic ? throw Invalid("SQL function with unquoted function body cannot have polymorphic arguments")
+                : routine with { Body = context.Use(StoredTexts.BindBody(routine, context.Catalog, context.Evaluation)).Qualify() };
+        }
+
+        context.Change.Put(routine);
+        context.Change.Finish();
+
+        // The body may be recursive, so it is checked against a catalog that already has the routine.
+        DefinitionContext after = await context.ReloadAsync().ConfigureAwait(false);
+        if (context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is not ("off" or "false"))
+            CheckBody(routine, isPolymorphic ? null : inputs, after);
+        if (old is null && context.Catalog.Defined.FindRoutines(routine.Name, [routine.Schema]).Any())
+            StoredTexts.Verify(context, after);
+    }
+
+    private static void CheckBody(Routine routine, SqlType[]? inputs, DefinitionContext after)
+    {
+        try
+        {
+            RoutinePlan.Parse(routine);
+            if (inputs is not null)
+                RoutinePlan.Create(RoutineInstance.Create(routine, after.Catalog, inputs), after.Catalog,
+                    RoutinePlan.Enter(routine, after.Evaluation).As(Role.Administrator));
+        }
+        catch (SqlException error)
+        {
+            throw error.Within($"SQL function \"{routine.Name}\"");
+        }
+    }
+
+    private Routine Build(CreateRoutine create)
+    {
+        string language = create.Options.FirstOrDefault(static option => option.Name == "language")?.Value
+            ?? (create.BodyKind == RoutineBodyKind.Text ? throw Invalid("no language specified") : "sql");
+        if (language != "sql")
+        {
+            throw language is "plpgsql" or "c" or "internal"
+                ? SqlException.NotSupported($"A function or procedure in language {language}", create.Position)
+                : new SqlException(SqlState.UndefinedObject, $"language \"{language}\" does not exist");
+        }
+
+        if (create.Parameters.Count > ParametersMax)
+            throw new SqlException(SqlState.TooManyArguments, $"functions cannot have more than {ParametersMax} arguments");
+        List<RoutineParameter> parameters = [];
+        foreach (ParameterDefinition parameter in create.Parameters)
+            parameters.Add(BuildParameter(parameter, parameters));
+        Routine routine = new(Id: 0, context.SchemaOf(create.Name), create.Name.Name)
+        {
+            IsProcedure = create.IsProcedure,
+            Parameters = parameters,
+            Result = BuildResult(create, parameters).Oid,
+            ReturnsSet = create.Result?.IsSetOf ?? parameters.Exists(static each => each.Mode == ParameterMode.Table),
+            Body = create.Body ?? throw Invalid("no function body specified"),
+            BodyKind = create.BodyKind,
+        };
+        return create.Options.Where(static option => option.Name is not ("as" or "language")).Aggregate(routine, Apply);
+    }
+
+    private RoutineParameter BuildParameter(ParameterDefinition written, List<RoutineParameter> before)
+    {
+        SqlType type = Authorization.CheckType(context.Evaluation, _plan.Types.Resolve(written.Type));
+        RoutineParameter parameter =
+            new(written.Name, written.Mode, type.Oid, written.Default is null ? null : context.Write(written.Default, [], type));
+        string? fault = parameter switch
+        {
+            _ when written.Type.IsSetOf => "functions cannot accept set arguments",
+            { IsInput: true } when (type.IsPseudo && !PolymorphicTypes.Is(type)) || type == SqlTypes.Unknown =>
+                $"SQL functions cannot have arguments of type {type}",
+            { IsInput: true } when before.Exists(static each => each.Mode == ParameterMode.Variadic) =>
+                "VARIADIC parameter must be the last input parameter",
+            { Mode: ParameterMode.Variadic } when PolymorphicTypes.ElementOf(type) == type => "VARIADIC parameter must be an array",
+            { IsInput: false, Default: not null } => "only input parameters can have default values",
+            { IsInput: true, Default: null } when before.Exists(static each => each.Default is not null) =>
+                "input parameters after one with a default value must also have defaults",
+            { Name: not "" } when before.Exists(IsSameName) => $"parameter name \"{parameter.Name}\" used more than once",
+            _ => null,
+        };
+        if (written.Default is { } value && _plan.Expressions.Bind(value, new Scope(outer: null)) is var bound && !type.IsPseudo)
+            _plan.Types.Assign(bound, type, TypeModifier.None, value.Position);
+        return fault is null ? parameter : throw Invalid(fault);
+
+        bool IsSameName(RoutineParameter other) =>
+            other.Name == parameter.Name && ((other.IsInput && parameter.IsInput) || (other.IsOutput && parameter.IsOutput));
+    }
+
+    private SqlType BuildResult(CreateRoutine create, List<RoutineParameter> parameters)
+    {
+        if (create.Result is { Name.Name: "trigger" or "event_trigger" })
+            throw Invalid("SQL functions cannot return type trigger");
+        SqlType[] outputs = [.. parameters.Where(static each => each.IsOutput).Select(each => context.Catalog.Types.Get(each.Type))];
+        SqlType? implied = outputs switch
+        {
+            [] => create.IsProcedure ? SqlTypes.Void : null,
+            [var only] when !create.IsProcedure => only,
+            _ => SqlTypes.Record,
+        };
+        SqlType result = create.Result is { } written ? _plan.Types.Resolve(written) : implied
+            ?? throw Invalid("function result type must be specified");
+        Authorization.CheckType(context.Evaluation, result);
+        if (implied is not null && result != implied)
+            throw Invalid($"function result type must be {implied} because of OUT parameters");
+        if (result == SqlTypes.Any || result == SqlTypes.Unknown)
+            throw Invalid($"SQL functions cannot return type {result}");
+        SqlType[] open = [.. parameters.Where(static each => each.IsInput).Select(each => context.Catalog.Types.Get(each.Type))
+            .Where(PolymorphicTypes.Is)];
+        return outputs.Append(result).Where(PolymorphicTypes.Is).All(type => open.Any(input => PolymorphicTypes.Determines(input, type)))
+            ? result
+            : throw Invalid("cannot determine result data type");
+    }
+
+    public void Alter(Routine routine, IReadOnlyList<OptionItem> options) => context.Change.Put(options.Aggregate(routine, Apply));
+
+    private Routine Apply(Routine routine, OptionItem option) => option.Name switch
+    {
+        "security" => routine with { IsSecurityDefiner = option.Value == "definer" },
+        "search_path" => routine with { SearchPath = option.Values.Count == 0 ? null : option.Values },
+        _ when routine.IsProcedure => throw Invalid("invalid attribute in procedure definition"),
+        "volatility" => routine with { Volatility = Enum.Parse<Volatility>(option.Value!, ignoreCase: true) },
+        "strict" => routine with { IsStrict = option.Value == "true" },
+        "leakproof" when option.Value == "true" && !context.Evaluation.Server!.User.IsSuperuser =>
+            throw AccessErrors.Denied("only superuser can define a leakproof function"),
+        "leakproof" => routine with { IsLeakproof = option.Value == "true" },
+        "parallel" when option.Value is "safe" or "restricted" or "unsafe" => routine with { Parallel = option.Value[0] },
+        "cost" => routine with { Cost = ParsePositive(option) },
+        "rows" when routine.ReturnsSet => routine with { Rows = ParsePositive(option) },
+        "rows" => throw new SqlException(SqlState.InvalidParameterValue, "ROWS is not applicable when function does not return a set"),
+        _ => throw new SqlException(SqlState.SyntaxError, $"syntax error at or near \"{option.Name}\"", option.Position),
+    };
+
+    private static double ParsePositive(OptionItem option) =>
+        double.TryParse(option.Value, CultureInfo.InvariantCulture, out double value) && value > 0
+        ? value
+        : throw new SqlException(SqlState.InvalidParameterValue, $"{option.Name.ToUpperInvariant()} must be positive");
+
+    /// <summary>Checks that CREATE OR REPLACE keeps the routine compatible with its existing callers.</summary>
+    private void CheckReplacement(Routine old, Routine routine)
+    {
+        Authorization.CheckOwner(context.Evaluation, NamedObject.Of(old));
+        if (old.IsProcedure != routine.IsProcedure)
+            throw new SqlException(SqlState.WrongObjectType,
+                "cannot change routine kind")
+            { Detail = $"\"{old.Name}\" is a {old.KindName}." };
+        if (old.Result != routine.Result || old.ReturnsSet != routine.ReturnsSet)
+            throw Invalid("cannot change return type of existing function");
+        if (old.Result == SqlTypes.Record.Oid && !OutputsOf(old).SequenceEqual(OutputsOf(routine)))
+            throw Invalid("cannot change return type of existing function", "Row type defined by OUT parameters is different.");
+        foreach ((RoutineParameter before, RoutineParameter after) in old.Parameters.Where(static each => each.IsInput)
+            .Zip(routine.Parameters.Where(static each => each.IsInput)))
+        {
+            if (before.Name.Length > 0 && before.Name != after.Name)
+                throw Invalid($"cannot change name of input parameter \"{before.Name}\"");
+            if (before.Default is not null && after.Default is null)
+                throw Invalid("cannot remove parameter defaults from existing function");
+        }
+
+        static IEnumerable<(string, uint)> OutputsOf(Routine each) =>
+            each.Parameters.Where(static one => one.IsOutput).Select(static one => (one.Name, one.Type));
+    }
+
+    public void Install(CreateExtension create)
+    {
+        if (create.Name == "plpgsql" || context.Catalog.Defined.Extensions.Any(each => each.Name == create.Name))
+        {
+            context.Skip(new SqlException(SqlState.DuplicateObject, $"extension \"{create.Name}\" already exists"), create.IfNotExists);
+            return;
+        }
+
+        if (!ExtensionFunctions.All.TryGetValue(create.Name, out (string Version, IReadOnlyList<SqlFunction> Functions) available)
+            || (create.Version ?? available.Version) != available.Version)
+            throw new SqlException(SqlState.FeatureNotSupported, $"extension \"{create.Name}\" is not available");
+        Authorization.CheckDatabase(context.Evaluation, Privileges.Create);
+        string schema = context.SchemaOf(new ObjectName(create.Position, create.Schema, create.Name));
+        context.Change.Put(new Extension(context.Change.TakeId(), schema, create.Name));
+        foreach (SqlFunction function in available.Functions)
+        {
+            Routine routine = new(context.Change.TakeId(), schema, function.Name)
+            {
+                Parameters = [.. function.Arguments.Select((type, i) =>
+                    new RoutineParameter(function.ArgumentNames[i] ?? "", ParameterMode.In, type.Oid, Default: null))],
+                Result = function.Result.Oid,
+                Body = function.Name,
+                Volatility = function.Volatility,
+                IsStrict = true,
+                Parallel = 's',
+                Cost = 1,
+                Extension = create.Name,
+            };
+            context.Change.Put(FindSame(context.Catalog, routine) is null ? routine : throw Duplicate(routine));
+        }
+    }
+}

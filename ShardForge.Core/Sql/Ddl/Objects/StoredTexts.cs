@@ -1,0 +1,257 @@
+using System.Buffers;
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Routines;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.Objects;
+
+/// <summary>
+/// Binds and rewrites the SQL text that the catalog stores: defaults, CHECK constraints, index expressions, views and routine bodies.
+/// Dependencies are found by binding the text instead of being stored, so they cannot be stale.
+/// </summary>
+internal sealed class StoredTexts(DefinitionContext context)
+{
+    private readonly CatalogImage _catalog = context.Catalog;
+    private readonly EvaluationContext _evaluation = context.Evaluation.As(Role.Administrator) with { ChecksNothing = true };
+    private (string Old, string New) _renamed;
+
+    /// <summary>
+    /// Binds an expression. <paramref name="type"/> is the target type, which a default that is an untyped literal needs.
+    /// </summary>
+    public BoundText Bind(string text, IEnumerable<Column> columns, SqlType? type = null)
+    {
+        PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
+        Scope scope = new(outer: null);
+        scope.Tables.Add(
+            new ScopeTable("", [.. columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
+        return Collect(text, plan, () =>
+        {
+            BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(text), scope);
+            if (type is { IsPseudo: false })
+                plan.Types.Assign(value, type.Base, TypeModifier.None, 0);
+        });
+    }
+
+    public BoundText Bind(string text, UserType domain, bool isDefault)
+    {
+        SqlType type = _catalog.Types.Get(domain.Oid).Base;
+        return Bind(text, [new Column { Id = 1, Name = "value", Type = type }], isDefault ? type : null);
+    }
+
+    public BoundText Bind(View view)
+    {
+        PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
+        return Collect(view.Text, plan, () => ViewExpander.Plan(plan, view));
+    }
+
+    /// <summary>Returns the tables whose primary key the view's GROUP BY relies on. See <see cref="BindContext.GroupedByKey"/>.</summary>
+    public HashSet<long> FindGroupedByKey(View view)
+    {
+        PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
+        Collect(view.Text, plan, () => ViewExpander.Plan(plan, view));
+        return plan.GroupedByKey;
+    }
+
+    public BoundText Bind(Routine routine)
+    {
+        try
+        {
+            return routine.BodyKind == RoutineBodyKind.Text
+                ? new BoundText(routine.Body, [], []) : BindBody(routine, _catalog, _evaluation);
+        }
+        catch (SqlException error)
+        {
+            Faults.Add(error);
+            return new BoundText(routine.Body, [], []);
+        }
+    }
+
+    public static BoundText BindBody(Routine routine, CatalogImage catalog, EvaluationContext evaluation)
+    {
+        RoutineInstance instance = RoutineInstance.Create(routine, catalog, [.. routine.InputTypes.Select(catalog.Types.Get)]);
+        PlanContext plan = new(catalog, evaluation.As(Role.Administrator), RoutinePlan.CreateParameters(instance)) { Names = new() };
+        foreach (Statement statement in RoutinePlan.Parse(routine))
+            StatementPlan.Create(statement, plan);
+        return new BoundText(routine.Body, plan);
+    }
+
+    /// <summary>
+    /// The errors of texts that failed to bind. They are collected, not thrown, so that a broken text cannot block unrelated DDL.
+    /// </summary>
+    private List<SqlException> Faults { get; } = [];
+
+    /// <summary>The number of calls to each routine in the texts, by oid.</summary>
+    private Dictionary<uint, int> Calls { get; } = [];
+
+    private BoundText Collect(string text, PlanContext plan, Action bind)
+    {
+        plan.Names = new UsedNames();
+        try
+        {
+            bind();
+        }
+        catch (SqlException error)
+        {
+            Faults.Add(error);
+        }
+
+        return new BoundText(text, plan);
+    }
+
+    /// <summary>
+    /// Rewrites all texts that refer to renamed objects. An object's own text may be rewritten too, so the caller must then rename the
+    /// object starting from its pending definition.
+    /// </summary>
+    public void Follow(params IReadOnlyList<NewName> moved) => Rewrite(
+        text => text.Needs.Any(oid => NewName.Find(moved, oid) is not null) ? text.Rename(moved) : text.Text, static (_, value) => value);
+
+    /// <summary>Moves tables, views, types and routines to their schema's new name, and rewrites all texts to match.</summary>
+    public void RenameSchema(string old, string name)
+    {
+        _renamed = (old, name);
+        Rewrite(text => (text with
+        {
+            Objects = [.. text.Objects.Select(used => used with { Schema = Move(used.Schema) })],
+            Relations = [.. text.Relations.Select(used => used with { Schema = Move(used.Schema) })],
+        }).Qualify(), static (_, value) => value);
+    }
+
+    private string Move(string schema) => schema == _renamed.Old ? _renamed.New : schema;
+
+    /// <summary>Rewrites the literals of a changed type, and the names of its attributes, to match its new definition.</summary>
+    public void RewriteValues(UserType changed, RenameColumn? attribute = null)
+    {
+        UserTypes after = _catalog.Defined.Types.With(changed);
+        Rewrite(Follow, Respell);
+
+        string Follow(BoundText text)
+        {
+            TokenEdits edits = text.ReplaceLiterals(Respell);
+            if (attribute is not null)
+                text.RenameField(edits, changed.Oid, attribute.Column, attribute.NewName);
+            return edits.ToString();
+        }
+
+        string Respell(SqlType type, string value)
+        {
+            if (!type.Contains(changed.Oid) || after.Find(type.Oid) is not { } next)
+                return value;
+            ArrayBufferWriter<byte> stored = new();
+            StoredValue.Write(stored, type, type.Format.Parse(value, _evaluation));
+            return next.Format.Format(StoredValue.Read(stored.WrittenSpan, next), EvaluationContext.Default);
+        }
+    }
+
+    /// <summary>Finishes a catalog change, and rejects it if a stored text no longer binds correctly.</summary>
+    public static async ValueTask FinishAndVerifyAsync(DefinitionContext context)
+    {
+        context.Change.Finish();
+        Verify(context, await context.ReloadAsync().ConfigureAwait(false));
+    }
+
+    /// <summary>
+    /// Rejects a change that breaks a stored text or makes a call resolve to another overload. Texts name functions without argument types,
+    /// so a new overload could otherwise make an index disagree with its rows.
+    /// </summary>
+    public static void Verify(DefinitionContext before, DefinitionContext after)
+    {
+        (StoredTexts old, StoredTexts now) = (BindAll(before), BindAll(after));
+        string? detail = now.Faults.Count > old.Faults.Count ? now.Faults[^1].Message : old.Calls
+            .Where(each => now.Calls.GetValueOrDefault(each.Key) < each.Value)
+            .Select(each => before.Catalog.Defined.Routines[each.Key].Describe(before.Catalog, before.Evaluation))
+            .Select(static called => $"A call of {called} would go to another function. Cast its arguments first.").FirstOrDefault();
+        if (detail is not null)
+            throw new SqlException(SqlState.FeatureNotSupported, "a definition cannot follow this change") { Detail = detail };
+    }
+
+    private static StoredTexts BindAll(DefinitionContext context)
+    {
+        StoredTexts texts = new(context);
+        texts.Rewrite(Count, static (_, value) => value);
+        return texts;
+
+        string Count(BoundText text)
+        {
+            foreach (UsedObject call in text.Objects.Where(used => context.Catalog.Defined.Routines.ContainsKey(used.Oid)))
+                texts.Calls[call.Oid] = texts.Calls.GetValueOrDefault(call.Oid) + 1;
+            return text.Text;
+        }
+    }
+
+    /// <summary>
+    /// Checks that all index expressions still bind, because their tables would otherwise be unusable. This is needed because the
+    /// dependencies of a function's body are not tracked.
+    /// </summary>
+    public static void VerifyIndexes(DefinitionContext after)
+    {
+        foreach (Table table in after.Catalog.Tables)
+        {
+            foreach (string text in table.Indexes.SelectMany(static index => index.Expressions))
+                _ = RowExpression.Bind(table, text, isCondition: false);
+        }
+    }
+
+    private void Rewrite(Func<BoundText, string> change, Func<SqlType, string, string> changeValue)
+    {
+        foreach (Table table in _catalog.Tables)
+            Rewrite(table, change, changeValue);
+        foreach (View view in _catalog.Views)
+        {
+            if (change(Bind(view)) is var text && (text != view.Text || view.Schema == _renamed.Old))
+                context.Change.Put(view with { Text = text, Schema = Move(view.Schema) });
+        }
+
+        foreach (SchemaObject old in _catalog.Defined.All)
+        {
+            SchemaObject changed = old switch
+            {
+                UserType type => type with
+                {
+                    Default = type.Default is null ? null : change(Bind(type.Default, type, isDefault: true)),
+                    Checks = [.. type.Checks.Select(check =>
+                        check with { Condition = change(Bind(check.Condition, type, isDefault: false)) })],
+                },
+                Routine routine => routine with
+                {
+                    Body = change(Bind(routine)),
+                    Parameters = [.. routine.Parameters.Select(each => each.Default is null
+                        ? each : each with { Default = change(Bind(each.Default, [], _catalog.Types.Find(each.Type))) })],
+                },
+                _ => old,
+            };
+            changed = changed with { Schema = Move(old.Schema) };
+            if (!ObjectTables.RowOf(changed).Value.AsSpan().SequenceEqual(ObjectTables.RowOf(old).Value))
+                context.Change.Put(changed);
+        }
+    }
+
+    private void Rewrite(Table table, Func<BoundText, string> change, Func<SqlType, string, string> changeValue)
+    {
+        Table changed = table with
+        {
+            Schema = Move(table.Schema),
+            Columns = [.. table.Columns.Select(column => column with
+            {
+                Default = Change(column.Default, column.Type),
+                Generated = Change(column.Generated, column.Type),
+                Missing = column.Missing is null ? null : changeValue(column.Type, column.Missing),
+            })],
+            Checks = [.. table.Checks.Select(check => check with { Condition = Change(check.Condition)! })],
+            Indexes = [.. table.Indexes.Select(index => index.WithExpressions(text => Change(text)!))],
+        };
+        if (!CatalogRows.Of(table).Zip(CatalogRows.Of(changed))
+            .All(static pair => pair.First.Value.AsSpan().SequenceEqual(pair.Second.Value)))
+            context.Change.Replace(table, changed);
+
+        string? Change(string? text, SqlType? type = null) => text is null ? null : change(Bind(text, table.Columns, type));
+    }
+}

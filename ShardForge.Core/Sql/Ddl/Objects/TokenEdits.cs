@@ -1,0 +1,61 @@
+using System.Text;
+using ShardForge.Sql.Syntax;
+
+namespace ShardForge.Sql.Ddl.Objects;
+
+/// <summary>Replaces tokens of a stored text, and keeps everything else as it was written.</summary>
+internal sealed class TokenEdits
+{
+    private readonly string _text;
+    private readonly Dictionary<int, int> _indexes = [];
+    private readonly SortedDictionary<int, (int Count, string Text)> _edits = [];
+
+    public TokenEdits(string text)
+    {
+        (_text, Tokens) = (text, Lexer.Read(text, null, out _));
+        for (int i = 0; i < Tokens.Count - 1; i++)
+            _indexes[Tokens[i].Position] = i;
+    }
+
+    /// <summary>The tokens of the text. The last one is the end marker.</summary>
+    public List<Token> Tokens { get; }
+
+    /// <summary>The index of the token at a position, or null.</summary>
+    public int? Find(int position) => _indexes.TryGetValue(position, out int index) ? index : null;
+
+    public bool HasName(string name) => Tokens.Exists(token => token.Kind != TokenKind.String && token.Text == name);
+
+    public void Replace(int index, int count, string replacement) => _edits[index] = (count, replacement);
+
+    /// <summary>Replaces a token together with the dotted names after it.</summary>
+    public void ReplaceName(int index, string replacement) => Replace(index, CountParts(index), replacement);
+
+    /// <summary>The number of tokens in the dotted name that begins at an index.</summary>
+    public int CountParts(int index)
+    {
+        int count = 1;
+        while (Tokens[index + count].Is("."))
+            count += 2;
+        return count;
+    }
+
+    public override string ToString()
+    {
+        StringBuilder result = new();
+        int copied = 0;
+        foreach ((int index, (int count, string replacement)) in _edits)
+        {
+            if (Tokens[index].Start < copied)
+                continue;
+            result.Append(_text, copied, Tokens[index].Start - copied);
+            if (result.Length > 0 && char.IsLetterOrDigit(result[^1]))
+                result.Append(' ');
+            result.Append(replacement);
+            copied = Tokens[index + count - 1].End;
+            if (copied < _text.Length && char.IsLetterOrDigit(_text[copied]))
+                result.Append(' ');
+        }
+
+        return result.Append(_text, copied, _text.Length - copied).ToString();
+    }
+}

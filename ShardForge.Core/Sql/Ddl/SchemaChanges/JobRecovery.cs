@@ -1,0 +1,45 @@
+using Microsoft.Extensions.Logging;
+using ShardForge.Sql.Rows.Transactions;
+
+namespace ShardForge.Sql.Ddl.SchemaChanges;
+
+/// <summary>Rolls back the schema change jobs whose nodes have stopped sending heartbeats.</summary>
+/// <remarks>
+/// The statement is never run again here (R74). Its client has seen the connection fail and will retry, so <c>alter table t alter price
+/// type bigint using price * 100</c> would be applied twice.
+/// </remarks>
+internal sealed partial class JobRecovery(SchemaChangeService service, ILogger logger)
+{
+    private const int SilentRoundsMax = 6;
+
+    private readonly CancellationToken _stopping = service.Client.Context.Stopping;
+    private Dictionary<JobRow, int> _seen = [];
+
+    public async Task RunAsync()
+    {
+        while (!_stopping.IsCancellationRequested)
+        {
+            try
+            {
+                await Task.Delay(service.Round, _stopping).ConfigureAwait(false);
+                List<JobRow> jobs = !service.IsOnDuty ? []
+                    : await JobRows.ReadAllAsync(service.Client, _stopping).ToListAsync(_stopping).ConfigureAwait(false);
+                _seen = jobs.ToDictionary(static job => job, job => _seen.GetValueOrDefault(job) + 1);
+                foreach (JobRow job in jobs.Where(job => _seen[job] > SilentRoundsMax))
+                {
+                    if (await service.EndJobAsync(job.Id).ConfigureAwait(false))
+                        LogRolledBack(logger, job.Id);
+                }
+            }
+            catch (Exception error) when (SystemTransactions.IsOutage(error))
+            {
+                // No job could write its heartbeat during the outage either.
+                _seen.Clear();
+            }
+        }
+    }
+
+    [LoggerMessage(EventId = 10101, Level = LogLevel.Warning,
+        Message = "Schema change {Job}: its node has stopped responding, so it is rolled back")]
+    private static partial void LogRolledBack(ILogger logger, Guid job);
+}

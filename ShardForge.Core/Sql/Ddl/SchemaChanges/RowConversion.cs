@@ -1,0 +1,200 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Replication.Reads;
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.SchemaChanges;
+
+/// <summary>The function that computes a row of the new table definition from a row of the old one, in a table rewrite.</summary>
+internal sealed record RowRewrite(Func<SqlValue[], StatementRun, ValueTask<SqlValue[]>> Convert)
+{
+    /// <summary>
+    /// Whether the conversion is deterministic. If it uses random or sequence values, the index entries of a row's earlier version cannot
+    /// be recomputed, so writers must be blocked during the copy.
+    /// </summary>
+    public bool IsRepeatable { get; init; } = true;
+}
+
+/// <summary>
+/// The work that a schema change does for each existing row: converting it, checking constraints, and computing index entries.
+/// </summary>
+internal sealed class RowConversion : IScanPushdown
+{
+    private readonly Table _old;
+    private readonly RowRewrite? _rewrite;
+    private readonly RowRules? _rules;
+    private readonly StepChecks? _checks;
+    private readonly StatementRun _run;
+    private readonly RowDecoder _all;
+    private readonly RowDecoder _indexed;
+    private readonly SqlException? _denial;
+
+    /// <summary>Prepares the conversion. <paramref name="rewrite"/> is null if the stored rows stay as they are.</summary>
+    public RowConversion(DefinitionContext context, Table old, Table table, RowRewrite? rewrite)
+    {
+        (_old, Table, _rewrite) = (rewrite is null ? table : old, table, rewrite);
+        Indexes = [.. table.Indexes.Where(index => rewrite is not null || IsNew(old, index))];
+        CheckRule[] checks = [.. table.Checks.Where(check => check.IsValidated
+            && (rewrite is not null || !old.Checks.Any(other => other.Id == check.Id && other.IsValidated)))];
+        PlanContext plan = context.CreatePlan();
+        if (rewrite is not null || checks.Length > 0
+            || table.Columns.Any(column => column.IsNotNull && !old.Columns.Any(other => other.Id == column.Id && other.IsNotNull)))
+        {
+            (_rules, _checks) = new ChangePlanner(plan).BindRules(table with { Checks = checks }, new ScopeTable(table.Name,
+                [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
+        }
+
+        _denial = Authorization.FindIndexDenial(
+            context.Evaluation.As(context.Catalog.Security.GetOwner(Oids.Of(table.Id))), table, Indexes);
+        _run = context.CreateRun(plan);
+        _all = _old.Storage.CreateDecoder([.. Enumerable.Range(0, _old.Columns.Count)]);
+        _indexed = table.Storage.CreateDecoder([.. table.Columns.Select(
+            (column, i) => Indexes.Any(index => index.DependsOn(column)) ? i : -1)]);
+    }
+
+    public Table Table { get; }
+
+    /// <summary>The indexes that must be built.</summary>
+    public TableIndex[] Indexes { get; }
+
+    /// <summary>
+    /// Whether only index entries are computed. This needs no session state, so it can be pushed down to the shards and run in parallel.
+    /// </summary>
+    public bool OnlyIndexes => _rules is null;
+
+    /// <summary>Whether none of the indexes is unique, so that no two rows can produce the same entry.</summary>
+    public bool HasNoUniqueIndex => !Array.Exists(Indexes, static index => index.IsUnique);
+
+    public bool PassesCacheBy => true;
+
+    public static bool IsNew(Table old, TableIndex index) => !old.Indexes.Any(other => other.StorageId == index.StorageId);
+
+    /// <summary>Returns a row's entry in an index. For the primary key, the entry is the row itself.</summary>
+    public static StoredEntry? EntryOf(TableStorage storage, TableIndex index, SqlValue[] row, uint transaction) =>
+        index.IsPrimary ? new StoredEntry(storage.KeyOf(row), storage.ValueOf(row, transaction)) : storage.EntryOf(index, row);
+
+    /// <exception cref="SqlException">The row violates the new definition.</exception>
+    public async ValueTask<SqlValue[]> ConvertAsync(KeyValuePair<byte[], byte[]> stored)
+    {
+        SqlValue[] row = _denial is null ? new SqlValue[_old.Columns.Count] : throw _denial;
+        _all.Read(stored.Key, stored.Value, row);
+        if (_rules is null)
+            return row;
+        SqlValue[] shown = _run.Width == 0 ? [] : new SqlValue[_run.Width];
+        if (_rewrite is not null)
+        {
+            row = await _rewrite.Convert(row, _run).ConfigureAwait(false);
+            _rules.Generate(row, shown, _run);
+        }
+
+        _rules.Show(row, shown);
+        try
+        {
+            _rules.Check(row, shown, _run);
+            if (_checks is not null)
+                await _checks.CheckAsync(row, shown, _run).ConfigureAwait(false);
+            return row;
+        }
+        catch (SqlException error) when (error is
+        {
+            SqlState: SqlState.NotNullViolation or SqlState.CheckViolation,
+            TableName: { }
+        })
+        {
+            throw new SqlException(error.SqlState, error.ConstraintName is { } name
+                ? $"check constraint \"{name}\" of relation \"{Table.Name}\" is violated by some row"
+                : $"column \"{error.ColumnName}\" of relation \"{Table.Name}\" contains null values")
+            {
+                SchemaName = Table.Schema,
+                TableName = Table.Name,
+                ColumnName = error.ColumnName,
+                ConstraintName = error.ConstraintName,
+            };
+        }
+    }
+
+    public void AddEntries(SqlValue[] row, EntryBuffer target)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
+        foreach (TableIndex index in Indexes)
+        {
+            if (EntryOf(Table.Storage, index, row, _run.TransactionId) is { } entry)
+                target.Add(entry.Key, entry.Value);
+        }
+    }
+
+    public TableIndex IndexOf(ReadOnlySpan<byte> key)
+    {
+        int at = 0;
+        while (!NamespaceKey.BytesOf(key).StartsWith(Table.Storage.PrefixOf(Indexes[at])))
+            at++;
+        return Indexes[at];
+    }
+
+    public IScanResult Begin() => new Page(this);
+
+    /// <summary>The index entries of one page of a pushed-down scan.</summary>
+    /// <remarks>An index is built only once, so the per-row methods here and on the way to the shards skip tiered compilation.</remarks>
+    internal sealed class Page(RowConversion conversion) : IScanResult
+    {
+        // This many entries are sorted within the CPU cache, and need no large arrays.
+        private const int EntriesMax = 8_000;
+
+        private readonly SqlValue[] _row = new SqlValue[conversion.Table.Columns.Count];
+        private readonly IndexLayout[] _layouts = Array.ConvertAll(conversion.Indexes, conversion.Table.Storage.LayoutOf);
+
+        public bool IsFull => Entries.Count >= EntriesMax || conversion._run.Cancellation.IsCancellationRequested;
+
+        /// <summary>The computed entries, which are sorted if no index is unique.</summary>
+        public EntryBuffer Entries { get; } = new(EntriesMax);
+
+        public int RowCount { get; private set; }
+
+        /// <summary>
+        /// The error of an index expression. It is stored, not thrown, because it must fail the statement and not the shard's scan.
+        /// </summary>
+        public SqlException? Error { get; private set; }
+
+        [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+        {
+            if ((Error ??= conversion._denial) is not null)
+                return;
+            RowCount++;
+            try
+            {
+                using Interrupts.Scope interrupts = Interrupts.Watch(conversion._run.Cancellation);
+                conversion._indexed.Read(key, value, _row);
+                foreach (IndexLayout layout in _layouts)
+                {
+                    if (layout.TryMakeEntry(_row, key, out ReadOnlySpan<byte> entryKey, out ReadOnlySpan<byte> entryValue))
+                        Entries.Add(entryKey, entryValue);
+                }
+            }
+            catch (SqlException error)
+            {
+                Error = error;
+            }
+            catch (OperationCanceledException error)
+            {
+                Error = ErrorTranslation.Translate(error);
+            }
+        }
+
+        public void Complete()
+        {
+            if (conversion.HasNoUniqueIndex)
+                Invariant.Require(Entries.Sort() is null);
+        }
+    }
+}

@@ -1,0 +1,185 @@
+using ShardForge.Common;
+using ShardForge.Replication.Reads;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Ddl.SchemaChanges;
+
+/// <summary>Fills new key ranges from a table's rows at one snapshot, and then catches up to later snapshots.</summary>
+/// <remarks>
+/// Invariant between calls: the ranges hold exactly the entries of the rows at the last snapshot, and those rows satisfy the new
+/// constraints. With <paramref name="isBulk"/>, entries are written directly to the shards, and otherwise into the transaction.
+/// </remarks>
+internal sealed class TableCopy(
+    DefinitionContext context, Table old, RowConversion conversion, IReadOnlyList<ReferenceCheck> references, bool isBulk)
+{
+    private const int RowsAtOnce = 1_024, SortedBytesMax = 64 * 1024 * 1024;
+
+    private readonly StoreClient _client = context.Schema.Service.Client;
+    private readonly CancellationToken _cancellation = context.Cancellation;
+    private EntryBuffer _entries = new();
+    private TimeSlice _turn;
+    private bool _mayHaveEntries;
+
+    private bool IsFull => isBulk && _entries.Bytes >= Math.Min(SortedBytesMax, _client.Context.Limits.StatementBytesMax);
+
+    /// <summary>Processes all rows of the snapshot. The last entries stay buffered until <see cref="FlushAsync"/>.</summary>
+    public async ValueTask ScanAsync(RowSnapshot snapshot, RebuildProgress progress)
+    {
+        PlacedRange range = RowSnapshot.RowsOf(old);
+        if (isBulk && conversion.OnlyIndexes && references.Count == 0 && !snapshot.Own.HasAny(range.Keys))
+        {
+            await AddPagesAsync(ComputePagesAsync(snapshot, progress), snapshot).ConfigureAwait(false);
+        }
+        else
+        {
+            await foreach (KeyValuePair<byte[], byte[]>[] rows in snapshot.ScanAsync(range, _cancellation).Chunk(RowsAtOnce)
+                .ConfigureAwait(false))
+            {
+                await AddAsync(rows, snapshot).ConfigureAwait(false);
+                progress.RowsDone += rows.Length;
+            }
+        }
+
+        progress.RowsTotal = progress.RowsDone;
+    }
+
+    /// <summary>Applies the changes that were committed up to a snapshot.</summary>
+    /// <returns>The number of rows that had changed.</returns>
+    public async ValueTask<long> CatchUpAsync(ChangedRows changes, RowSnapshot upTo)
+    {
+        long count = 0;
+        _mayHaveEntries = true;
+        while (changes.Position < upTo.At)
+        {
+            RowSnapshot before = upTo with { At = changes.Position };
+            byte[][] keys = await changes.NextAsync(upTo.At, _cancellation).ConfigureAwait(false);
+            RowSnapshot after = upTo with { At = changes.Position };
+            count += keys.Length;
+
+            // All old entries are deleted first, because a unique value may have moved from one row to another.
+            foreach (byte[][] some in conversion.Indexes.Length == 0 ? [] : keys.Chunk(RowsAtOnce))
+            {
+                EntryBuffer gone = new();
+                foreach (KeyValuePair<byte[], byte[]> row in await before.FindAsync(some, _cancellation).ConfigureAwait(false))
+                    conversion.AddEntries(await conversion.ConvertAsync(row).ConfigureAwait(false), gone);
+                gone.Sort();
+                await BulkEntries.WriteAsync(_client.Context, gone, deletes: true, _cancellation).ConfigureAwait(false);
+            }
+
+            foreach (byte[][] some in keys.Chunk(RowsAtOnce))
+                await AddAsync(await after.FindAsync(some, _cancellation).ConfigureAwait(false), after).ConfigureAwait(false);
+            await FlushAsync(after).ConfigureAwait(false);
+            foreach (ReferenceCheck reference in references)
+                await reference.FollowAsync(after).ConfigureAwait(false);
+        }
+
+        return count;
+    }
+
+    /// <exception cref="SqlException">23505: two rows have the same entry.</exception>
+    public async ValueTask FlushAsync(RowSnapshot snapshot)
+    {
+        context.Store.Transaction.CheckInTime();
+        EntryBuffer entries = _entries;
+        _entries = new EntryBuffer();
+        if ((entries.Sort() ?? await FindWrittenAsync(entries, snapshot).ConfigureAwait(false)) is { } duplicate)
+            throw await DescribeAsync(duplicate, snapshot).ConfigureAwait(false);
+        _mayHaveEntries = true;
+        if (isBulk)
+        {
+            await BulkEntries.WriteAsync(_client.Context, entries, deletes: false, _cancellation).ConfigureAwait(false);
+            return;
+        }
+
+        for (int i = 0; i < entries.Count; i++)
+            context.Store.Put(entries.KeyAt(i).ToArray(), entries.ValueAt(i).ToArray());
+    }
+
+    private async IAsyncEnumerable<EntryBuffer> ComputePagesAsync(RowSnapshot snapshot, RebuildProgress progress)
+    {
+        await foreach (IScanResult result in snapshot.Reads
+            .ComputeAsync(RowSnapshot.RowsOf(old).Keys, snapshot.At, conversion, _cancellation).ConfigureAwait(false))
+        {
+            context.Store.Transaction.CheckInTime();
+            RowConversion.Page page = (RowConversion.Page)result;
+            progress.RowsDone += page.RowCount;
+            yield return page.Error is null ? page.Entries : throw page.Error;
+        }
+    }
+
+    /// <summary>
+    /// Writes the pages. With a unique index, many pages are sorted together to find duplicates. Otherwise each is written as it arrives.
+    /// </summary>
+    private async ValueTask AddPagesAsync(IAsyncEnumerable<EntryBuffer> pages, RowSnapshot snapshot)
+    {
+        if (conversion.HasNoUniqueIndex)
+        {
+            await BulkEntries.WriteAsync(_client.Context, pages, deletes: false, _cancellation).ConfigureAwait(false);
+            return;
+        }
+
+        await foreach (EntryBuffer page in pages.ConfigureAwait(false))
+        {
+            _entries.Add(page);
+            if (IsFull)
+                await FlushAsync(snapshot).ConfigureAwait(false);
+        }
+    }
+
+    private async ValueTask AddAsync(IReadOnlyList<KeyValuePair<byte[], byte[]>> stored, RowSnapshot snapshot)
+    {
+        SqlValue[][] rows = new SqlValue[stored.Count][];
+        for (int i = 0; i < rows.Length; i++)
+        {
+            await new ThreadPoolYield(waits: _turn.IsOver());
+            _cancellation.ThrowIfCancellationRequested();
+            rows[i] = await conversion.ConvertAsync(stored[i]).ConfigureAwait(false);
+            conversion.AddEntries(rows[i], _entries);
+        }
+
+        foreach (ReferenceCheck reference in references)
+            await reference.CheckAsync(rows, snapshot).ConfigureAwait(false);
+        if (IsFull || (!isBulk && _entries.Bytes > _client.Context.Limits.TransactionBytesMax))
+            await FlushAsync(snapshot).ConfigureAwait(false);
+    }
+
+    /// <returns>A unique key that an earlier batch has already written, or null.</returns>
+    private async ValueTask<byte[]?> FindWrittenAsync(EntryBuffer entries, RowSnapshot snapshot)
+    {
+        if (!_mayHaveEntries || entries.Count == 0 || conversion.HasNoUniqueIndex)
+            return null;
+        Timestamp written = await _client.TakeTimestampAsync(_cancellation).ConfigureAwait(false);
+        RowSnapshot now = new(snapshot.Reads, written, context.Store.Transaction.Writes.Current);
+        foreach (ReadOnlyMemory<byte>[] keys in Enumerable.Range(0, entries.Count).Select(entries.KeyAt)
+            .Where(key => conversion.IndexOf(key.Span) is { IsUnique: true, IsHidden: false }).Chunk(RowsAtOnce))
+        {
+            int found =
+                Array.FindIndex(await now.GetManyAsync(keys, _cancellation).ConfigureAwait(false), static value => value is not null);
+            if (found >= 0)
+                return keys[found].ToArray();
+        }
+
+        return null;
+    }
+
+    /// <summary>
+    /// Builds the unique violation error. Key encoding is lossy for some values, so they are taken from a row with that key.
+    /// </summary>
+    private async ValueTask<SqlException> DescribeAsync(byte[] key, RowSnapshot snapshot)
+    {
+        TableIndex index = conversion.IndexOf(key);
+        await foreach (KeyValuePair<byte[], byte[]> stored in snapshot.ScanAsync(RowSnapshot.RowsOf(old), _cancellation)
+            .ConfigureAwait(false))
+        {
+            SqlValue[] row = await conversion.ConvertAsync(stored).ConfigureAwait(false);
+            if (key.AsSpan().SequenceEqual(RowConversion.EntryOf(conversion.Table.Storage, index, row, transaction: 0)?.Key))
+                return DuplicateKey.OfNewIndex(conversion.Table, index, row, context.Evaluation);
+        }
+
+        return new SqlException(SqlState.UniqueViolation, $"could not create unique index \"{index.Name}\"");
+    }
+}

@@ -1,0 +1,214 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Printing;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Ddl.Tables;
+
+/// <summary>Runs ALTER COLUMN … TYPE. The table is rewritten, unless the stored values are already valid in the new type.</summary>
+internal sealed class ColumnTypeChange(DefinitionContext context, TableChange change)
+{
+    /// <summary>
+    /// Applies all type changes of one statement together: each USING reads the old row, and CHECK constraints see all new types.
+    /// </summary>
+    public async ValueTask<Table> RunAsync(Table table, IReadOnlyList<SetColumnType> sets)
+    {
+        PlanContext plan = context.CreatePlan();
+        ScopeTable names = new(table.Name,
+            [.. table.Columns.Select(each => new ScopeColumn(plan.Layout, each.Name, each.Type, each.Modifier))]);
+        Column[] columns = [.. table.Columns];
+        Dictionary<int, BoundExpression> values = [];
+        bool keepsRows = true;
+        foreach (SetColumnType set in sets)
+        {
+            int ordinal = AlterRunner.Find(table, set.Column, set.Position);
+            Column column = table.Columns[ordinal];
+            if (values.ContainsKey(ordinal))
+                throw new SqlException(SqlState.FeatureNotSupported, $"cannot alter type of column \"{column.Name}\" twice");
+            SqlType type = plan.Types.Resolve(set.Type);
+            Column changed = column with { Type = type, Modifier = TypeModifier.Encode(type, set.Type) };
+            BoundExpression value = plan.Expressions.Bind(
+                set.Using ?? new ColumnReference(set.Position, [column.Name]), new Scope(outer: null) { Tables = { names } });
+            values[ordinal] = plan.Types.Convert(value, type, changed.Modifier, CastContext.Assignment, set.Position)
+                ?? throw CannotCast(column, type, changed.Modifier, set);
+            columns[ordinal] = ConvertDefault(column, changed);
+            RequireNoUsers(table, column);
+            BoundExpression source =
+                value is CastValue cast && (cast.Type, cast.Modifier) == (type, changed.Modifier) ? cast.Operand : value;
+            keepsRows &= source is SlotValue same && same.Slot == names.Columns[ordinal].UsedSlot && IsWider(column, changed)
+                && !table.Indexes.Any(index => index.Expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)));
+        }
+
+        Table after = KeepTypesInExpressions(table, [.. values.Keys.Where(i => !AreAlike(table.Columns[i].Type, columns[i].Type))]) with
+        {
+            Columns = columns,
+        };
+        TableBuilder.Verify(context, after);
+        Reference[] references = [.. values.Keys.SelectMany(ordinal => FindReferences(after, columns[ordinal].Id))
+            .DistinctBy(static reference => (reference.Table.Id, reference.Key.Id))];
+        if (keepsRows)
+            return change.Replace(table, after);
+
+        after = after with { Columns = [.. after.Columns.Select(static each => each with { Missing = null })] };
+        StatementRun run = context.CreateRun(plan);
+        await change.RebuildAsync(table, after, new RowRewrite(Convert) { IsRepeatable = !values.Values.Any(VolatilityCheck.IsVolatile) })
+            .ConfigureAwait(false);
+
+        // The values may have changed, so the column's foreign keys are validated again.
+        foreach (Reference reference in references.Where(static reference => reference.Key.IsValidated))
+        {
+            Table owner = context.Change.GetCurrent(reference.Table.Id);
+            await change.RebuildAsync(owner with { ForeignKeys = [.. owner.ForeignKeys.Where(key => key.Id != reference.Key.Id)] }, owner)
+                .ConfigureAwait(false);
+        }
+
+        return context.Change.GetCurrent(table.Id);
+
+        ValueTask<SqlValue[]> Convert(SqlValue[] row, StatementRun _)
+        {
+            SqlValue[] shown = new SqlValue[run.Width];
+            for (int i = 0; i < row.Length; i++)
+            {
+                if (names.Columns[i].UsedSlot is >= 0 and int slot)
+                    shown[slot] = row[i];
+            }
+
+            foreach ((int ordinal, BoundExpression value) in values)
+                row[ordinal] = value.Evaluate(shown, run);
+            return new(row);
+        }
+    }
+
+    private void RequireNoUsers(Table table, Column column)
+    {
+        if (new ViewBuilder(context).FindUsers(table.Id, column.Name).FirstOrDefault() is { } view)
+            throw InUse("a view or rule", $"rule _RETURN on view {SearchPaths.Qualify(view.Schema, view.Name, context.Evaluation)}");
+        if (new RoutineColumns(context, table.Id).FindUsers(column.Name).FirstOrDefault() is { } routine)
+            throw InUse("a function or procedure", $"function {routine.Describe(context.Catalog, context.Evaluation)}");
+        if (AlterRunner.GeneratedFrom(table, column.Name).FirstOrDefault() is { } generated)
+            throw InUse("a generated column", $"generated column \"{generated.Name}\"");
+
+        SqlException InUse(string kind, string user) => new(SqlState.FeatureNotSupported, $"cannot alter type of a column used by {kind}")
+        {
+            Detail = $"{user} depends on column \"{column.Name}\"",
+        };
+    }
+
+    /// <summary>
+    /// Converts the column's default by an assignment cast from the old type. For example, the default <c>'007'</c> of an integer column
+    /// becomes the text <c>7</c>.
+    /// </summary>
+    private Column ConvertDefault(Column column, Column changed)
+    {
+        if (column.SequenceId is { } id)
+        {
+            Sequence sequence = context.Change.GetSequence(id);
+            if (column.Identity != IdentityKind.None)
+                context.Change.Put(SequenceBuilder.Apply(SequenceBuilder.WithType(sequence, changed.Type), [], isNew: false));
+            if (column.Identity != IdentityKind.None || WidthOf(changed.Type) > 0)
+                return changed;
+            StringLiteral name = new(0, $"{Identifiers.Quote(sequence.Schema)}.{Identifiers.Quote(sequence.Name)}");
+            changed = changed with { SequenceId = null, Default = $"nextval({ExpressionText.Write(name)}::regclass)" };
+        }
+
+        if (changed.Default is not { } text || (column.Type, column.Modifier) == (changed.Type, changed.Modifier))
+            return changed;
+        Expression written = SqlParser.ParseExpression(text);
+        SqlType type = written is StringLiteral ? column.Type : context.CreatePlan().Expressions.Bind(written, new Scope(outer: null)).Type;
+        if (!CastTable.CanCast(type, changed.Type, CastContext.Assignment))
+        {
+            throw new SqlException(SqlState.DatatypeMismatch,
+                $"default for column \"{column.Name}\" cannot be cast automatically to type {changed.DeclaredType}");
+        }
+
+        // The fields of an interval type, such as "interval day", decide what '5' means, so the cast keeps them.
+        SqlType single = type.Element ?? type;
+        return written is not StringLiteral ? changed : changed with
+        {
+            Default = $"({text})::" + (single == SqlTypes.Interval ? TypeModifier.Format(type, column.Modifier)
+                : $"{Identifiers.Quote(single.Schema)}.{Identifiers.Quote(single.Name)}{(type.IsArray ? "[]" : "")}"),
+        };
+    }
+
+    /// <summary>
+    /// Makes the casts and literal types in CHECK constraints and indexes explicit, as PostgreSQL does before it binds them again. For
+    /// example, <c>code &gt; '10'</c> on a varchar column stays a text comparison when the column becomes an integer.
+    /// </summary>
+    private Table KeepTypesInExpressions(Table table, int[] ordinals)
+    {
+        EvaluationContext neutral = EvaluationContext.Default with { Host = context.Evaluation.Host, SearchPath = [] };
+        return table with
+        {
+            Checks = [.. table.Checks.Select(check => check with { Condition = SpellOut(check.Condition) })],
+            Indexes = [.. table.Indexes.Select(index => index.WithExpressions(SpellOut))],
+        };
+
+        string SpellOut(string text) => !ordinals.Any(ordinal => ExpressionColumns.Mentions(text, table.Columns[ordinal].Name)) ? text
+            : ExpressionText.Write(SqlParser.ParseExpression(
+                StoredExpression.Write(text, table, context.Catalog, isPretty: false, neutral)));
+    }
+
+    /// <summary>Whether an expression means the same with either type.</summary>
+    private static bool AreAlike(SqlType old, SqlType type) =>
+        old == type || (WidthOf(old) > 0 && WidthOf(type) > 0) || (IsText(old) && IsText(type));
+
+    private static bool IsText(SqlType type) => type == SqlTypes.VarChar || type == SqlTypes.Text;
+
+    /// <summary>Returns the foreign keys from or to a column, after checking that they are compatible with its new type.</summary>
+    private Reference[] FindReferences(Table table, int column)
+    {
+        Reference[] references =
+        [
+            .. table.ForeignKeys.Where(key => key.Columns.Contains(column)).Select(key => new Reference(table, key)),
+            .. context.Change.GetReferences(table.Id).Where(reference => reference.Key.ReferencedColumns.Contains(column)),
+        ];
+        foreach ((Table owner, ForeignKey key) in references)
+        {
+            foreach ((int from, int to) in key.Columns.Zip(key.ReferencedColumns))
+                ForeignKeyBuilder.RequireCompatible(key.Name, Find(owner.Id, from), Find(key.ReferencedTable, to));
+        }
+
+        return references;
+
+        Column Find(long owner, int id) =>
+            (owner == table.Id ? table : context.Change.GetCurrent(owner)).Columns.First(each => each.Id == id);
+    }
+
+    private static SqlException CannotCast(Column column, SqlType type, int modifier, SetColumnType set) => set.Using is null
+        ? new SqlException(SqlState.DatatypeMismatch, $"column \"{column.Name}\" cannot be cast automatically to type {type}")
+        {
+            Hint = $"You might need to specify \"USING {Identifiers.Quote(column.Name)}::{TypeModifier.Format(type, modifier)}\".",
+        }
+        : new SqlException(SqlState.DatatypeMismatch,
+            $"result of USING clause for column \"{column.Name}\" cannot be cast automatically to type {type}")
+        {
+            Hint = "You might need to add an explicit cast.",
+        };
+
+    /// <summary>Whether every value of the old type is valid, and stored identically, in the new type.</summary>
+    private static bool IsWider(Column column, Column changed)
+    {
+        // A domain has its own constraints, which the rows must be checked against.
+        if (changed.DeclaredType != changed.Type)
+            return column.DeclaredType == changed.DeclaredType;
+        if (column.Type == changed.Type && column.Modifier == changed.Modifier)
+            return true;
+        int width = WidthOf(column.Type);
+        if (width > 0)
+            return WidthOf(changed.Type) >= width;
+        return IsText(column.Type) && IsText(changed.Type)
+            && (changed.Modifier < 0 || (column.Modifier >= 0 && column.Modifier <= changed.Modifier));
+    }
+
+    private static int WidthOf(SqlType type) =>
+        type == SqlTypes.Int2 ? 2 : type == SqlTypes.Int4 ? 4 : type == SqlTypes.Int8 ? 8 : 0;
+}

@@ -1,0 +1,34 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.Tables;
+
+/// <summary>Builds PostgreSQL's error for an object that cannot be dropped because other objects depend on it.</summary>
+internal static class Dependents
+{
+    public static SqlException StillNeeded(string what, IEnumerable<string> dependents) =>
+        new(SqlState.StillNeeded, $"cannot drop {what} because other objects depend on it")
+        {
+            Detail = string.Join('\n', dependents),
+            Hint = "Use DROP ... CASCADE to drop the dependent objects too.",
+        };
+
+    public static string Describe(Reference reference, EvaluationContext evaluation) =>
+        $"constraint {reference.Key.Name} on table {SearchPaths.Qualify(reference.Table.Schema, reference.Table.Name, evaluation)}";
+
+    /// <summary>Returns a detail line for each view that depends on <paramref name="what"/>, directly or through other views.</summary>
+    public static IEnumerable<string> Describe(IReadOnlyList<View> views, string what, DefinitionContext context)
+    {
+        List<(View View, string Source)> found = [.. views.Select(view => (view, what))];
+        for (int i = 0; i < found.Count; i++)
+        {
+            View view = found[i].View;
+            string name = $"view {SearchPaths.Qualify(view.Schema, view.Name, context.Evaluation)}";
+            found.AddRange(context.Catalog.Views
+                .Where(each => each.Sources.Contains(view.Id) && !found.Exists(other => other.View == each)).Select(each => (each, name)));
+            yield return $"{name} depends on {found[i].Source}";
+        }
+    }
+}

@@ -1,0 +1,222 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Executor.Changes.References;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Ddl.Tables;
+
+/// <summary>Runs DROP for tables, views, indexes, sequences and schemas.</summary>
+internal sealed class DropRunner(DefinitionContext context)
+{
+    private readonly List<Table> _tables = [];
+    private readonly List<View> _views = [];
+
+    public void Run(Drop drop)
+    {
+        bool isChanged = false;
+        foreach (ObjectName name in drop.Names)
+        {
+            isChanged |= drop.Kind switch
+            {
+                ObjectKind.Table => DropTable(name, drop),
+                ObjectKind.View => DropView(name, drop),
+                ObjectKind.Index => DropIndex(name, drop),
+                ObjectKind.Sequence => DropSequence(name, drop),
+                ObjectKind.Schema => DropSchema(name, drop),
+                _ => throw SqlException.NotSupported($"DROP {drop.Kind.ToString().ToUpperInvariant()}", drop.Position),
+            };
+        }
+
+        if (_tables.Count + _views.Count > 0)
+        {
+            string what = drop.Names.Count > 1 ? "desired object(s)"
+                : _views.Count > 0 ? $"view {NameOf(_views[0])}" : $"table {NameOf(_tables[0])}";
+            DropAll(what, schema: null, drop.IsCascade);
+        }
+
+        if (isChanged)
+            context.Change.Finish();
+    }
+
+    private T? Find<T>(ObjectName name, Func<string, T?> inSchema) where T : class =>
+        name.Schema is { } schema
+            ? inSchema(context.Evaluation.ResolveSchema(schema))
+                : context.Evaluation.SearchPath.Select(inSchema).FirstOrDefault(static found => found is not null);
+
+    /// <returns>Always false, which tells the caller that nothing was dropped.</returns>
+    private bool SkipMissing(Drop drop, SqlException error)
+    {
+        context.Skip(error, drop.IfExists);
+        return false;
+    }
+
+    private bool DropTable(ObjectName name, Drop drop)
+    {
+        Table? table = Find(name, schema => context.Catalog.TryGetTable(schema, name.Name, out Table? found) ? found : null);
+        if (table is null)
+        {
+            if (context.CreatePlan().FindView(name) is not null)
+            {
+                throw new SqlException(SqlState.WrongObjectType, $"\"{name}\" is not a table")
+                {
+                    Hint = "Use DROP VIEW to remove a view.",
+                };
+            }
+
+            return SkipMissing(drop, new SqlException(SqlState.UndefinedTable, $"table \"{name}\" does not exist"));
+        }
+
+        _tables.Add(table);
+        return true;
+    }
+
+    private bool DropView(ObjectName name, Drop drop)
+    {
+        if (context.CreatePlan().FindView(name) is not { } view)
+        {
+            if (context.CreatePlan().FindTable(name) is not null)
+            {
+                throw new SqlException(SqlState.WrongObjectType, $"\"{name}\" is not a view")
+                {
+                    Hint = "Use DROP TABLE to remove a table.",
+                };
+            }
+
+            return SkipMissing(drop, new SqlException(SqlState.UndefinedTable, $"view \"{name}\" does not exist"));
+        }
+
+        _views.Add(view);
+        return true;
+    }
+
+    /// <summary>Drops the collected tables and views together, so that dependencies among them do not need CASCADE.</summary>
+    private void DropAll(string what, string? schema, bool isCascade)
+    {
+        List<string> dependents = [];
+        if (schema is not null)
+        {
+            dependents.AddRange(_tables.Select(table => $"table {NameOf(table)} depends on schema {schema}"));
+            dependents.AddRange(_views.Select(view => $"view {NameOf(view)} depends on schema {schema}"));
+        }
+
+        HashSet<long> dropped = [.. _tables.Select(static table => table.Id), .. _views.Select(static view => view.Id)];
+        List<Reference> references = [];
+        foreach (Table table in _tables)
+        {
+            FindViews(table.Id, $"table {NameOf(table)}", dropped, dependents);
+            foreach (Reference reference in context.Catalog.ReferencesTo(table.Id))
+            {
+                if (dropped.Contains(reference.Table.Id))
+                    continue;
+                references.Add(reference);
+                dependents.Add($"{Dependents.Describe(reference, context.Evaluation)} depends on table {NameOf(table)}");
+            }
+        }
+
+        // The list grows during the loop, as views on these views are found.
+        for (int i = 0; i < _views.Count; i++)
+            FindViews(_views[i].Id, $"view {NameOf(_views[i])}", dropped, dependents);
+        if (dependents.Count > 0 && !isCascade)
+            throw Dependents.StillNeeded(what, dependents);
+        ConstraintAlterations constraints = new(context, new TableChange(context));
+        foreach (Reference reference in references)
+        {
+            Table current = context.Change.GetCurrent(reference.Table.Id);
+            context.Change.Replace(current, constraints.WithoutReferences(current, key => key.Id == reference.Key.Id));
+        }
+
+        _tables.ForEach(DropWithRows);
+        _views.ForEach(context.Change.Delete);
+        _tables.Clear();
+        _views.Clear();
+    }
+
+    private void FindViews(long source, string name, HashSet<long> dropped, List<string> dependents)
+    {
+        foreach (View view in context.Catalog.Views.Where(view => view.Sources.Contains(source)))
+        {
+            if (!dropped.Add(view.Id))
+                continue;
+            _views.Add(view);
+            dependents.Add($"view {NameOf(view)} depends on {name}");
+        }
+    }
+
+    private string NameOf(View view) => SearchPaths.Qualify(view.Schema, view.Name, context.Evaluation);
+
+    private string NameOf(Table table) => SearchPaths.Qualify(table.Schema, table.Name, context.Evaluation);
+
+    private void DropWithRows(Table table)
+    {
+        context.Change.Replace(table, null);
+        foreach (Sequence sequence in context.Catalog.Sequences.Where(sequence => sequence.OwnerTable == table.Id))
+            context.Change.Delete(sequence);
+        context.Store.DroppedKeys.Add(table.Storage.TablePrefix);
+    }
+
+    private bool DropIndex(ObjectName name, Drop drop)
+    {
+        Table? table = Find(name, schema => context.Catalog.TryGetIndexOwner(schema, name.Name, out Table? found) ? found : null);
+        if (table is null)
+            return SkipMissing(drop, new SqlException(SqlState.UndefinedObject, $"index \"{name}\" does not exist"));
+        TableIndex index = table.Indexes.First(index => index.Name == name.Name);
+        if (index.IsConstraint || index.IsPrimary)
+        {
+            throw new SqlException(SqlState.StillNeeded,
+                $"cannot drop index {name} because constraint {name} on table {table.Name} requires it")
+            {
+                Hint = $"You can drop constraint {name} on table {table.Name} instead.",
+            };
+        }
+
+        Table current = new ConstraintAlterations(context, new TableChange(context)).DropReferences(
+            context.Change.GetCurrent(table.Id), [index], drop.IsCascade, $"index {index.Name}", $"index {index.Name}");
+
+        // If foreign keys still need the index, it is kept as a hidden index.
+        Table without = current with { Indexes = [.. current.Indexes.Where(other => other != index)] };
+        bool isNeeded = !index.IsUnique && current.ForeignKeys.Any(key => ReferenceLink.FindIndex(current, key.Columns) is not null
+            && ReferenceLink.FindIndex(without, key.Columns) is null);
+        if (!isNeeded)
+            context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));
+        context.Change.Replace(current, isNeeded
+            ? current with { Indexes = [.. current.Indexes.Select(other => other == index ? index with { Name = "(references)" } : other)] }
+            : without);
+        return true;
+    }
+
+    private bool DropSequence(ObjectName name, Drop drop)
+    {
+        Sequence? sequence = Find(name, schema => context.Catalog.TryGetSequence(schema, name.Name, out Sequence? found) ? found : null);
+        if (sequence is null)
+            return SkipMissing(drop, new SqlException(SqlState.UndefinedTable, $"sequence \"{name}\" does not exist"));
+
+        context.Change.Delete(sequence);
+        return true;
+    }
+
+    private bool DropSchema(ObjectName name, Drop drop)
+    {
+        if (!context.Catalog.HasSchema(name.Name))
+        {
+            return SkipMissing(drop, new SqlException(SqlState.UndefinedSchema, $"schema \"{name.Name}\" does not exist"));
+        }
+
+        Table[] tables = [.. context.Catalog.Tables.Where(table => table.Schema == name.Name)];
+        Sequence[] sequences = [.. context.Catalog.Sequences.Where(sequence => sequence.Schema == name.Name && sequence.OwnerTable == 0)];
+        if (sequences.Length > 0 && tables.Length == 0 && !drop.IsCascade)
+        {
+            throw Dependents.StillNeeded($"schema {name.Name}", sequences.Select(sequence =>
+                $"sequence {SearchPaths.Qualify(sequence.Schema, sequence.Name, context.Evaluation)} depends on schema {name.Name}"));
+        }
+
+        _tables.AddRange(tables);
+        _views.AddRange(context.Catalog.Views.Where(view => view.Schema == name.Name));
+        DropAll($"schema {name.Name}", name.Name, drop.IsCascade);
+        foreach (Sequence sequence in sequences)
+            context.Change.Delete(sequence);
+        context.Change.DeleteSchema(name.Name);
+        return true;
+    }
+}

@@ -1,0 +1,149 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Ddl.Tables;
+
+/// <summary>Builds the index definitions for CREATE INDEX and for PRIMARY KEY and UNIQUE constraints.</summary>
+internal sealed class IndexBuilder(DefinitionContext context)
+{
+    public async ValueTask CreateAsync(CreateIndex create)
+    {
+        Table table = context.CreatePlan().GetTable(create.Table);
+        RefuseWhatIsMissing(create);
+        SizeLimits.CheckIndexColumns(create.Items.Count + create.Include.Count);
+        if (create.Name is { } given && context.Catalog.IsTaken(table.Schema, given))
+        {
+            context.Skip(new SqlException(SqlState.DuplicateTable, $"relation \"{given}\" already exists"), create.IfNotExists);
+            return;
+        }
+
+        TableIndex index = new()
+        {
+            Id = table.NextPartId,
+            Name = "",
+            IsUnique = create.IsUnique,
+            IsHash = create.Method == "hash",
+            IsNullsNotDistinct = create.IsNullsNotDistinct,
+            Columns = [.. create.Items.Select(item => ToColumn(table, item))],
+            Included = [.. create.Include.Select(name => Find(table, name, position: 0))],
+            Condition = create.Where is null ? null : context.Write(create.Where, table.Columns),
+            Options = StorageOptions.Read(create.Options),
+        };
+        index = StorageOptions.Place(table, index with
+        {
+            Name = create.Name ?? context.ChooseName(table.Schema, [table.Name, .. index.ColumnNamesIn(table), "idx"], []),
+        });
+        Verify(table, index);
+        if (table.Storage.LayoutOf(index) is { DependsOnSession: true } layout)
+            throw RowExpression.NotImmutable(isCondition: layout.Condition is { DependsOnSession: true });
+        if (FindHidden(table, index) is { } hidden)
+        {
+            // An equal hidden index already exists for a foreign key, so it only gets the name.
+            TableIndex named = hidden with { Name = index.Name, Options = index.Options };
+            context.Change.Replace(table, table with
+            {
+                Indexes = [.. table.Indexes.Select(each => each == hidden ? named : each)],
+            });
+            context.Change.Finish();
+            return;
+        }
+
+        await new TableChange(context)
+            .RebuildAsync(table, table with { Indexes = [.. table.Indexes, index], NextPartId = table.NextPartId + 1 })
+                .ConfigureAwait(false);
+        context.Change.Finish();
+    }
+
+    /// <summary>
+    /// Builds the index of a PRIMARY KEY or UNIQUE constraint, without its placement. Only the names and columns of
+    /// <paramref name="table"/> are used.
+    /// </summary>
+    public TableIndex Build(Table table, KeyConstraint key, int id)
+    {
+        if (key is { IsPrimary: true, IsDeferrable: true })
+            throw SqlException.NotSupported("A deferrable primary key", key.Position);
+        if (key.Columns.CountBy(static name => name).FirstOrDefault(static name => name.Value > 1).Key is { } twice)
+        {
+            throw new SqlException(SqlState.DuplicateColumn,
+                $"column \"{twice}\" appears twice in {(key.IsPrimary ? "primary key" : "unique")} constraint", key.Position);
+        }
+
+        SizeLimits.CheckIndexColumns(key.Columns.Count + key.Include.Count);
+        ConstraintTiming timing = key.IsInitiallyDeferred ? ConstraintTiming.Deferred
+            : key.IsDeferrable ? ConstraintTiming.Deferrable : ConstraintTiming.Immediate;
+        string[] parts = key.IsPrimary ? [table.Name, "pkey"] : [table.Name, .. key.Columns, .. key.Include, "key"];
+        return new TableIndex
+        {
+            Id = key.IsPrimary ? TableIndex.PrimaryId : id,
+            Name = key.Name ?? context.ChooseName(table.Schema, parts, ForeignKeyBuilder.NamesOf(table)),
+            IsUnique = timing == ConstraintTiming.Immediate,
+            Timing = timing,
+            IsConstraint = true,
+            IsNullsNotDistinct = key.IsNullsNotDistinct,
+            Columns = [.. key.Columns.Select(name => new IndexColumn { ColumnId = Find(table, name, key.Position, " named in key") })],
+            Included = [.. key.Include.Select(name => Find(table, name, key.Position, " named in key"))],
+            Options = StorageOptions.Read(key.Options),
+        };
+    }
+
+    /// <summary>Binds the index's expressions and checks its key types, so that errors appear now and not with the first row.</summary>
+    public static void Verify(Table table, TableIndex index)
+    {
+        foreach (KeyColumn column in table.Storage.KeyColumnsOf(index))
+        {
+            if (!column.Type.Format.HasOrder)
+            {
+                throw new SqlException(SqlState.UndefinedObject,
+                    $"data type {column.Type} has no default operator class for access method \"{(index.IsHash ? "hash" : "btree")}\"");
+            }
+
+            KeyEncoding.RequireKeyType(column.Type);
+        }
+    }
+
+    private IndexColumn ToColumn(Table table, IndexItem item) => new(
+        item.Value is ColumnReference column ? Find(table, column.Name, item.Position) : 0, item.IsDescending,
+        item.IsNullsFirst ?? item.IsDescending)
+    {
+        Expression = item.Value is ColumnReference ? null : context.Write(item.Value, table.Columns),
+        OperatorClass = item.OperatorClass?.Name is { } name && name.EndsWith("_pattern_ops", StringComparison.Ordinal) ? name : null,
+    };
+
+    private static int Find(Table table, string name, int position, string where = "") => table.FindColumn(name) is >= 0 and int ordinal
+        ? table.Columns[ordinal].Id
+        : throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\"{where} does not exist", position);
+
+    private static TableIndex? FindHidden(Table table, TableIndex index) =>
+        index is not { IsUnique: false, Condition: null, Included: [], PlacedBy: [] } ? null : table.Indexes.FirstOrDefault(each =>
+            each is { IsHidden: true, IsPrimary: false, Included: [], PlacedBy: [] } && each.Columns.SequenceEqual(index.Columns));
+
+    private static void RefuseWhatIsMissing(CreateIndex create)
+    {
+        if (create.Method is "gin" or "gist" or "spgist" or "brin")
+            throw SqlException.NotSupported($"Index method {create.Method}", create.Position);
+        if (create.Method is not (null or "btree" or "hash"))
+            throw new SqlException(SqlState.UndefinedObject, $"access method \"{create.Method}\" does not exist");
+        string? missing = create switch
+        {
+            { Method: not "hash" } => null,
+            { IsUnique: true } => "unique indexes",
+            { Include.Count: > 0 } => "included columns",
+            { Items.Count: > 1 } => "multicolumn indexes",
+            { Items: [{ IsDescending: true }] } => "ASC/DESC options",
+            { Items: [{ IsNullsFirst: not null }] } => "NULLS FIRST/LAST options",
+            _ => null,
+        };
+        if (missing is not null)
+            throw new SqlException(SqlState.FeatureNotSupported, $"access method \"hash\" does not support {missing}");
+        foreach (IndexItem item in create.Items)
+        {
+            if (item.OperatorClass is { } operators && !operators.Name.EndsWith("_ops", StringComparison.Ordinal))
+                throw SqlException.NotSupported($"Operator class {operators}", item.Position);
+            if (item.Collation is { Name: not ("C" or "POSIX" or "default") } collation)
+                throw SqlException.NotSupported($"Collation \"{collation.Name}\"", item.Position);
+        }
+    }
+}

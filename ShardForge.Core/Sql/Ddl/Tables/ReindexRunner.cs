@@ -1,0 +1,43 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Ddl.Tables;
+
+/// <summary>
+/// Runs REINDEX, which rebuilds indexes into new key ranges. The primary key is skipped, because it stores the rows themselves.
+/// </summary>
+internal sealed class ReindexRunner(DefinitionContext context)
+{
+    private const long NoRangeYet = -1;
+
+    public async ValueTask RunAsync(Reindex reindex)
+    {
+        foreach (Table found in FindTables(reindex))
+        {
+            Table table = context.Change.GetCurrent(found.Id);
+            TableIndex[] old =
+                [.. table.Indexes.Skip(1).Where(index => reindex.Kind != ObjectKind.Index || index.Name == reindex.Name!.Name)];
+            if (old.Length == 0)
+                continue;
+            TableIndex[] indexes = [.. table.Indexes.Select(index => old.Contains(index) ? index with { StorageId = NoRangeYet } : index)];
+            await new TableChange(context).RebuildAsync(table, table with { Indexes = indexes }).ConfigureAwait(false);
+            context.Store.DroppedKeys.AddRange(old.Select(table.Storage.PrefixOf));
+        }
+
+        context.Change.Finish();
+    }
+
+    private IEnumerable<Table> FindTables(Reindex reindex) => reindex.Kind switch
+    {
+        ObjectKind.Table => [context.CreatePlan().GetTable(reindex.Name!)],
+        ObjectKind.Index => [new NameRunner(context).FindIndexOwner(reindex.Name!) ?? throw BindContext.MissingRelation(reindex.Name!)],
+        ObjectKind.Schema when context.Catalog.HasSchema(reindex.Name!.Name) =>
+            context.Catalog.Tables.Where(table => table.Schema == reindex.Name.Name),
+        ObjectKind.Schema => throw new SqlException(SqlState.UndefinedSchema, $"schema \"{reindex.Name!.Name}\" does not exist"),
+        _ when reindex.Name is null || reindex.Name.Name == context.Evaluation.DatabaseName => context.Catalog.Tables,
+        _ => throw new SqlException(SqlState.FeatureNotSupported, "can only reindex the currently open database"),
+    };
+}

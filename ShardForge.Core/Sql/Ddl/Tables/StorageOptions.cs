@@ -1,0 +1,101 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Ddl.Tables;
+
+/// <summary>The storage parameters (<c>WITH (...)</c>) of a table or index, and the placement of its keys on shards.</summary>
+/// <remarks>
+/// PostgreSQL's own parameters tune pages and vacuuming, and have no effect here. They are stored so that a dump shows them.
+/// </remarks>
+internal static class StorageOptions
+{
+    public const string PlacedBy = "placed_by";
+
+    public static List<string> Read(IEnumerable<OptionItem> options) => [.. options
+        .Where(static option => option is not { Name: "oids", Value: "false" or "off" }).Select(static option =>
+        option.Name is PlacedBy or "fillfactor" or "deduplicate_items" or "toast_tuple_target" or "parallel_workers" or "vacuum_truncate"
+            or "vacuum_index_cleanup" or "user_catalog_table" or "log_autovacuum_min_duration"
+        || option.Name.StartsWith("autovacuum_", StringComparison.Ordinal) || option.Name.StartsWith("toast.", StringComparison.Ordinal)
+            ? $"{option.Name}={option.Value ?? "true"}"
+            : throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized parameter \"{option.Name}\""))];
+
+    public static List<string> Change(IReadOnlyList<string> options, SetOptions set) =>
+        set.Options.Any(static option => option.Name == PlacedBy)
+            ? throw SqlException.NotSupported($"A change of {PlacedBy}", set.Position) :
+        [
+            .. options.Where(old => !set.Options.Any(option => old.StartsWith(option.Name + "=", StringComparison.Ordinal))),
+            .. Read(set.Options.Where(static option => option.Value is not null)),
+        ];
+
+    public static List<string> RenameColumn(IReadOnlyList<string> options, string column, string newName) =>
+    [
+        .. options.Select(option => NamesOf([option]) is { } names
+            ? $"{PlacedBy}={string.Join(", ", names.Select(name => Identifiers.Quote(name == column ? newName : name)))}" : option),
+    ];
+
+    /// <summary>
+    /// Chooses the columns that decide the slots of a table's rows and index entries. The table must be new or about to be rewritten.
+    /// </summary>
+    public static Table Place(Table table, Func<long, Table> getTable)
+    {
+        TableIndex key = table.PrimaryKey;
+        key = key with { PlacedBy = FindNamed(table, key, [.. table.Options, .. key.Options]) ?? FindParent(table, getTable) };
+        Table placed = table with { Indexes = [key] };
+        return table with { Indexes = [key, .. table.Indexes.Skip(1).Select(index => Place(placed, index))] };
+    }
+
+    /// <summary>
+    /// Chooses an index's placement. A unique index that starts with the table's placement columns is co-located with the rows.
+    /// </summary>
+    public static TableIndex Place(Table table, TableIndex index)
+    {
+        int[] withRows = index.IsUnique || index.IsDeferrable ? FindLeading(index, PlacingColumnsOf(table)) : [];
+        return index with { PlacedBy = FindNamed(table, index, index.Options) ?? (index.IsHash ? [0] : withRows) };
+    }
+
+    /// <summary>
+    /// If the primary key starts with a foreign key, returns the key positions that co-locate each row with its parent row.
+    /// </summary>
+    private static int[] FindParent(Table table, Func<long, Table> getTable)
+    {
+        foreach (ForeignKey key in table.ForeignKeys.Where(key => key.ReferencedTable != table.Id))
+        {
+            Dictionary<int, int> own = key.ReferencedColumns.Zip(key.Columns).ToDictionary();
+            int[] columns = Array.ConvertAll(PlacingColumnsOf(getTable(key.ReferencedTable)), id => own.GetValueOrDefault(id));
+            if (FindLeading(table.PrimaryKey, columns) is [_, ..] positions)
+                return positions;
+        }
+
+        return [];
+    }
+
+    private static int[] PlacingColumnsOf(Table table) => table.PrimaryKey.PlacedBy.Count == 0
+        ? [.. table.PrimaryKey.Columns.Select(static column => column.ColumnId)]
+        : [.. table.PrimaryKey.PlacedBy.Select(position => table.PrimaryKey.Columns[position].ColumnId)];
+
+    /// <returns>The positions of the columns in the index, or an empty array if the index does not start with them.</returns>
+    private static int[] FindLeading(TableIndex index, int[] columns)
+    {
+        List<int> leading = [.. index.Columns.Take(columns.Length).Select(static column => column.ColumnId)];
+        return Array.TrueForAll(columns, leading.Contains) ? Array.ConvertAll(columns, leading.IndexOf) : [];
+    }
+
+    /// <returns>The index positions of the <c>placed_by</c> columns, or null if the option is absent or the key is hidden.</returns>
+    private static int[]? FindNamed(Table table, TableIndex index, IReadOnlyList<string> options)
+    {
+        List<int> ids = [.. index.Columns.Select(static column => column.ColumnId)];
+        if (NamesOf(options) is not { } names)
+            return null;
+        int[] positions = Array.ConvertAll(names, name => table.FindColumn(name) is >= 0 and int ordinal
+            ? ids.IndexOf(table.Columns[ordinal].Id)
+            : throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" named in {PlacedBy} does not exist"));
+        return index.IsHidden ? null : !positions.Contains(-1) ? positions : throw new SqlException(
+            SqlState.InvalidParameterValue, $"{PlacedBy} must name key columns of \"{index.Name}\"");
+    }
+
+    private static string[]? NamesOf(IReadOnlyList<string> options) =>
+        options.LastOrDefault(static option => option.StartsWith(PlacedBy + "=", StringComparison.Ordinal)) is not { } list ? null
+        : [.. list[(PlacedBy.Length + 1)..].Split(',').Select(static name => SqlParser.ParseExpression(name) is ColumnReference column
+            ? column.Name : throw new SqlException(SqlState.InvalidParameterValue, $"{PlacedBy} must be a list of columns"))];
+}

@@ -1,0 +1,360 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.Tables;
+
+/// <summary>Builds and validates a table definition from CREATE TABLE, before the table is stored.</summary>
+internal sealed class TableBuilder
+{
+    private readonly DefinitionContext _context;
+    private readonly string _schema;
+    private readonly string _table;
+    private readonly List<Column> _columns = [];
+    private readonly List<TableIndex> _indexes = [];
+    private readonly List<CheckRule> _checks = [];
+    private readonly List<(Func<Table, CommentKey> FindTarget, string Text)> _comments = [];
+    private readonly long _id;
+    private int _nextPartId = TableIndex.PrimaryId + 1;
+
+    public TableBuilder(DefinitionContext context, string schema, string table, long id)
+    {
+        _context = context;
+        _schema = schema;
+        _table = table;
+        _id = id;
+    }
+
+    /// <summary>The definition with the columns and indexes that have been added so far.</summary>
+    private Table SoFar => new() { Id = _id, Schema = _schema, Name = _table, Columns = _columns, Indexes = _indexes };
+
+    public Table Build(CreateTable create)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(_context.Cancellation);
+        // Columns and LIKE clauses are added in their written order.
+        foreach (SyntaxNode part in create.Columns.Concat<SyntaxNode>(create.Likes).OrderBy(static part => part.Position))
+        {
+            if (part is LikeTable like)
+                AddLike(like);
+            else
+                AddColumn((ColumnDefinition)part);
+            SizeLimits.CheckColumns(_columns.Count);
+        }
+
+        foreach (ColumnDefinition column in create.Columns)
+        {
+            foreach (Constraint constraint in column.Constraints)
+                AddConstraint(constraint, column.Name);
+        }
+
+        foreach (Constraint constraint in create.Constraints)
+            AddConstraint(constraint, columnName: null);
+        if (!_indexes.Exists(static index => index.IsPrimary))
+            AddHiddenKey();
+        Table table = new()
+        {
+            Id = _id,
+            Schema = _schema,
+            Name = _table,
+            Columns = _columns,
+            Indexes = [.. _indexes.OrderBy(static index => index.Id)],
+            Checks = _checks,
+            NextPartId = _nextPartId,
+            Options = StorageOptions.Read(create.Options),
+            Catalog = _context.Catalog,
+        };
+        table = StorageOptions.Place(AddForeignKeys(table, create), _context.Change.GetCurrent);
+        Verify(_context, table);
+        return table;
+    }
+
+    private Table AddForeignKeys(Table table, CreateTable create)
+    {
+        ForeignKeyBuilder builder = new(_context);
+        foreach (ColumnDefinition column in create.Columns)
+        {
+            foreach (ForeignKeyConstraint key in column.Constraints.OfType<ForeignKeyConstraint>())
+                table = builder.Add(table, key, column.Name);
+        }
+
+        foreach (ForeignKeyConstraint key in create.Constraints.OfType<ForeignKeyConstraint>())
+            table = builder.Add(table, key with { IsNotValid = false }, columnName: null);
+        return table;
+    }
+
+    /// <summary>
+    /// Binds the defaults, CHECK constraints and index expressions, so that errors appear now and not with the first row.
+    /// </summary>
+    public static void Verify(DefinitionContext context, Table table)
+    {
+        PlanContext plan = context.CreatePlan();
+        ChangePlanner changes = new(plan);
+        foreach (Column column in table.Columns)
+            changes.BindDefault(column);
+        RequirePlainSources(table);
+        ScopeTable names = new(table.Name,
+            [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]);
+        changes.BindRules(table, names);
+        foreach (TableIndex index in table.Indexes)
+            IndexBuilder.Verify(table, index);
+    }
+
+    /// <summary>Rejects a generated column that references another generated column, since they are computed independently.</summary>
+    public static void RequirePlainSources(Table table)
+    {
+        Column[] generated = [.. table.Columns.Where(static column => column.Generated is not null)];
+        Column? used = Array.Find(generated, column => Array.Exists(generated,
+            other => ExpressionColumns.Mentions(other.Generated!, column.Name)));
+        if (used is null)
+            return;
+        throw new SqlException(SqlState.InvalidObjectDefinition,
+            $"cannot use generated column \"{used.Name}\" in column generation expression")
+        {
+            Detail = "A generated column cannot reference another generated column.",
+        };
+    }
+
+    // ---- columns
+
+    private void AddColumn(ColumnDefinition definition)
+    {
+        if (_columns.Exists(column => column.Name == definition.Name))
+            throw new SqlException(SqlState.DuplicateColumn, $"column \"{definition.Name}\" specified more than once", definition.Position);
+        _columns.Add(BuildColumn(definition, _nextPartId++));
+    }
+
+    /// <summary>Applies a LIKE clause: copies another table's columns, and whatever INCLUDING asks for.</summary>
+    private void AddLike(LikeTable like)
+    {
+        Table? source = _context.CreatePlan().FindTable(like.Name);
+        Dictionary<int, int> ids = [];
+        foreach (Column column in source?.Columns.Where(static column => !column.IsHidden) ?? FindFields(like.Name))
+        {
+            if (_columns.Exists(other => other.Name == column.Name))
+                throw new SqlException(SqlState.DuplicateColumn, $"column \"{column.Name}\" specified more than once", like.Position);
+            bool isIdentity = column.Identity != IdentityKind.None && like.Including.Contains("identity");
+            ids[column.Id] = _nextPartId;
+            NoteComment(like, new CommentKey("pg_class", _context.Finder.Get(ObjectKind.Table, like.Name).Oid, column.Id),
+                table => new CommentKey("pg_class", Oids.Of(table.Id), ids[column.Id]));
+            _columns.Add(new Column
+            {
+                Id = _nextPartId++,
+                Name = column.Name,
+                Type = column.DeclaredType,
+                Modifier = column.Modifier,
+                IsNotNull = column.IsNotNull,
+                Default = like.Including.Contains("defaults") ? column.Default : null,
+                Generated = like.Including.Contains("generated") ? column.Generated : null,
+                Identity = isIdentity ? column.Identity : IdentityKind.None,
+                SequenceId = isIdentity ? CopySequence(column, ids[column.Id])
+                    : column.Identity == IdentityKind.None && like.Including.Contains("defaults") ? column.SequenceId : null,
+            });
+        }
+
+        if (source is null)
+            return;
+        foreach (CheckRule check in like.Including.Contains("constraints") ? source.Checks : [])
+        {
+            AddCheck(check.Name, check.Condition, like.Position);
+            NoteComment(like, new CommentKey("pg_constraint", Oids.Of(check.Oid)),
+                table => new CommentKey("pg_constraint", Oids.Of(table.Checks.First(each => each.Name == check.Name).Oid)));
+        }
+
+        if (!like.Including.Contains("indexes"))
+            return;
+        foreach (TableIndex index in source.Indexes.Where(static index => !index.IsHidden))
+        {
+            if (index.IsPrimary)
+                RequireNoPrimaryKey(like.Position);
+            List<string> names = index.ColumnNamesIn(source);
+            string[] parts = index.IsPrimary ? [_table, "pkey"] : [_table, .. names, index.IsConstraint ? "key" : "idx"];
+            _indexes.Add(index with
+            {
+                Id = index.IsPrimary ? TableIndex.PrimaryId : _nextPartId++,
+                Name = _context.ChooseName(_schema, parts, _indexes.Select(static other => other.Name)),
+                Oid = 0,
+                Columns = [.. index.Columns.Select(column => column with { ColumnId = ids.GetValueOrDefault(column.ColumnId) })],
+                Included = [.. index.Included.Select(id => ids[id])],
+                StorageId = 0,
+            });
+            int id = _indexes[^1].Id;
+            NoteComment(like, new CommentKey("pg_class", Oids.Of(index.Oid)),
+                table => new CommentKey("pg_class", Oids.Of(table.Indexes.First(each => each.Id == id).Oid)));
+        }
+    }
+
+    /// <summary>Creates the sequence of a copied identity column. It has the source's options and begins at the start value.</summary>
+    private long CopySequence(Column source, int id)
+    {
+        Sequence model = _context.Change.GetSequence(source.SequenceId!.Value);
+        Sequence sequence = _context.Change.GetSequence(AddSequence(id, source.Name, source.Type, []));
+        _context.Change.Put(sequence with
+        {
+            Start = model.Start,
+            Increment = model.Increment,
+            Min = model.Min,
+            Max = model.Max,
+            IsCycle = model.IsCycle,
+            Cache = model.Cache,
+        });
+        return sequence.Id;
+    }
+
+    private void NoteComment(LikeTable like, CommentKey source, Func<Table, CommentKey> findTarget)
+    {
+        if (like.Including.Contains("comments") && _context.Catalog.Defined.Comments.TryGetValue(source, out string? text))
+            _comments.Add((findTarget, text));
+    }
+
+    /// <summary>Writes the comments that LIKE copies. The table is stored by now, so its checks and indexes have their oids.</summary>
+    public void WriteComments()
+    {
+        foreach ((Func<Table, CommentKey> findTarget, string text) in _comments)
+        {
+            StoredEntry row = ObjectTables.RowOf(findTarget(_context.Change.GetCurrent(_id)), text);
+            _context.Store.Put(row.Key, row.Value);
+        }
+    }
+
+    /// <summary>Returns the columns of a view or composite type that LIKE names.</summary>
+    private IEnumerable<Column> FindFields(ObjectName name) =>
+        _context.Finder.Get(ObjectKind.Table, name).Relation is { Kind: 'v' or 'c' } relation
+            ? relation.Columns.Select(static each => new Column { Id = each.Id, Name = each.Name, Type = each.Type, Modifier = each.Modifier })
+            : throw new SqlException(SqlState.WrongObjectType, $"relation \"{name.Name}\" is invalid in LIKE clause", name.Position);
+
+    public Column BuildColumn(ColumnDefinition definition, int id)
+    {
+        if (definition.Collation is { Name: not ("C" or "POSIX" or "default") } collation)
+            throw SqlException.NotSupported($"Collation \"{collation.Name}\"", collation.Position);
+        SqlType? serial = SerialType(definition.Type);
+        ColumnClauses.Check(definition, isSerial: serial is not null, _table);
+        SqlType type = serial ?? _context.CreatePlan().Types.Resolve(definition.Type);
+        if (type.IsPseudo || type == SqlTypes.Unknown)
+        {
+            throw new SqlException(SqlState.InvalidTableDefinition, $"column \"{definition.Name}\" has pseudo-type {type}",
+                definition.Position);
+        }
+
+        Column column = new()
+        {
+            Id = id,
+            Name = definition.Name,
+            Type = type,
+            Modifier = serial is null ? TypeModifier.Encode(type, definition.Type) : TypeModifier.None,
+            IsNotNull = serial is not null,
+            SequenceId = serial is null ? null : AddSequence(id, definition.Name, type, []),
+        };
+        foreach (Constraint constraint in definition.Constraints)
+        {
+            switch (constraint)
+            {
+                case NullConstraint @null:
+                    column = column with { IsNotNull = !@null.IsNullable || column.IsNotNull };
+                    break;
+                case DefaultConstraint @default:
+                    column = new SequenceRunner(_context).WithDefault(column, @default.Value);
+                    break;
+                case IdentityConstraint identity:
+                    column = column with
+                    {
+                        IsNotNull = true,
+                        Identity = identity.IsAlways ? IdentityKind.Always : IdentityKind.ByDefault,
+                        SequenceId = AddSequence(id, column.Name, type, identity.Options),
+                    };
+                    break;
+                case GeneratedConstraint generated:
+                    column = column with { Generated = ExpressionText.Write(generated.Value) };
+                    break;
+            }
+        }
+
+        return column;
+    }
+
+    private static SqlType? SerialType(TypeReference type) => type.Name is { Schema: null, Name: var name } ? name switch
+    {
+        "serial" or "serial4" => SqlTypes.Int4,
+        "bigserial" or "serial8" => SqlTypes.Int8,
+        "smallserial" or "serial2" => SqlTypes.Int2,
+        _ => null,
+    } : null;
+
+    private long AddSequence(int id, string name, SqlType type, IReadOnlyList<SequenceOption> options) =>
+        new SequenceRunner(_context).CreateFor(SoFar, new Column { Id = id, Name = name, Type = type }, options);
+
+    /// <summary>Adds a hidden primary key of ascending row ids to a table that declares none, because every row needs a key.</summary>
+    private void AddHiddenKey()
+    {
+        (Column column, TableIndex index) = CreateHiddenKey(_nextPartId++);
+        _columns.Add(column);
+        _indexes.Add(index);
+    }
+
+    public static (Column Column, TableIndex Index) CreateHiddenKey(int columnId) =>
+        (new Column { Id = columnId, Name = "(row)", Type = SqlTypes.Uuid, IsNotNull = true, IsHidden = true },
+        new TableIndex
+        {
+            Id = TableIndex.PrimaryId,
+            Name = "(row)",
+            IsUnique = true,
+            Columns = [new IndexColumn(columnId, IsDescending: false, IsNullsFirst: false)],
+        });
+
+    // ---- constraints
+
+    /// <summary>Adds a key or CHECK constraint. <paramref name="columnName"/> is null for a table constraint.</summary>
+    private void AddConstraint(Constraint constraint, string? columnName)
+    {
+        Interrupts.Check();
+        switch (constraint)
+        {
+            case KeyConstraint key:
+                AddKey(key, key.Columns.Count > 0 ? key.Columns : [columnName!]);
+                break;
+            case CheckConstraint check:
+                string condition = ExpressionText.Write(check.Condition);
+                string name = check.Name
+                    ?? _context.ChooseName(_schema, NameOfCheck(SoFar, condition), _checks.Select(static other => other.Name));
+                AddCheck(name, condition, check.Position);
+                break;
+        }
+    }
+
+    private void AddCheck(string name, string condition, int position)
+    {
+        if (_checks.Exists(other => other.Name == name))
+            throw new SqlException(SqlState.DuplicateObject, $"constraint \"{name}\" for relation \"{_table}\" already exists", position);
+        _checks.Add(new CheckRule(_nextPartId++, name, condition));
+    }
+
+    /// <summary>
+    /// Returns the parts of PostgreSQL's default name for a CHECK constraint. They include the column if the condition reads exactly one.
+    /// </summary>
+    public static string[] NameOfCheck(Table table, string condition) =>
+        table.Columns.Where(column => ExpressionColumns.Mentions(condition, column.Name)).ToArray() is [var only]
+            ? [table.Name, only.Name, "check"] : [table.Name, "check"];
+
+    private void RequireNoPrimaryKey(int position)
+    {
+        if (_indexes.Exists(static index => index.IsPrimary))
+        {
+            throw new SqlException(SqlState.InvalidTableDefinition, $"multiple primary keys for table \"{_table}\" are not allowed",
+                position);
+        }
+    }
+
+    private void AddKey(KeyConstraint key, IReadOnlyList<string> names)
+    {
+        if (key.IsPrimary)
+            RequireNoPrimaryKey(key.Position);
+        _indexes.Add(new IndexBuilder(_context).Build(SoFar, key with { Columns = names }, key.IsPrimary ? 0 : _nextPartId++));
+        foreach (int ordinal in key.IsPrimary ? names.Select(SoFar.FindColumn) : [])
+            _columns[ordinal] = _columns[ordinal] with { IsNotNull = true };
+    }
+}

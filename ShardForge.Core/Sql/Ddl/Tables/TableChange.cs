@@ -1,0 +1,59 @@
+using ShardForge.Metadata;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Ddl.Tables;
+
+/// <summary>Replaces a table's definition, with as much work on the existing rows as the change needs.</summary>
+internal sealed class TableChange(DefinitionContext context)
+{
+    /// <summary>
+    /// Applies a catalog-only change, such as a rename, a new default or a drop. No row is read, and writers that still use the old
+    /// definition do no harm.
+    /// </summary>
+    public Table Replace(Table old, Table table)
+    {
+        context.Change.Replace(old, table);
+        return context.Change.GetCurrent(table.Id);
+    }
+
+    /// <summary>
+    /// Applies a change that all writers must obey, such as a NOT VALID constraint, by starting a new epoch. Existing rows are not checked.
+    /// </summary>
+    public Table Announce(Table old, Table table) => Replace(old, table with { Epoch = context.Store.NextRowId() });
+
+    /// <summary>
+    /// Builds the new indexes and validates the new constraints. The rows are rewritten only if <paramref name="rewrite"/> is given.
+    /// </summary>
+    public async ValueTask<Table> RebuildAsync(Table old, Table table, RowRewrite? rewrite = null)
+    {
+        foreach (TableIndex index in table.Indexes)
+            IndexBuilder.Verify(table, index);
+        table = await WithDataVersionsAsync(table, index => rewrite is not null || RowConversion.IsNew(old, index)).ConfigureAwait(false);
+        table = await new TableRebuild(context, old, table, rewrite).RunAsync().ConfigureAwait(false);
+        if (rewrite is not null)
+            context.Store.DroppedKeys.Add(old.Storage.TablePrefix);
+        return context.OnlyValidates ? Replace(old, table) : Announce(old, table);
+    }
+
+    /// <summary>
+    /// Records the version of the Unicode and time zone data with which the indexes are built. While an older node may still write entries
+    /// with the data of its host, nothing is recorded, and <c>OutdatedIndexes</c> rebuilds them after the upgrade.
+    /// </summary>
+    private async ValueTask<Table> WithDataVersionsAsync(Table table, Func<TableIndex, bool> isFilled)
+    {
+        ClusterFeatures features = context.Schema.Service.Client.Context.Features;
+        if (!table.Indexes.Any(IsOutdated) || !features.AreKnown(FeatureLevels.Locks))
+            return table;
+        await features.RequireAsync(FeatureLevels.Locks, context.Cancellation).ConfigureAwait(false);
+        return table with
+        {
+            Indexes = [.. table.Indexes.Select(
+                index => IsOutdated(index) ? index with { DataVersion = table.Storage.LayoutOf(index).DataVersion } : index)],
+        };
+
+        bool IsOutdated(TableIndex index) => isFilled(index) && table.Storage.IsOutdated(index);
+    }
+}

@@ -1,0 +1,62 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Ddl.Tables;
+
+/// <summary>
+/// Runs TRUNCATE by switching the table to new, empty storage. The old rows are deleted in the background after the commit.
+/// </summary>
+/// <remarks>
+/// A writer that planned with the old storage fails that storage's epoch check, so it cannot commit a row that would be lost.
+/// </remarks>
+internal sealed class TruncateRunner(DefinitionContext context)
+{
+    public void Run(Truncate truncate)
+    {
+        List<Table> tables = [];
+        foreach (NamedTable name in truncate.Tables)
+        {
+            Table table = context.CreatePlan().GetTable(name.Name);
+            if (!tables.Contains(table))
+                tables.Add(table);
+        }
+
+        // The list grows during the loop, because CASCADE also truncates the tables that reference the added ones.
+        for (int i = 0; i < tables.Count; i++)
+        {
+            foreach (Reference reference in context.Catalog.ReferencesTo(tables[i].Id))
+            {
+                if (tables.Contains(reference.Table))
+                    continue;
+                if (!truncate.IsCascade)
+                    throw StillReferenced(tables[i], reference.Table);
+                tables.Add(reference.Table);
+            }
+        }
+
+        foreach (Table table in tables)
+            Empty(table, truncate.RestartsIdentity);
+        context.Change.Finish();
+    }
+
+    private static SqlException StillReferenced(Table table, Table from) =>
+        new(SqlState.FeatureNotSupported, "cannot truncate a table referenced in a foreign key constraint")
+        {
+            Detail = $"Table \"{from.Name}\" references \"{table.Name}\".",
+            Hint = $"Truncate table \"{from.Name}\" at the same time, or use TRUNCATE ... CASCADE.",
+        };
+
+    private void Empty(Table old, bool restartsIdentity)
+    {
+        context.Change.Replace(old, old with { StorageId = context.Change.TakeId(), Epoch = null });
+        if (restartsIdentity)
+        {
+            foreach (Sequence sequence in context.Catalog.Sequences.Where(sequence => sequence.OwnerTable == old.Id))
+                context.Change.Restart(sequence);
+        }
+
+        context.Store.DroppedKeys.Add(old.Storage.TablePrefix);
+    }
+}

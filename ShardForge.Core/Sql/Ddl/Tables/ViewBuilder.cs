@@ -1,0 +1,161 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.Tables;
+
+/// <summary>Runs CREATE VIEW and ALTER VIEW, and finds the views that depend on a column or a primary key.</summary>
+internal sealed class ViewBuilder(DefinitionContext context)
+{
+    public void Create(CreateView create)
+    {
+        string name = Identifiers.Quote(create.Name.Name);
+        string columns = string.Join(", ", create.Columns.Select(Identifiers.Quote));
+        string text = create.IsRecursive
+            ? $"WITH RECURSIVE {name}({columns}) AS ({create.QueryText}) SELECT {columns} FROM {name}" : create.QueryText;
+        View view = Build(create.Name, create.Columns, text);
+        view = WithOptions(view, create.CheckOption is { } check
+            ? [.. create.Options, new OptionItem(0, "check_option", check)] : create.Options, missing: "true");
+        View? old = context.Catalog.TryGetView(view.Schema, view.Name, out View? found) ? found : null;
+        if (context.Catalog.IsTaken(view.Schema, view.Name))
+        {
+            if (!create.IsReplaced)
+                throw new SqlException(SqlState.DuplicateTable, $"relation \"{view.Name}\" already exists");
+            context.Finder.GetOwn(ObjectKind.View, create.Name with { Schema = view.Schema });
+            RequireSameColumns(old!, view);
+        }
+
+        context.Change.Put(view with { Id = old?.Id ?? context.Change.TakeId() });
+        context.Change.Finish();
+    }
+
+    /// <summary>Builds a view definition without an id. A view that reads a temporary object is itself temporary.</summary>
+    public View Build(ObjectName name, IReadOnlyList<string> names, string text)
+    {
+        // Privileges on the underlying relations are checked each time the view is read, not now.
+        PlanContext plan = context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator));
+        UsedNames bound = plan.Names = new UsedNames();
+        QueryPlan query = plan.Queries.Plan((Query)SqlParser.Parse(text)[0].Statement, outer: null);
+        foreach (string schema in plan.Relations.Select(static used => used.Schema)
+            .Concat(plan.Objects.Where(static used => used.LiteralType is null).Select(static used => used.Schema)))
+            Authorization.CheckSchema(context.Evaluation, schema, Privileges.Usage);
+        foreach (OutputColumn column in query.Columns)
+            Authorization.CheckType(context.Evaluation, column.Value.DeclaredType);
+        if (plan.Parameters.Types.Count > 0)
+            throw new SqlException(SqlState.UndefinedParameter, "there is no parameter $1", name.Position);
+        if (plan.Changes.Count > 0)
+            throw new SqlException(SqlState.FeatureNotSupported, "views must not contain data-modifying statements in WITH");
+        if (plan.Relations.Exists(static used => SchemaNames.IsTemporary(used.Schema)))
+            name = TemporaryNames.InTemporarySchema(name, context.Evaluation.TemporarySchema!);
+        return new View
+        {
+            Id = 0,
+            Schema = context.SchemaOf(name),
+            Name = name.Name,
+            Text = context.Use(new BoundText(text, plan)).Qualify(),
+            Columns = BuildColumns(query, names),
+            Sources = [.. plan.Relations.Select(static relation => relation.Id).Distinct()],
+            Reads = FindReads(plan, bound),
+        };
+    }
+
+    /// <summary>Lists the columns of each relation and row type in the query, and marks those that the view uses.</summary>
+    private ViewSource[] FindReads(PlanContext plan, UsedNames names)
+    {
+        ILookup<long, (int Id, ScopeColumn Column)> columns = plan.Relations.Select(static used => new UsedRowType(used.Id, used.Columns))
+            .Concat(plan.RowTypes).SelectMany(static used => used.Columns, static (used, column) => (used.Id, column))
+            .ToLookup(static each => each.Id, static each => each.column);
+        ILookup<long, string> fields = names.Fields.Where(static field => field.Row.IsUserDefined)
+            .ToLookup(static field => Oids.IdOf(CatalogTypes.SourceOf(field.Row.Oid)), static field => field.Name);
+        return [.. columns.Select(static each => each.Key).Union(fields.Select(static each => each.Key))
+            .SelectMany(ColumnsOf, (id, column) => new ViewSource(id, column.Id, column.Name,
+                fields[id].Contains(column.Name) || columns[id].Any(each => each.Id == column.Id && each.Column.IsNeeded)))];
+    }
+
+    private IReadOnlyList<ColumnEntry> ColumnsOf(long relation) => context.Catalog.Objects.GetRelation(relation).Columns;
+
+    private static ViewColumn[] BuildColumns(QueryPlan query, IReadOnlyList<string> names)
+    {
+        SizeLimits.CheckColumns(query.Columns.Count);
+        if (names.Count > query.Columns.Count)
+            throw new SqlException(SqlState.SyntaxError, "CREATE VIEW specifies more column names than columns");
+        if (query.Columns.FirstOrDefault(static column => (column.Value.Type.Element ?? column.Value.Type).IsPseudo) is { } pseudo)
+            throw new SqlException(SqlState.InvalidTableDefinition, $"column \"{pseudo.Name}\" has pseudo-type {pseudo.Value.Type}");
+        return RequireDistinct([.. query.Columns.Select((column, i) => new ViewColumn(i < names.Count ? names[i] : column.Name,
+            column.Value.Type == SqlTypes.Unknown ? SqlTypes.Text.Oid : column.Value.DeclaredType.Oid, column.Value.Modifier))]);
+    }
+
+    private static ViewColumn[] RequireDistinct(ViewColumn[] columns) =>
+        columns.GroupBy(static column => column.Name).FirstOrDefault(static group => group.Count() > 1) is { } twice
+            ? throw new SqlException(SqlState.DuplicateColumn, $"column \"{twice.Key}\" specified more than once")
+            : columns;
+
+    private static void RequireSameColumns(View old, View view)
+    {
+        if (view.Columns.Count < old.Columns.Count)
+            throw new SqlException(SqlState.InvalidTableDefinition, "cannot drop columns from view");
+        foreach ((ViewColumn before, ViewColumn after) in old.Columns.Zip(view.Columns))
+        {
+            if (before.Name != after.Name)
+                throw new SqlException(SqlState.InvalidTableDefinition,
+                    $"cannot change name of view column \"{before.Name}\" to \"{after.Name}\"");
+            if (before != after)
+                throw new SqlException(SqlState.InvalidTableDefinition, $"cannot change data type of view column \"{before.Name}\"");
+        }
+    }
+
+    /// <summary>Applies view options. An option without a value gets <paramref name="missing"/>, or is removed if that is null.</summary>
+    private static View WithOptions(View view, IReadOnlyList<OptionItem> options, string? missing)
+    {
+        List<string> kept = [.. view.Options];
+        foreach (OptionItem option in options)
+        {
+            kept.RemoveAll(old => old.Split('=')[0] == option.Name);
+            if ((option.Value ?? missing) is not { } value)
+                continue;
+            kept.Add(option.Name switch
+            {
+                "check_option" when value is "local" or "cascaded" => $"check_option={value}",
+                "security_barrier" or "security_invoker" =>
+                    option.Name + (SqlTypes.Boolean.Format.Parse(value, EvaluationContext.Default).Boolean ? "=true" : "=false"),
+                _ => throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized parameter or value \"{option.Name}\""),
+            });
+        }
+
+        view = view with { Options = kept };
+        return view.CheckOption is null || ChangeTarget.FindSimple(view) is not null ? view
+            : throw new SqlException(SqlState.FeatureNotSupported, "WITH CHECK OPTION is supported only on automatically updatable views");
+    }
+
+    /// <summary>Runs ALTER VIEW … RENAME COLUMN, SET or RESET.</summary>
+    public void Alter(RelationEntry relation, AlterAction action)
+    {
+        View view = relation.View!;
+        if (action is RenameColumn renamed)
+            new RoutineColumns(context, view.Id).Follow(renamed.Column, renamed.NewName);
+        context.Change.Put(action is RenameColumn rename && relation.GetColumn(rename.Column).Name is var name
+            ? view with
+            {
+                Columns =
+                RequireDistinct([.. view.Columns.Select(each => each.Name == name ? each with { Name = rename.NewName } : each)])
+            }
+            : WithOptions(view, ((SetOptions)action).Options, missing: null));
+    }
+
+    /// <summary>Returns the views that depend on the table's primary key, because they group by it and select other columns.</summary>
+    public IEnumerable<View> FindKeyUsers(long table) => context.Catalog.Views
+        .Where(view => view.Sources.Contains(table) && new StoredTexts(context).FindGroupedByKey(view).Contains(table));
+
+    /// <summary>Returns the views that read the column.</summary>
+    public IEnumerable<View> FindUsers(long id, string column) => ColumnsOf(id).Where(each => each.Name == column)
+        .SelectMany(found =>
+            context.Catalog.Views.Where(view => view.Reads.Any(read => read.Relation == id && read.Column == found.Id && read.IsUsed)));
+}

@@ -1,0 +1,79 @@
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Changes;
+
+/// <summary>A pending check: a row has new values in the columns of a deferrable unique constraint.</summary>
+internal readonly record struct KeyEvent(Table Table, TableIndex Index, SqlValue[] Row);
+
+/// <summary>Checks deferrable unique constraints, whose indexes can temporarily hold duplicates.</summary>
+/// <remarks>
+/// A transaction that writes a value locks a guard key for that value, so a second writer of the value waits at its check. The check counts
+/// the value's index entries, and the commit validates that range.
+/// </remarks>
+internal static class DeferredKeys
+{
+    /// <summary>
+    /// Locks the guard keys of new values. Callers skip blocked keys for a deferred check, and wait for them when the check is due.
+    /// </summary>
+    public static async ValueTask LockAsync(IEnumerable<KeyEvent> events, LockWait wait, StatementRun run)
+    {
+        foreach (KeyEvent[] some in events.Where(each => !IsExempt(each) && run.Transaction.Rows.LocksRowsOf(each.Table))
+            .Chunk(PlanNode.BatchRowsMax))
+        {
+            KeyToLock[] keys = Array.ConvertAll(some, each => new KeyToLock(each.Table,
+                new RowLockItem(each.Table.Storage.GuardKeyOf(each.Index, each.Row), RowLockLevel.Writer, RowLockKeep.Always), wait));
+            await run.Transaction.Rows.LockAsync(keys, Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, run.Cancellation)
+                .ConfigureAwait(false);
+        }
+    }
+
+    public static async ValueTask CheckAsync(IReadOnlyList<KeyEvent> events, StatementRun run)
+    {
+        if (events.Count == 0)
+            return;
+        await LockAsync(events, LockWait.Wait, run).ConfigureAwait(false);
+        StoreView latest = await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false);
+        foreach (KeyEvent each in events.Where(static each => !IsExempt(each)))
+        {
+            IndexLayout layout = each.Table.Storage.LayoutOf(each.Index);
+            byte[] columns = layout.ColumnsOf(each.Row);
+            PlacedRange range = new(NamespaceKey.Prefix(KeyNamespace.Tables, [.. layout.Prefix, .. columns]),
+                layout.SlotsOf(columns, layout.Columns.Length));
+            if (run.Transaction.Rows.LocksRowsOf(each.Table))
+                run.Transaction.UnchangedRanges.Add((range, latest.ReadAt));
+            if (await latest.ScanAsync(range, new ScanOptions { Limit = 2 }, run.Cancellation).CountAsync(run.Cancellation)
+                .ConfigureAwait(false) > 1)
+                throw DuplicateKey.OfNewRow(each.Table, each.Index, each.Row, run.Context);
+        }
+    }
+
+    private static bool IsExempt(KeyEvent each) => IsExempt(each.Table.Storage.LayoutOf(each.Index), each.Row);
+
+    /// <summary>Checks a newly built index for duplicates.</summary>
+    public static async ValueTask CheckAllAsync(
+        Table table, TableIndex index, RowSnapshot snapshot, EvaluationContext evaluation, CancellationToken cancellationToken)
+    {
+        IndexLayout layout = table.Storage.LayoutOf(index);
+        int[] places = [.. Enumerable.Range(0, table.Columns.Count)];
+        SqlValue[] row = new SqlValue[places.Length];
+        byte[] last = [];
+        await foreach ((byte[] key, byte[] value) in snapshot.ScanAsync(RowSnapshot.RangeOf(layout.Prefix), cancellationToken)
+            .ConfigureAwait(false))
+        {
+            layout.Read(key, value, places, row);
+            byte[] columns = layout.ColumnsOf(row);
+            if (columns.AsSpan().SequenceEqual(last) && !IsExempt(layout, row))
+                throw DuplicateKey.OfNewIndex(table, index, row, evaluation);
+            last = columns;
+        }
+    }
+
+    private static bool IsExempt(IndexLayout layout, SqlValue[] row) =>
+        !layout.Index.IsNullsNotDistinct && Array.Exists(layout.Ordinals, ordinal => row[ordinal].IsNull);
+}

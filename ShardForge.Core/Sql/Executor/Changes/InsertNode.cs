@@ -1,0 +1,185 @@
+using System.Runtime.ExceptionServices;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Executor.Changes;
+
+/// <summary>The INSERT operator: writes its input rows, and passes them on for RETURNING.</summary>
+internal sealed class InsertNode : PlanNode, IRowChange
+{
+    public required PlanNode Source { get; init; }
+
+    public required Table Table { get; init; }
+
+    /// <summary>For each column, the expression over a source row. Null means the next sequence value, or a generated hidden key.</summary>
+    public required BoundExpression?[] Values { get; init; }
+
+    /// <summary>For each column, its sequence, or null if it has none.</summary>
+    public required Sequence?[] Sequences { get; init; }
+
+    public required RowRules Rules { get; init; }
+
+    public required StepChecks? Checks { get; init; }
+
+    /// <summary>The ON CONFLICT clause, or null if a duplicate key is an error.</summary>
+    public ConflictAction? OnConflict { get; init; }
+
+    /// <summary>
+    /// Whether the source neither writes nor locks, so that it can be streamed from a frozen view while rows are inserted.
+    /// </summary>
+    public bool SourceOnlyReads { get; init; }
+
+    /// <summary>Whether the operator runs once for each batch of a COPY, with nothing reading the table in between.</summary>
+    public bool IsOfCopy { get; init; }
+
+    public override IReadOnlyList<PlanNode> Inputs => [Source];
+
+    public override IEnumerable<PlanNode> Subplans => OnConflict?.Update?.Steps is { } steps ? [steps] : [];
+
+    public bool IsOfOneRow => Source is ValuesNode { Rows.Count: 1 };
+
+    public bool ReadsOnlyItsKeys => Checks is null && OnConflict is null && NextValues.Length == 0;
+
+    // The OIDs of the sequences from which every row draws a value.
+    private uint[] NextValues => field ??= [.. Sequences.Where((sequence, i) => sequence is not null && Values[i] is null)
+        .Select(static sequence => Oids.Of(sequence!.Id))];
+
+    public override string Describe() => $"Insert on {Table.Name}";
+
+    public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
+        await WriteAsync([((ValuesNode)Source).RowOf(0, run, seed)], CreateUpsert(run), run).ConfigureAwait(false) is [var row]
+            ? row : null;
+
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        Checks is null && OnConflict is null && run.Transaction.Schema?.FindLoad(Table) is { } load
+            ? LoadAsync(load, run, seed) : InsertAsync(run, seed);
+
+    /// <summary>Bulk loads any number of rows, a batch at a time, into a table that only this transaction can see.</summary>
+    private async IAsyncEnumerable<List<SqlValue[]>> LoadAsync(ITableLoad load, StatementRun run, SqlValue[] seed)
+    {
+        using StatementMemory.Share memory = run.Memory.Open();
+        IRowStore? frozen = run.View.IsFrozen ? run.Store : SourceOnlyReads ? run.View.Freeze() : null;
+        StatementRun reading = frozen is null || frozen == run.Store ? run : run.With(frozen);
+        await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending =
+            (reading == run ? StatementRun.For(run.Context) : reading).ConfigureAwait(false);
+        IAsyncEnumerable<List<SqlValue[]>> source = frozen is not null ? Source.ReadAsync(reading, seed)
+            : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
+        await foreach (List<SqlValue[]> some in source.ConfigureAwait(false))
+        {
+            for (int first = 0; first < some.Count; first += BatchRowsMax)
+            {
+                List<SqlValue[]> shown = some.GetRange(first, Math.Min(BatchRowsMax, some.Count - first));
+                List<SqlValue[]> rows = new(shown.Count);
+                using (new SequenceBatch(run, NextValues, shown.Count))
+                {
+                    foreach (SqlValue[] row in shown)
+                    {
+                        rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
+                        Rules.Show(rows[^1], row);
+                        Rules.Check(rows[^1], row, run);
+                    }
+                }
+
+                await load.InsertAsync(Table, rows, shown, run).ConfigureAwait(false);
+                if (run.References is { } references)
+                    await references.CompleteAsync(run).ConfigureAwait(false);
+                yield return shown;
+            }
+        }
+
+        if (!IsOfCopy)
+            await load.SettleAsync(run.Cancellation).ConfigureAwait(false);
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> InsertAsync(StatementRun run, SqlValue[] seed)
+    {
+        // The source may read the target table, so all of it is read before the first write. A row-by-row statement uses a frozen view
+        // instead.
+        using StatementMemory.Share memory = run.Memory.Open();
+        IAsyncEnumerable<List<SqlValue[]>> source = run.IsRowByRow ? Source.ReadAsync(run, seed)
+            : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
+        Upsert? upsert = CreateUpsert(run);
+        int batchRows = run.IsRowByRow ? 1 : BatchRowsMax;
+        await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
+        {
+            for (int first = 0; first < rows.Count; first += batchRows)
+            {
+                List<SqlValue[]> shown = rows.GetRange(first, Math.Min(batchRows, rows.Count - first));
+                if (await WriteAsync(shown, upsert, run).ConfigureAwait(false) is { Count: > 0 } written)
+                    yield return written;
+            }
+        }
+    }
+
+    private Upsert? CreateUpsert(StatementRun run) => OnConflict is null ? null : new Upsert(Table, OnConflict, Rules, run);
+
+    private async ValueTask<List<SqlValue[]>> WriteAsync(List<SqlValue[]> shown, Upsert? upsert, StatementRun run)
+    {
+        List<NewRow> rows = new(shown.Count);
+        ExceptionDispatchInfo? failure = null;
+        try
+        {
+            using SequenceBatch numbers = new(run, NextValues, shown.Count);
+            foreach (SqlValue[] source in shown)
+            {
+                SqlValue[] row = await BuildAsync(source, run).ConfigureAwait(false);
+                Rules.Show(row, source);
+                Rules.Check(row, source, run);
+                if (Checks is not null)
+                    await Checks.CheckAsync(row, source, run).ConfigureAwait(false);
+                rows.Add(new NewRow(Table.Storage.KeyOf(row), row, source));
+            }
+        }
+        catch (SqlException error)
+        {
+            // Defer the error: as in PostgreSQL, the earlier rows must be written first, and they may wait or fail.
+            failure = ExceptionDispatchInfo.Capture(error);
+        }
+
+        SqlValue[]? failed = run.InsertedRow;
+        if (upsert is null)
+            await new TableWriter(Table, run).InsertAsync(rows).ConfigureAwait(false);
+        else
+            shown = await upsert.WriteAsync(rows).ConfigureAwait(false);
+        run.InsertedRow = failed;
+        failure?.Throw();
+        return shown;
+    }
+
+    private ValueTask<SqlValue[]> BuildAsync(SqlValue[] source, StatementRun run)
+    {
+        Invariant.Check(Values.Length == Table.Columns.Count);
+        run.InsertedRow = source;
+        return BuildAsync(new SqlValue[Values.Length], first: 0, source, run);
+    }
+
+    // Not async, because most rows never wait, and so avoid the cost of a state machine.
+    private ValueTask<SqlValue[]> BuildAsync(SqlValue[] row, int first, SqlValue[] source, StatementRun run)
+    {
+        for (int i = first; i < row.Length; i++)
+        {
+            if (Values[i] is { } value)
+                row[i] = value.Evaluate(source, run);
+            else if (Table.Columns[i].IsHidden)
+                row[i] = SqlValue.From(run.Store.NextRowId());
+            else
+                return NumberAsync(row, i, source, run);
+        }
+
+        Rules.Generate(row, source, run);
+        return new(row);
+    }
+
+    private async ValueTask<SqlValue[]> NumberAsync(SqlValue[] row, int at, SqlValue[] source, StatementRun run)
+    {
+        row[at] = Casts.ToInteger(await run.Sequences!.NextAsync(Sequences[at]!, run.Cancellation).ConfigureAwait(false), Table.Columns[at].Type);
+        return await BuildAsync(row, at + 1, source, run).ConfigureAwait(false);
+    }
+}

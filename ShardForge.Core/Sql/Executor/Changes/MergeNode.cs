@@ -1,0 +1,100 @@
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Changes;
+
+/// <summary>
+/// The MERGE operator. Assigns each joined row to the first WHEN branch that applies, and writes only afterwards, so that all conditions
+/// see the same state.
+/// </summary>
+/// <remarks>
+/// If a matched row has changed by the time it is locked, its branch is chosen again. If the row was deleted or no longer satisfies the
+/// join condition, it counts as not matched, as in PostgreSQL.
+/// </remarks>
+internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck recheck, IReadOnlyList<MergeStep> steps) : PlanNode
+{
+    public override IReadOnlyList<PlanNode> Inputs => [source];
+
+    public override IEnumerable<PlanNode> Subplans =>
+        steps.SelectMany(static step => new[] { step.Choice, step.Change }).OfType<PlanNode>();
+
+    public override string Describe() => $"Merge on {target.Table.Name}";
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        using StatementMemory.Share memory = run.Memory.Open();
+        List<SqlValue[]> open = await source.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
+        List<(SqlValue[] Row, MergeStep Step)> chosen = await ChooseAsync(open, run, seed).ConfigureAwait(false);
+        HashSet<SqlValue[]> reopened = await LockAsync(chosen.FindAll(ChangesTarget), run).ConfigureAwait(false);
+        if (reopened.Count > 0)
+        {
+            chosen.RemoveAll(each => reopened.Contains(each.Row));
+            chosen.AddRange(await ChooseAsync(open.FindAll(reopened.Contains), run, seed).ConfigureAwait(false));
+        }
+
+        HashSet<byte[]> changed = new(ByteOrder.Instance);
+        if (!chosen.TrueForAll(each => !ChangesTarget(each) || changed.Add(each.Row[target.KeySlot].Bytes)))
+        {
+            throw new SqlException(SqlState.CardinalityViolation, "MERGE command cannot affect row a second time")
+            {
+                Hint = "Ensure that not more than one source row matches any one target row.",
+            };
+        }
+
+        // Run deletes and updates first, because they free unique values that inserts may need.
+        foreach (MergeStep step in steps.Where(static step => step.Change is not null)
+            .OrderBy(static step => step.Change switch { DeleteNode => 0, UpdateNode => 1, _ => 2 }))
+        {
+            run.KeepResult(step.Rows, chosen.Where(each => ReferenceEquals(each.Step, step)).Select(static each => each.Row).ToList());
+            await foreach (List<SqlValue[]> rows in step.Change!.ReadAsync(run, seed).ConfigureAwait(false))
+                yield return rows;
+        }
+    }
+
+    private static bool ChangesTarget((SqlValue[] Row, MergeStep Step) each) => each.Step is { IsMatched: true, Change: not null };
+
+    private async ValueTask<List<(SqlValue[] Row, MergeStep Step)>> ChooseAsync(List<SqlValue[]> open, StatementRun run, SqlValue[] seed)
+    {
+        List<(SqlValue[] Row, MergeStep Step)> chosen = [];
+        foreach (MergeStep step in steps)
+        {
+            run.KeepResult(step.Rows, open.FindAll(row => row[target.KeySlot].IsNull != step.IsMatched));
+            using StatementMemory.Share share = run.Memory.Open();
+            List<SqlValue[]> rows = await step.Choice.ReadAllAsync(run, seed, share).ConfigureAwait(false);
+            open = [.. open.Except(rows)];
+            chosen.AddRange(rows.Select(row => (row, step)));
+        }
+
+        return chosen;
+    }
+
+    /// <summary>Locks the matched target rows, and returns the rows whose branches must be chosen again.</summary>
+    private async ValueTask<HashSet<SqlValue[]>> LockAsync(List<(SqlValue[] Row, MergeStep Step)> matched, StatementRun run)
+    {
+        HashSet<SqlValue[]> reopened = [];
+        foreach ((SqlValue[] Row, MergeStep Step)[] some in matched.OrderBy(each => each.Row[target.KeySlot].Bytes, ByteOrder.Instance)
+            .Chunk(BatchRowsMax))
+        {
+            LockedRow[] locked = await RowVersions.LockAsync(Array.ConvertAll(some, each => new RowToLock(
+                target.Table, each.Row[target.KeySlot].Bytes, each.Row[target.ValueSlot].Bytes,
+                each.Step.Change is DeleteNode ? DeleteNode.Level : new RowLockLevel(RowLockMode.NoKeyUpdate, Writes: true))), run)
+                .ConfigureAwait(false);
+            foreach (((SqlValue[] row, _), LockedRow newest) in some.Zip(locked)
+                .Where(static each => each.Second.State != RowState.Unchanged))
+            {
+                reopened.Add(row);
+                run.Transaction.Rows.KeepLockOnly(newest.Key);
+                if (newest.State == RowState.Changed)
+                    target.Show(newest.Key, newest.Value!, row);
+                if (newest.State == RowState.Changed && await recheck.HoldsAsync(row, run).ConfigureAwait(false))
+                    continue;
+                RowRecheck.SetNull([target.Names], row);
+                row[target.KeySlot] = SqlValue.Null;
+            }
+        }
+
+        return reopened;
+    }
+}

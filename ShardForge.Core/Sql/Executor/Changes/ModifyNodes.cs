@@ -1,0 +1,144 @@
+using System.Runtime.ExceptionServices;
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Changes;
+
+/// <summary>The UPDATE operator: updates each target row once, and passes on the new rows for RETURNING.</summary>
+/// <remarks>
+/// As in PostgreSQL, the new row is computed and checked before the old row is locked, because the lock mode depends on whether a key
+/// changes. If the old row has changed in the meantime, the new row is computed again.
+/// </remarks>
+internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, IRowChange
+{
+    private static readonly RowLockLevel s_keepingKeys = new(RowLockMode.NoKeyUpdate, Writes: true);
+
+    public override IReadOnlyList<PlanNode> Inputs => [found.Source];
+
+    public Table Table => update.Table;
+
+    public bool IsOfOneRow => found.IsLookup && update.Checks is null;
+
+    public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false } && update.KeepsUniqueKeys;
+
+    /// <summary>The new value of each column, or null where the column keeps its value.</summary>
+    public IReadOnlyList<BoundExpression?> Values => update.Values;
+
+    public override string Describe() => $"Update on {update.Table.Name}";
+
+    public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
+        await found.FindOneAsync(s_keepingKeys, hasSnapshot, run, seed).ConfigureAwait(false) is { } shown
+        && await ChangeAsync([shown], areLocked: !hasSnapshot, run).ConfigureAwait(false) is [var changed] ? changed : null;
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        await foreach (List<SqlValue[]> rows in found.ReadAsync(run, seed).ConfigureAwait(false))
+        {
+            if (await ChangeAsync(rows, found.AreLocked, run).ConfigureAwait(false) is { Count: > 0 } changed)
+                yield return changed;
+        }
+    }
+
+    private async ValueTask<List<SqlValue[]>> ChangeAsync(List<SqlValue[]> shown, bool areLocked, StatementRun run)
+    {
+        List<ChangedRow> rows = new(shown.Count);
+        ExceptionDispatchInfo? failure = null;
+        try
+        {
+            foreach (SqlValue[] row in shown)
+                rows.Add(await ComputeAsync(row, run).ConfigureAwait(false));
+        }
+        catch (SqlException error)
+        {
+            // Defer the error: as in PostgreSQL, the earlier rows must be updated first, and they may wait or fail.
+            failure = ExceptionDispatchInfo.Capture(error);
+        }
+
+        bool hasNewLevels = areLocked;
+        RowState[] states = areLocked
+            ? new RowState[rows.Count] : await found.LockAsync(shown, rows.ConvertAll(LevelOf), run).ConfigureAwait(false);
+        int count = 0;
+        for (int i = 0; i < states.Length; i++)
+        {
+            hasNewLevels |= states[i] == RowState.Changed && !update.KeepsUniqueKeys;
+            if (states[i] == RowState.Gone)
+                continue;
+            rows[count] = states[i] == RowState.Changed ? await ComputeAsync(shown[i], run).ConfigureAwait(false) : rows[i];
+            shown[count++] = shown[i];
+        }
+
+        rows.RemoveRange(count, rows.Count - count);
+        shown.RemoveRange(count, shown.Count - count);
+        if (hasNewLevels)
+        {
+            await run.Transaction.Rows.StrengthenAsync(Table, rows.Select(row => (row.Key, LevelOf(row))), run.Cancellation)
+                .ConfigureAwait(false);
+        }
+
+        await new TableWriter(Table, run).UpdateAsync(rows, update.KeepsUniqueKeys).ConfigureAwait(false);
+        failure?.Throw();
+        return shown;
+    }
+
+    private async ValueTask<ChangedRow> ComputeAsync(SqlValue[] shown, StatementRun run)
+    {
+        SqlValue[] old = found.ColumnsOf(shown);
+        return new ChangedRow(found.KeyOf(shown), old, await update.ComputeAsync(old, shown, run).ConfigureAwait(false));
+    }
+
+    private RowLockLevel LevelOf(ChangedRow row) =>
+        update.KeepsUniqueKeys || RowVersions.KeepsKeys(Table, row.Old, row.New) ? s_keepingKeys : DeleteNode.Level;
+}
+
+/// <summary>The DELETE operator: deletes the target rows, and passes on their old values for RETURNING.</summary>
+internal sealed class DeleteNode(FoundRows found) : PlanNode, IRowChange
+{
+    public static RowLockLevel Level => new(RowLockMode.Update, Writes: true);
+
+    public override IReadOnlyList<PlanNode> Inputs => [found.Source];
+
+    public Table Table => found.Target.Table;
+
+    public bool IsOfOneRow => found.IsLookup;
+
+    public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false };
+
+    public override string Describe() => $"Delete on {Table.Name}";
+
+    public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
+        await found.FindOneAsync(Level, hasSnapshot, run, seed).ConfigureAwait(false) is { } shown
+        && await DeleteAsync([shown], areLocked: !hasSnapshot, run).ConfigureAwait(false) is [var deleted] ? deleted : null;
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        await foreach (List<SqlValue[]> rows in found.ReadAsync(run, seed).ConfigureAwait(false))
+        {
+            if (await DeleteAsync(rows, found.AreLocked, run).ConfigureAwait(false) is { Count: > 0 } deleted)
+                yield return deleted;
+        }
+    }
+
+    private async ValueTask<List<SqlValue[]>> DeleteAsync(List<SqlValue[]> shown, bool areLocked, StatementRun run)
+    {
+        if (areLocked)
+        {
+            await run.Transaction.Rows.StrengthenAsync(Table, shown.Select(row => (found.KeyOf(row), Level)), run.Cancellation)
+                .ConfigureAwait(false);
+        }
+        else
+        {
+            RowState[] states = await found.LockAsync(shown, shown.ConvertAll(static _ => Level), run).ConfigureAwait(false);
+            shown = [.. shown.Where((_, i) => states[i] != RowState.Gone)];
+        }
+
+        await new TableWriter(Table, run).DeleteAsync(shown.ConvertAll(row => (found.KeyOf(row), found.ColumnsOf(row))))
+            .ConfigureAwait(false);
+        return shown;
+    }
+}

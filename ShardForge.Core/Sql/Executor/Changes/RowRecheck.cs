@@ -1,0 +1,69 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Changes;
+
+/// <summary>
+/// A table whose rows a statement locks, and the slots that its columns, key and stored value occupy in the statement's row.
+/// </summary>
+internal sealed record LockedTable(Table Table, ScopeTable Names, int KeySlot, int ValueSlot)
+{
+    /// <summary>Replaces the version that was read with another version of the stored row.</summary>
+    public void Show(byte[] key, byte[] value, SqlValue[] row)
+    {
+        SqlValue[] columns = Table.Storage.Read(key, value);
+        for (int i = 0; i < columns.Length; i++)
+        {
+            if (Names.Columns[i].UsedSlot is >= 0 and int slot)
+                row[slot] = columns[i];
+        }
+
+        if (Names.TransactionSlot is >= 0 and int xmin)
+            row[xmin] = SqlValue.From((long)new RowReader(value).Transaction);
+        (row[KeySlot], row[ValueSlot]) = (SqlValue.From(key), SqlValue.From(value));
+    }
+}
+
+/// <summary>Conditions that depend on a locked row, with their subqueries.</summary>
+/// <remarks>
+/// For the conditions of an outer join, <paramref name="NullableSide"/> has the tables that are null-extended if the recheck fails.
+/// </remarks>
+internal sealed record RecheckStep(
+    IReadOnlyList<Subquery> Queries, IReadOnlyList<BoundExpression> Conditions, IReadOnlyList<ScopeTable>? NullableSide = null);
+
+/// <summary>Checks a statement's conditions again for a row that was changed while the statement waited for it (R45).</summary>
+/// <remarks>
+/// This is PostgreSQL's EvalPlanQual. <c>update t set n = n + 1 where n &lt; 10</c> reads n = 5 and waits while another transaction commits
+/// n = 6. The condition still holds, so it writes 7. The row stays joined to the same other rows, and subqueries read the statement's
+/// snapshot. <paramref name="later"/> are the subqueries that compute values for a row that has passed.
+/// </remarks>
+internal sealed class RowRecheck(IReadOnlyList<RecheckStep> steps, IReadOnlyList<Subquery> later)
+{
+    public async ValueTask<bool> HoldsAsync(SqlValue[] row, StatementRun run)
+    {
+        foreach (RecheckStep step in steps)
+        {
+            await SubqueryNode.ComputeAsync(step.Queries, row, run).ConfigureAwait(false);
+            if (FilterNode.Holds(step.Conditions, row, run))
+                continue;
+            if (step.NullableSide is null)
+                return false;
+            SetNull(step.NullableSide, row);
+        }
+
+        await SubqueryNode.ComputeAsync(later, row, run).ConfigureAwait(false);
+        return true;
+    }
+
+    public static void SetNull(IEnumerable<ScopeTable> tables, SqlValue[] row)
+    {
+        foreach (ScopeColumn column in tables.SelectMany(static table => table.Columns).Where(static column => column.UsedSlot >= 0))
+            row[column.UsedSlot] = SqlValue.Null;
+    }
+}

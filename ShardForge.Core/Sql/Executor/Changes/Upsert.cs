@@ -1,0 +1,165 @@
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Transactions.Locks;
+
+namespace ShardForge.Sql.Executor.Changes;
+
+/// <summary>Writes the rows of one INSERT … ON CONFLICT (an upsert).</summary>
+/// <remarks>
+/// The work is done in rounds. A round tries to lock the keys of all remaining rows and the rows that they conflict with, writes as many
+/// rows as it can, and releases the locks that it did not use. Only then does it wait for the first blocked key. An upsert therefore never
+/// holds an index entry while it waits for a row, which could deadlock with a DELETE that locks in the other order.
+/// </remarks>
+internal sealed class Upsert(Table table, ConflictAction action, RowRules rules, StatementRun run)
+{
+    private readonly HashSet<byte[]> _touched = new(ByteOrder.Instance);
+
+    // The keys that this round has requested, with the transaction's previous claim on each.
+    private readonly Dictionary<byte[], KeyClaim> _asked = new(ByteOrder.Instance);
+    private readonly TableWriter _writer = new(table, run);
+
+    private UniqueKeys Keys => _writer.Keys;
+
+    private TransactionRowLocks Locks => run.Transaction.Transaction.Rows;
+
+    /// <summary>Writes a batch, and returns the statement's rows for those that were inserted or updated.</summary>
+    public async ValueTask<List<SqlValue[]>> WriteAsync(List<NewRow> rows)
+    {
+        List<SqlValue[]> written = new(rows.Count);
+        for (int next = 0; next < rows.Count;)
+        {
+            await TryLockAsync(rows[next..]).ConfigureAwait(false);
+            KeyToLock? blocked = null;
+            while (next < rows.Count && (blocked = await TryWriteAsync(rows[next], written).ConfigureAwait(false)) is null)
+                next++;
+            Locks.Restore([.. _asked.Where(each => !run.Transaction.Transaction.Writes.Contains(each.Key))
+                .Select(static each => (each.Key, each.Value))]);
+            _asked.Clear();
+            if (blocked is { } key)
+                await LockAsync([key]).ConfigureAwait(false);
+        }
+
+        return written;
+    }
+
+    private async ValueTask TryLockAsync(List<NewRow> rows)
+    {
+        // If a primary key conflict leads to an update, one lock request serves both the insert and the update.
+        bool isUpdatedByKey = action.Update is not null && action.IsMeant(table.PrimaryKey);
+        Keys.Forget();
+        await LockAsync([.. rows.SelectMany(row => Keys.KeysOfNew(row.Key, row.Values)
+            .Select(key => isUpdatedByKey && ReferenceEquals(key, row.Key)
+                ? RowWish(key, RowLockKeep.Always, LockWait.SkipLocked) : Keys.Wish(key, RowLockKeep.IfAbsent, LockWait.SkipLocked)))])
+            .ConfigureAwait(false);
+        await LockAsync([.. rows.Select(row => Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes))
+            .OfType<RowConflict>().Where(static conflict => !conflict.Index.IsPrimary)
+            .Select(conflict => RowWish(conflict.RowKey, RowLockKeep.Always, LockWait.SkipLocked))]).ConfigureAwait(false);
+    }
+
+    private ValueTask<RowLockResult[]> LockAsync(KeyToLock[] keys)
+    {
+        foreach (KeyToLock key in keys)
+            _asked.TryAdd(key.Wish.Key, Locks.Find(key.Wish.Key));
+        return Keys.LockAsync(keys, stopsAtDuplicate: false);
+    }
+
+    /// <summary>
+    /// Returns the lock request for a conflicting row. DO NOTHING takes no lock, and only waits for a transaction that is changing the row.
+    /// </summary>
+    private KeyToLock RowWish(byte[] key, RowLockKeep keep, LockWait wait) => action.Update is not { } update
+        ? Keys.Wish(key, RowLockKeep.Never, wait)
+        : new KeyToLock(table, new RowLockItem(
+            key, new RowLockLevel(update.AssignsKey ? RowLockMode.Update : RowLockMode.NoKeyUpdate, Writes: true), keep), wait);
+
+    /// <summary>Tries to write one row. Returns the key to wait for before trying again, or null if the row is done.</summary>
+    private async ValueTask<KeyToLock?> TryWriteAsync(NewRow row, List<SqlValue[]> written)
+    {
+        run.InsertedRow = row.Shown;
+        if (Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes) is { } conflict
+            && (action.Indexes is not null || AreKnownBefore(conflict, row)))
+        {
+            return await TryResolveAsync(row, conflict, written).ConfigureAwait(false);
+        }
+
+        if (Keys.KeysOfNew(row.Key, row.Values).FirstOrDefault(key => !Keys.IsKnown(key)) is { } blocked)
+        {
+            return ReferenceEquals(blocked, row.Key) && action.IsMeant(table.PrimaryKey)
+                ? RowWish(blocked, RowLockKeep.Always, LockWait.Wait) : Keys.Wish(blocked, RowLockKeep.Never);
+        }
+
+        if (Keys.FindConflict(row.Key, row.Values, ownKey: null) is { } other)
+        {
+            await Keys.RequireGivenUpAsync(other, row.Values).ConfigureAwait(false);
+            return Keys.Wish(other.Key, RowLockKeep.Never);
+        }
+
+        _writer.Insert(row);
+        _touched.Add(row.Key);
+        written.Add(row.Shown);
+        return null;
+    }
+
+    /// <summary>
+    /// Returns whether all keys before the conflicting key are known. Indexes are checked in order, so an earlier blocked key must be
+    /// waited for before a later duplicate counts.
+    /// </summary>
+    private bool AreKnownBefore(RowConflict conflict, NewRow row) =>
+        Keys.KeysOfNew(row.Key, row.Values).TakeWhile(key => !UniqueKeys.IsSame(key, conflict.Key)).All(Keys.IsKnown);
+
+    private async ValueTask<KeyToLock?> TryResolveAsync(NewRow row, RowConflict conflict, List<SqlValue[]> written)
+    {
+        byte[] key = conflict.RowKey;
+        KeyToLock wish = RowWish(key, RowLockKeep.Always, LockWait.Wait);
+        if (!Keys.IsKnown(key) || (action.Update is not null && run.Transaction.Rows.LocksRowsOf(table) && !Locks.Find(key).Level.Writes))
+            return wish;
+
+        // The index entry was read without a lock, so the row may have given up that value since.
+        RowLockResult found = Keys[key];
+        SqlValue[]? old = found.Value is null ? null : table.Storage.Read(key, found.Value);
+        if (old is null || (!conflict.Index.IsPrimary && !UniqueKeys.IsSame(Keys.EntryOf(conflict.Index, old)?.Key, conflict.Key)))
+        {
+            await Keys.LockAsync([Keys.Wish(conflict.Key, RowLockKeep.Never)], stopsAtDuplicate: false).ConfigureAwait(false);
+            return Keys[conflict.Key] is { Value: not null } entry && Timestamp.Later(entry.Written, found.Written) <= run.View.ReadAt
+                && UniqueKeys.IsSame(table.Storage.RowKeyOf(conflict.Index, conflict.Key, entry.Value), key)
+                ? throw new CorruptionException(
+                    $"table {table.Schema}.{table.Name}", 0, "a unique index entry points to a row that does not exist.")
+                : Keys.Wish(conflict.Key, RowLockKeep.Never);
+        }
+
+        if (!run.Transaction.Snapshot.IsZero && found.Written > run.Transaction.Snapshot)
+            throw RowVersions.Conflict();
+        if (action.Update is not { } update)
+            return null;
+        if (_touched.Contains(key) || run.View.HasWritten(key))
+        {
+            throw new SqlException(SqlState.CardinalityViolation, "ON CONFLICT DO UPDATE command cannot affect row a second time")
+            {
+                Hint = "Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
+            };
+        }
+
+        // The row stays locked even if the WHERE condition prevents the update.
+        _asked.Remove(key);
+        action.ShowExcluded(row.Values, row.Shown);
+        rules.Show(old, row.Shown);
+        rules.ShowTransaction(new RowReader(found.Value).Transaction, row.Shown);
+        if (await update.ComputeIfMeantAsync(old, row.Shown, run).ConfigureAwait(false) is not { } updated)
+        {
+            run.Transaction.Rows.KeepLockOnly(key);
+            return null;
+        }
+
+        if (run.Transaction.Transaction.Writes.TryGet(key, out byte[]? own) && !UniqueKeys.IsSame(own, found.Value))
+            throw RowVersions.ChangedByFunction();
+        await _writer.UpdateAsync([new ChangedRow(key, old, updated)], update.KeepsUniqueKeys).ConfigureAwait(false);
+        _touched.Add(table.Storage.KeyOf(updated));
+        written.Add(row.Shown);
+        return null;
+    }
+}

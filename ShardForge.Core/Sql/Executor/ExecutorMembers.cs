@@ -1,0 +1,28 @@
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Changes.References;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor;
+
+/// <summary>The executor's view of things that the earlier stages hold for it.</summary>
+internal static class ExecutorMembers
+{
+    extension(IBoundQuery query)
+    {
+        public PlanNode Node => ((IRunnableQuery)query).Node;
+    }
+
+    extension(TransactionStore store)
+    {
+        /// <summary>The checks of foreign keys and deferrable constraints that wait for the commit.</summary>
+        public DeferredReferences Deferred => (DeferredReferences)(store.DeferredChecks ??= new DeferredReferences());
+    }
+
+    /// <summary>Returns the foreign keys from and to a table. They are worked out once for each version of the catalog.</summary>
+    public static TableReferences GetReferences(this CatalogImage catalog, Table table) => (TableReferences)catalog.GetDerivedOfTable(
+        table.Id, static (_, pair) => new TableReferences(pair.Catalog, pair.Table), (Catalog: catalog, Table: table));
+
+    public static IAsyncEnumerable<List<SqlValue[]>> ToBatches(this List<SqlValue[]> rows) => new ReadyRows(rows);
+}

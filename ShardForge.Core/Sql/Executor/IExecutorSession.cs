@@ -1,0 +1,58 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor;
+
+/// <summary>What the operators of a plan need from their session.</summary>
+internal interface IExecutorSession : IRowsSession
+{
+    StatementMemory Memory { get; }
+
+    IEnumerable<IOpenCursor> OpenCursors { get; }
+
+    /// <exception cref="SqlException">34000: the session has no such cursor.</exception>
+    IOpenCursor GetCursor(string name);
+
+    /// <summary>Plans the statement that checks a foreign key or carries out its action.</summary>
+    IRunnablePlan Plan(Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters);
+
+    /// <summary>Cancels the statement of a session on any node, or ends the session. Returns whether the session was found.</summary>
+    Task<bool> SignalAsync(ServerView server, int processId, bool terminates, CancellationToken cancellationToken);
+
+    /// <summary>Returns the process ids of the sessions that the given one waits for.</summary>
+    ValueTask<int[]> FindBlockersAsync(int processId, StatementRun run);
+}
+
+/// <summary>A cursor of a session, as <c>WHERE CURRENT OF</c>, DDL and <c>pg_cursors</c> see it.</summary>
+internal interface IOpenCursor
+{
+    string Name { get; }
+
+    /// <summary>The text of the <c>DECLARE</c> statement.</summary>
+    string Source { get; }
+
+    long DeclaredAt { get; }
+
+    bool IsHeld { get; }
+
+    bool CanScroll { get; }
+
+    bool LocksRows { get; }
+
+    Timestamp ReadAt { get; }
+
+    /// <summary>Null once a <c>WITH HOLD</c> cursor has outlived its transaction.</summary>
+    TransactionStore? Transaction { get; }
+
+    /// <summary>The ids of the relations that the cursor reads.</summary>
+    long[] Relations { get; }
+
+    /// <summary>Returns the primary key of the row that the cursor stands on.</summary>
+    ReadOnlySpan<SqlValue> KeyIn(Table table);
+}

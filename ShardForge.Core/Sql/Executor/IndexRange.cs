@@ -1,0 +1,153 @@
+using System.Buffers;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor;
+
+/// <summary>An equality condition on an index column, with one value, a list of values or an array.</summary>
+/// <remarks>If <paramref name="ArrayOfValues"/> is not null, its elements count in addition to <paramref name="Values"/>.</remarks>
+internal sealed record KeyCondition(IReadOnlyList<BoundExpression> Values, BoundExpression? ArrayOfValues)
+{
+    /// <summary>The condition IS NULL. Even a unique index may have many matching entries.</summary>
+    public static KeyCondition Null { get; } = new([], null) { IsNull = true };
+
+    public bool IsNull { get; private init; }
+
+    /// <summary>Returns the values to look up. Except for IS NULL, NULLs are dropped, because they equal nothing.</summary>
+    public List<SqlValue> Evaluate(SqlValue[] seed, StatementRun run)
+    {
+        if (IsNull)
+            return [SqlValue.Null];
+        List<SqlValue> found = new(Values.Count);
+        foreach (BoundExpression value in Values)
+            found.Add(value.Evaluate(seed, run));
+        if (ArrayOfValues?.Evaluate(seed, run) is { IsNull: false } array)
+            found.AddRange(array.Array.Elements);
+        found.RemoveAll(static value => value.IsNull);
+        return found;
+    }
+}
+
+/// <summary>A lower or upper bound on the first index column that has no <see cref="KeyCondition"/>.</summary>
+internal sealed record KeyBound(BoundExpression Value, bool IsInclusive);
+
+/// <summary>
+/// The part of an index that a scan reads. The conditions are evaluated on the scan's seed row, so a nested loop can supply outer values.
+/// </summary>
+internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> Conditions, KeyBound? Low, KeyBound? High)
+{
+    [ThreadStatic]
+    private static ArrayBufferWriter<byte>? s_prefix;
+
+    /// <summary>Whether every index column has an equality condition, so that the scan looks up complete keys.</summary>
+    public bool IsExact => Conditions.Count == Index.Columns.Count && !HasNull;
+
+    public bool HasNull { get; } = Conditions.Any(static condition => condition.IsNull);
+
+    /// <summary>Whether each equality condition has exactly one value.</summary>
+    public bool IsSingle
+    {
+        get
+        {
+            for (int i = 0; i < Conditions.Count; i++)
+            {
+                if (Conditions[i] is not { ArrayOfValues: null, Values.Count: 1 })
+                    return false;
+            }
+
+            return true;
+        }
+    }
+
+    /// <summary>
+    /// Encodes the only key prefix of a range that <see cref="IsSingle"/>. The span is valid until this thread's next call.
+    /// </summary>
+    /// <returns>False if a value is NULL, so that no row matches.</returns>
+    public bool TryEncodeSingle(KeyColumn[] columns, SqlValue[] seed, StatementRun run, out ReadOnlySpan<byte> prefix)
+    {
+        // Take the buffer out of the thread-local while it is in use, because a function in a condition may run its own query.
+        ArrayBufferWriter<byte> key = s_prefix ?? new();
+        s_prefix = null;
+        key.ResetWrittenCount();
+        int count = 0;
+        for (; count < Conditions.Count && Conditions[count].Values[0].Evaluate(seed, run) is { IsNull: false } value; count++)
+            KeyEncoding.Append(key, columns[count], value);
+        prefix = (s_prefix = key).WrittenSpan;
+        return count == Conditions.Count;
+    }
+
+    /// <summary>Encodes a key prefix for each distinct combination of the equality values, in index order.</summary>
+    public List<byte[]> BuildPrefixes(TableStorage storage, SqlValue[] seed, StatementRun run)
+    {
+        KeyColumn[] columns = storage.KeyColumnsOf(Index);
+        if (IsSingle)
+            return TryEncodeSingle(columns, seed, run, out ReadOnlySpan<byte> only) ? [only.ToArray()] : [];
+        List<byte[]> prefixes = [[]];
+        for (int i = 0; i < Conditions.Count; i++)
+        {
+            List<SqlValue> values = Conditions[i].Evaluate(seed, run);
+            List<byte[]> longer = new(prefixes.Count * values.Count);
+            foreach (byte[] prefix in prefixes)
+            {
+                foreach (SqlValue value in values)
+                {
+                    ArrayBufferWriter<byte> key = new(prefix.Length + 16);
+                    key.Write(prefix);
+                    KeyEncoding.Append(key, columns[i], value);
+                    longer.Add(key.WrittenSpan.ToArray());
+                }
+            }
+
+            prefixes = longer;
+        }
+
+        if (prefixes.Count < 2)
+            return prefixes;
+        prefixes.Sort(ByteOrder.Instance);
+        return [.. prefixes.Where((prefix, i) => i == 0 || !prefix.AsSpan().SequenceEqual(prefixes[i - 1]))];
+    }
+
+    /// <summary>Applies the bounds to a key prefix. Returns null if the range is empty, as when a bound is NULL.</summary>
+    /// <remarks><paramref name="prefix"/> is copied before any bound is evaluated, so it may be the thread-local buffer.</remarks>
+    public KeyRange? RangeOf(TableStorage storage, ReadOnlySpan<byte> prefix, SqlValue[] seed, StatementRun run)
+    {
+        KeyRange whole = storage.LayoutOf(Index).RangeOf(prefix);
+        if (Low is null && High is null)
+            return whole;
+
+        ReadOnlySpan<byte> head = whole.Start.Span;
+        KeyColumn column = storage.KeyColumnsOf(Index)[Conditions.Count];
+        if (Encode(Low, column, head, seed, run) is not { } low || Encode(High, column, head, seed, run) is not { } high)
+            return null;
+
+        // In a descending index the greater values come first.
+        (KeyBound? first, byte[] firstKey, KeyBound? last, byte[] lastKey) =
+            column.IsDescending ? (High, high, Low, low) : (Low, low, High, high);
+        ReadOnlyMemory<byte> start = first is null ? whole.Start
+            : first.IsInclusive ? firstKey : KeyRange.Prefix(firstKey).End;
+        ReadOnlyMemory<byte> end = last is null ? EndWithoutNulls(column, whole)
+            : last.IsInclusive ? KeyRange.Prefix(lastKey).End : lastKey;
+        return start.Span.SequenceCompareTo(end.Span) < 0 ? KeyRange.Between(start, end) : null;
+    }
+
+    /// <summary>
+    /// Returns the end of an open range without the trailing NULLs, which satisfy no comparison. If NULLs sort first, the filter removes
+    /// them.
+    /// </summary>
+    private static ReadOnlyMemory<byte> EndWithoutNulls(KeyColumn column, KeyRange whole) =>
+        column.IsNullsFirst ? whole.End : Encode(whole.Start.Span, column, SqlValue.Null);
+
+    private static byte[]? Encode(KeyBound? bound, KeyColumn column, ReadOnlySpan<byte> head, SqlValue[] seed, StatementRun run) =>
+        bound is null ? [] : bound.Value.Evaluate(seed, run) is { IsNull: false } value ? Encode(head, column, value) : null;
+
+    private static byte[] Encode(ReadOnlySpan<byte> head, KeyColumn column, SqlValue value)
+    {
+        ArrayBufferWriter<byte> key = new(head.Length + 16);
+        key.Write(head);
+        KeyEncoding.Append(key, column, value);
+        return key.WrittenSpan.ToArray();
+    }
+}

@@ -1,0 +1,146 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor.CommonTables;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Joins;
+
+/// <summary>
+/// Finds the matches of an outer row: by running the inner plan at first, and from a hash table once that would have been cheaper.
+/// </summary>
+/// <remarks>
+/// This is the ski-rental rule. The hash table is built when the direct lookups have cost as much as reading <paramref name="all"/> once,
+/// which is <paramref name="buildCost"/>, and at the latest after <paramref name="directRunsMax"/> lookups. So neither a correlated
+/// subquery nor a nested loop with a wrong estimate takes quadratic time. <paramref name="all"/> is uncorrelated, so the hash table is kept
+/// until the statement ends.
+/// </remarks>
+internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, double buildCost, JoinSide all, BoundExpression[] keys,
+    IReadOnlyList<BoundExpression> conditions) : PlanNode, IKeyedJoin
+{
+    private readonly object _unordered = new();
+
+    public override IReadOnlyList<PlanNode> Inputs => [direct, all.Node];
+
+    private SharedRowsNode[] Shared => field ??= [.. all.Node.AndAllBelow().OfType<SharedRowsNode>()];
+
+    /// <summary>Whether the consumers only test for the existence of a row.</summary>
+    private bool IgnoresOrder { get; init; }
+
+    public AdaptiveLookupNode WithDirect(PlanNode other, bool ignoresOrder) =>
+        new(other, directRunsMax, buildCost, all, keys, conditions) { IgnoresOrder = ignoresOrder };
+
+    public override IEnumerable<BoundExpression?> Reads => [.. keys, .. all.Keys, .. conditions];
+
+    public BoundExpression[] Keys => keys;
+
+    public JoinSide Side => all;
+
+    public IReadOnlyList<BoundExpression> Conditions => conditions;
+
+    public override string Describe() => $"Adaptive Lookup (hashed after {directRunsMax})";
+
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) => FindAsync(run, seed, IgnoresOrder);
+
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        stage.ApplyAsync(FindAsync(run, seed, isInAnyOrder: true), run);
+
+    /// <summary>
+    /// Probes the hash table synchronously. Returns false if the table is not built, has spilled, or may hold more than a batch of rows for
+    /// one key.
+    /// </summary>
+    public bool TryAddMatches(StatementRun run, SqlValue[] seed, bool isInAnyOrder, List<SqlValue[]> rows)
+    {
+        State state = StateOf(run, isInAnyOrder || IgnoresOrder);
+        if (state.Table is not { IsInMemory: true, MatchesMax: <= BatchRowsMax } table || run.Profile is not null)
+            return false;
+        if (!JoinTable.TryEvaluate(keys, seed, run, state.Key))
+            return true;
+        SqlValue[]? spare = null;
+        foreach (SqlValue[] entry in table.Find(state.Key))
+            spare = AddMatch(rows, table, entry, spare ?? Copy(seed), run);
+        return true;
+    }
+
+    /// <summary>
+    /// Adds the joined row if it satisfies the conditions, and returns null. Otherwise returns <paramref name="row"/>, to be reused for the
+    /// next entry.
+    /// </summary>
+    private SqlValue[]? AddMatch(List<SqlValue[]> rows, JoinTable table, SqlValue[] entry, SqlValue[] row, StatementRun run)
+    {
+        run.Work++;
+        table.CopyTo(entry, row);
+        if (!FilterNode.Holds(conditions, row, run))
+            return row;
+        rows.Add(row);
+        return null;
+    }
+
+    // Ordered and unordered consumers get separate states, because an ordered consumer expects the order of the direct plan.
+    private State StateOf(StatementRun run, bool isInAnyOrder)
+    {
+        object owner = isInAnyOrder ? _unordered : this;
+        State? state = run.FindResult<State>(owner);
+        if (state is null)
+            run.KeepResult(owner, state = new State(keys.Length) { Work = Shared.Sum(shared => shared.CostPaid(run)) });
+        return state;
+    }
+
+    private IAsyncEnumerable<List<SqlValue[]>> FindAsync(StatementRun run, SqlValue[] seed, bool isInAnyOrder)
+    {
+        State state = StateOf(run, isInAnyOrder);
+        return state.Runs++ < directRunsMax && state.Work < buildCost
+            ? ReadDirectlyAsync(state, run, seed) : ProbeAsync(state, isInAnyOrder, run, seed);
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ReadDirectlyAsync(State state, StatementRun run, SqlValue[] seed)
+    {
+        double before = run.Work;
+        await foreach (List<SqlValue[]> rows in direct.ReadAsync(run, seed).ConfigureAwait(false))
+        {
+            state.Work += run.Work - before;
+            yield return rows;
+            before = run.Work;
+        }
+
+        state.Work += run.Work - before;
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ProbeAsync(State state, bool isInAnyOrder, StatementRun run, SqlValue[] seed)
+    {
+        JoinTable table = state.Table ??=
+            await JoinTable.BuildAsync(all, keepsNullKeys: false, keepsOrder: !isInAnyOrder, run, seed).ConfigureAwait(false);
+        SqlValue[] key = new SqlValue[keys.Length];
+        if (table.Count == 0 || !JoinTable.TryEvaluate(keys, seed, run, key))
+            yield break;
+
+        // Batches start small, because EXISTS and LIMIT may stop after the first row.
+        int batchRows = 1;
+        List<SqlValue[]> rows = [];
+        SqlValue[]? spare = null;
+        foreach (SqlValue[] entry in table.Find(key))
+        {
+            spare = AddMatch(rows, table, entry, spare ?? Copy(seed), run);
+            if (rows.Count < batchRows)
+                continue;
+            yield return rows;
+            (rows, batchRows) = ([], Math.Min(batchRows * 8, BatchRowsMax));
+        }
+
+        if (rows.Count > 0)
+            yield return rows;
+    }
+
+    private sealed class State(int keyCount) : IDisposable
+    {
+        public SqlValue[] Key { get; } = new SqlValue[keyCount];
+
+        public double Work { get; set; }
+
+        public long Runs { get; set; }
+
+        public JoinTable? Table { get; set; }
+
+        public void Dispose() => Table?.Dispose();
+    }
+}

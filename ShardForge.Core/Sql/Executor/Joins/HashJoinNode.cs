@@ -1,0 +1,143 @@
+using System.Collections;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Joins;
+
+/// <summary>A hash join: reads the build side into a hash table, and probes it with each row of the other side.</summary>
+/// <remarks>
+/// Without keys every pair of rows is tested, which is a nested loop over a materialized side. If the hash table has spilled to disk, the
+/// probe rows are sorted by hash first, so that the file is read sequentially.
+/// </remarks>
+internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinSide build, IReadOnlyList<BoundExpression> conditions)
+    : PlanNode, IKeyedJoin
+{
+    private bool? _isSteady;
+
+    /// <summary>The key expressions of the probe side.</summary>
+    public BoundExpression[] Keys => keys;
+
+    /// <summary>The residual join conditions, which are checked after the keys match.</summary>
+    public IReadOnlyList<BoundExpression> Conditions => conditions;
+
+    /// <summary>Whether unmatched probe rows are returned, with NULLs for the build side.</summary>
+    public bool KeepsProbe { get; init; }
+
+    /// <summary>Whether unmatched build rows are returned, with NULLs for the probe side. They come last.</summary>
+    public bool KeepsBuild { get; init; }
+
+    /// <summary>Whether the plan relies on the order of the probe rows.</summary>
+    public bool KeepsOrder { get; init; }
+
+    public override IReadOnlyList<PlanNode> Inputs => [probe, build.Node];
+
+    public override IEnumerable<BoundExpression?> Reads => [.. keys, .. build.Keys, .. conditions];
+
+    public JoinSide Side => build;
+
+    public override string Describe() => (keys.Length == 0 ? "Materialized Loop" : "Hash") + (KeepsProbe, KeepsBuild) switch
+    {
+        (true, true) => " Full Join",
+        (true, false) => " Left Join",
+        (false, true) => " Right Join",
+        _ => " Join",
+    };
+
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        RunThroughAsync(CollectStage.Instance, run, seed);
+
+    protected override async IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
+    {
+        using JoinTable table = await JoinTable.BuildAsync(build, KeepsBuild, keepsOrder: false, run, seed).ConfigureAwait(false);
+        bool isStage = !KeepsBuild && !KeepsOrder && table is { IsInMemory: true, Count: > 0 }
+            && table.MatchesMax <= stage.FanOutMax
+            && (_isSteady ??= PureExpressions.AreSteady(keys) && PureExpressions.AreSteady(conditions));
+        IAsyncEnumerable<List<SqlValue[]>> batches = isStage
+            ? probe.ReadThroughAsync(new ProbeStage(this, table, build, seed, stage), run, seed)
+            : stage.ApplyAsync(ProbeAsync(table, run, seed), run);
+        await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))
+            yield return rows;
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ProbeAsync(JoinTable table, StatementRun run, SqlValue[] seed)
+    {
+        if (table.Count == 0 && !KeepsProbe)
+            yield break;
+        BitArray? matched = KeepsBuild ? new BitArray(table.Count) : null;
+        IAsyncEnumerable<List<SqlValue[]>> probing = KeepsOrder ? probe.ReadAsync(run, seed)
+            : table.IsInMemory || keys.Length == 0 ? probe.ReadInAnyOrderAsync(run, seed) : ReadByHashAsync(table, run, seed);
+        await foreach (List<SqlValue[]> rows in probing.ConfigureAwait(false))
+        {
+            await run.YieldIfDue(keys.Length == 0 ? rows.Count * Math.Min(table.Count, BatchRowsMax) : rows.Count);
+            foreach (List<SqlValue[]> joined in InBatches(Match(rows, table, matched, run), run))
+            {
+                await run.YieldIfDue(joined.Count);
+                yield return joined;
+            }
+        }
+
+        if (matched is null)
+            yield break;
+        foreach (List<SqlValue[]> rows in InBatches(ReadUnmatched(table, matched, seed), run))
+            yield return rows;
+    }
+
+    private IEnumerable<SqlValue[]> Match(List<SqlValue[]> rows, JoinTable table, BitArray? matched, StatementRun run)
+    {
+        SqlValue[] key = new SqlValue[keys.Length];
+        foreach (SqlValue[] row in rows)
+        {
+            bool isAlone = true;
+            if (JoinTable.TryEvaluate(keys, row, run, key))
+            {
+                SqlValue[]? both = null;
+                foreach (SqlValue[] entry in table.Find(key))
+                {
+                    table.CopyTo(entry, both ??= Copy(row));
+                    if (!FilterNode.Holds(conditions, both, run))
+                        continue;
+                    isAlone = false;
+                    matched?.Set(JoinTable.NumberOf(entry), value: true);
+                    yield return both;
+                    both = null;
+                }
+            }
+
+            if (isAlone && KeepsProbe)
+                yield return row;
+        }
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ReadByHashAsync(JoinTable table, StatementRun run, SqlValue[] seed)
+    {
+        using ExternalSorter sorter = new(run, [SortKey.OfPlace(SqlTypes.Int8, 0)]);
+        SqlValue[] key = new SqlValue[keys.Length];
+        await foreach (List<SqlValue[]> rows in probe.ReadInAnyOrderAsync(run, seed).ConfigureAwait(false))
+        {
+            foreach (SqlValue[] row in rows)
+            {
+                if (JoinTable.TryEvaluate(keys, row, run, key) || KeepsProbe)
+                    sorter.Add([SqlValue.From(table.Hash(key)), .. row]);
+            }
+        }
+
+        foreach (List<SqlValue[]> rows in InBatches(sorter.Read().Select(static row => row[1..]), run))
+            yield return rows;
+    }
+
+    private static IEnumerable<SqlValue[]> ReadUnmatched(JoinTable table, BitArray matched, SqlValue[] seed)
+    {
+        foreach (SqlValue[] entry in table.Entries)
+        {
+            if (matched[JoinTable.NumberOf(entry)])
+                continue;
+            SqlValue[] row = Copy(seed);
+            table.CopyTo(entry, row);
+            yield return row;
+        }
+    }
+}

@@ -1,0 +1,108 @@
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Operators;
+
+/// <summary>A table whose rows a query locks, with the lock mode and wait policy of its locking clause.</summary>
+internal sealed record LockingClause(LockedTable Target, RowLockMode Mode, LockWait Wait);
+
+/// <summary>Implements FOR UPDATE and FOR SHARE: locks input rows in order, and no more rows than the consumer takes.</summary>
+/// <remarks>
+/// An unnecessary lock would hide a row from another session's SKIP LOCKED. So once rows turn out to be locked, the next candidates are
+/// only probed, with one request for each shard, and only the first free rows are locked.
+/// </remarks>
+internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> clauses, RowRecheck recheck, BoundExpression? limit = null,
+    BoundExpression? offset = null) : PlanNode
+{
+    private const int CandidatesMax = 4 * BatchRowsMax;
+
+    /// <summary>Whether the consumer may stop at any row, as a cursor does.</summary>
+    public bool IsRowByRow { get; init; }
+
+    public override IReadOnlyList<PlanNode> Inputs => [input];
+
+    public override string Describe() => "LockRows";
+
+    public LockRowsNode WithLimit(BoundExpression? wanted, BoundExpression? skipped) =>
+        new(input, clauses, recheck, wanted, skipped) { IsRowByRow = IsRowByRow };
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        long left = LimitNode.CountWanted(limit, offset, run, seed);
+        bool skips = clauses.Any(static clause => clause.Wait == LockWait.SkipLocked), hasMore = true;
+        Queue<SqlValue[]> candidates = new();
+        IAsyncEnumerator<List<SqlValue[]>> batches = input.ReadAsync(run, seed).GetAsyncEnumerator(CancellationToken.None);
+        await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = batches.ConfigureAwait(false);
+        for (int lookAhead = 0; left > 0;)
+        {
+            while (candidates.Count <= lookAhead && hasMore && (hasMore = await batches.MoveNextAsync().ConfigureAwait(false)))
+                batches.Current.ForEach(candidates.Enqueue);
+            if (candidates.Count == 0)
+                break;
+            if (lookAhead > 0)
+                candidates = await DropLockedAsync(candidates, lookAhead, run).ConfigureAwait(false);
+            List<SqlValue[]> rows = new((int)Math.Min(IsRowByRow || run.IsRowByRow ? 1 : Math.Min(left, BatchRowsMax), candidates.Count));
+            while (rows.Count < rows.Capacity && candidates.TryDequeue(out SqlValue[]? row))
+                rows.Add(row);
+            int tried = rows.Count;
+            rows = await LockAsync(rows, run).ConfigureAwait(false);
+
+            // Estimate the number of locked rows by assuming that every shard has as many locks as the shard that answered.
+            long locks = (run.Transaction.Transaction.Rows.LocksSeen + 2L)
+                * run.Transaction.Client.Context.Router.Maps.Current!.Shards.Count;
+            lookAhead = skips && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax
+                ? (int)Math.Min((2 * locks) + left, CandidatesMax) : 0;
+            left -= rows.Count;
+            if (rows.Count > 0)
+                yield return rows;
+        }
+    }
+
+    private async ValueTask<Queue<SqlValue[]>> DropLockedAsync(Queue<SqlValue[]> candidates, int count, StatementRun run)
+    {
+        LockingClause[] skipping =
+            [.. clauses.Where(each => each.Wait == LockWait.SkipLocked && run.Transaction.Rows.LocksRowsOf(each.Target.Table))];
+        KeyToLock[] keys = [.. candidates.Take(count).SelectMany(row => skipping.Select(clause => RowVersions.KeyOf(RowOf(clause, row))))];
+        bool[] isFree = keys.Length == 0 ? [] : await run.Transaction.Rows.PeekAsync(keys, run.Cancellation).ConfigureAwait(false);
+        return new(candidates.Where((_, i) => i >= count || !isFree.AsSpan(i * skipping.Length, skipping.Length).Contains(false)));
+    }
+
+    private static RowToLock RowOf(LockingClause clause, SqlValue[] row) => new(clause.Target.Table, row[clause.Target.KeySlot].Bytes,
+        row[clause.Target.ValueSlot].Bytes, new RowLockLevel(clause.Mode), clause.Wait);
+
+    /// <summary>Locks rows, and returns those that were locked and still satisfy the query's conditions.</summary>
+    private async ValueTask<List<SqlValue[]>> LockAsync(List<SqlValue[]> rows, StatementRun run)
+    {
+        // A row that is skipped for one table must not be locked in the next.
+        bool isByTable = clauses.Count > 1 && clauses.Any(static clause => clause.Wait == LockWait.SkipLocked);
+        HashSet<SqlValue[]> changed = [];
+        foreach (LockingClause[] some in clauses.Chunk(isByTable ? 1 : clauses.Count))
+        {
+            LockedRow[] locked = await RowVersions.LockAsync([.. rows.SelectMany(row => some.Select(clause => RowOf(clause, row)))], run)
+                .ConfigureAwait(false);
+            for (int i = 0; i < locked.Length; i++)
+            {
+                if (locked[i].State != RowState.Changed)
+                    continue;
+                some[i % some.Length].Target.Show(locked[i].Key, locked[i].Value!, rows[i / some.Length]);
+                changed.Add(rows[i / some.Length]);
+            }
+
+            rows = [.. rows.Where((_, i) =>
+                Array.FindIndex(locked, i * some.Length, some.Length, static row => row.State == RowState.Gone) < 0)];
+        }
+
+        List<SqlValue[]> kept = new(rows.Count);
+        foreach (SqlValue[] row in rows)
+        {
+            if (!changed.Contains(row) || await recheck.HoldsAsync(row, run).ConfigureAwait(false))
+                kept.Add(row);
+        }
+
+        return kept;
+    }
+}

@@ -1,0 +1,69 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Operators;
+
+/// <summary>
+/// Calls a function that may wait, such as <c>pg_sleep</c> or <c>pg_advisory_lock</c>, and returns one row with the result.
+/// </summary>
+internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpression> arguments, int slot) : PlanNode
+{
+    private static readonly SqlValue s_void = SqlValue.From("");
+
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(slot, SqlTypes.Unknown)];
+
+    public override string Describe() => function;
+
+    public override bool RunsRowByRow => true;
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        SqlValue[] row = Copy(seed);
+        SqlValue[] values = RowComparer.KeyOf(arguments, seed, run);
+        row[slot] = Array.Exists(values, static value => value.IsNull) ? SqlValue.Null : await CallAsync(values, run).ConfigureAwait(false);
+        yield return [row];
+    }
+
+    private async ValueTask<SqlValue> CallAsync(SqlValue[] values, StatementRun run)
+    {
+        if (function == "pg_sleep")
+        {
+            await Task.Delay(TimeSpan.FromSeconds(Math.Clamp(values[0].Float, 0, TimeSpan.FromDays(30).TotalSeconds)), run.Cancellation)
+                .ConfigureAwait(false);
+            return s_void;
+        }
+
+        if (function is "pg_cancel_backend" or "pg_terminate_backend")
+        {
+            bool terminates = function == "pg_terminate_backend";
+            return SqlValue.From(await run.Session
+                .SignalAsync(run.Context.Server!, (int)values[0].Integer, terminates, run.Cancellation).ConfigureAwait(false));
+        }
+
+        if (function is "pg_blocking_pids" or "pg_isolation_test_session_is_blocked")
+        {
+            // A statement that asks about many sessions, or also reads pg_locks, sees them all at one moment.
+            int[] blockers = await run.Session.FindBlockersAsync((int)values[0].Integer, run).ConfigureAwait(false);
+            return function == "pg_blocking_pids"
+                ? SqlValue.From(SqlArray.Of(SqlTypes.Int4, Array.ConvertAll(blockers, static blocker => SqlValue.From((long)blocker))))
+                : SqlValue.From(values[1].Array.Elements.Any(each => !each.IsNull && blockers.Contains((int)each.Integer)));
+        }
+
+        SessionLocks locks = run.Session.Locks;
+        bool isShared = function.EndsWith("_shared", StringComparison.Ordinal);
+        if (function == "pg_advisory_unlock_all")
+        {
+            await locks.ReleaseAllAsync().ConfigureAwait(false);
+            return s_void;
+        }
+
+        if (function.StartsWith("pg_advisory_unlock", StringComparison.Ordinal))
+            return SqlValue.From(await locks.ReleaseAsync(AdvisoryKey.Of(values), isShared).ConfigureAwait(false));
+        bool waits = !function.StartsWith("pg_try_", StringComparison.Ordinal);
+        bool isTaken = await locks.TakeAsync(AdvisoryKey.Of(values), isShared, function.Contains("_xact_", StringComparison.Ordinal), waits,
+            run.Cancellation).ConfigureAwait(false);
+        return waits ? s_void : SqlValue.From(isTaken);
+    }
+}

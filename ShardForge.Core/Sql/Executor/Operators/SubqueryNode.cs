@@ -1,0 +1,163 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Executor.CommonTables;
+using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Operators;
+
+/// <summary>
+/// Evaluates subqueries for each input row, and stores the results in their slots. An uncorrelated subquery runs once, when the first row
+/// needs it.
+/// </summary>
+internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queries) : PlanNode
+{
+    private const int RowsBeforeKeeping = 8;
+
+    // A consumer that stops early must not cause calls for rows that it never sees, such as an advisory lock in WHERE under a LIMIT.
+    private readonly bool _isRowByRow = queries.Any(static query => query.Query.Node.RunsRowByRow);
+    private readonly uint[] _nextValues = SequenceBatch.FindCalls(queries);
+
+    public override IReadOnlyList<PlanNode> Inputs => [input, .. queries.Select(static query => query.Query.Node)];
+
+    // For each subquery, the slots that its result depends on, which form its cache key. Null if it cannot be cached, or runs only once
+    // anyway.
+    private int[]?[] Places => field ??= [.. queries.Select(static query => query is { Query.IsCorrelated: true, HasSideEffects: false }
+        ? ReadPlaces.Find(query.Query.Node, query.Shown)?.ToArray() : null)];
+
+    public override IEnumerable<BoundExpression?> Reads => queries.SelectMany(static query => query.Inputs.Concat(query.Shown));
+
+    public IReadOnlyList<Subquery> Queries => queries;
+
+    public override string Describe() => "Subquery";
+
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        ComputeAsync(input.ReadAsync(run, seed), run);
+
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        queries.Any(static query => query.HasSideEffects)
+            ? base.RunThroughAsync(stage, run, seed) : stage.ApplyAsync(ComputeAsync(input.ReadInAnyOrderAsync(run, seed), run), run);
+
+    /// <summary>Evaluates subqueries for one row. Uncorrelated subqueries that have already run reuse their results.</summary>
+    public static async ValueTask ComputeAsync(IReadOnlyList<Subquery> queries, SqlValue[] row, StatementRun run)
+    {
+        foreach (Subquery query in queries)
+        {
+            if (FilterNode.Holds(query.Guards, row, run))
+                row[query.Slot] = await EvaluateAsync(query, known: null, row, run).ConfigureAwait(false);
+        }
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ComputeAsync(IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run)
+    {
+        KnownResults?[]? known = null;
+        long rowCount = 0;
+        await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
+        {
+            using (new SequenceBatch(run, _nextValues, rows.Count))
+            {
+                foreach (SqlValue[] row in rows)
+                {
+                    await run.YieldIfDue();
+                    if (++rowCount == RowsBeforeKeeping)
+                        known = Array.ConvertAll(Places, places => places is null ? null : new KnownResults(places, queries.Count));
+                    for (int i = 0; i < queries.Count; i++)
+                    {
+                        if (FilterNode.Holds(queries[i].Guards, row, run))
+                            row[queries[i].Slot] = await EvaluateAsync(queries[i], known?[i], row, run).ConfigureAwait(false);
+                    }
+
+                    if (_isRowByRow)
+                        yield return [row];
+                }
+            }
+
+            if (!_isRowByRow)
+                yield return rows;
+        }
+    }
+
+    private static async ValueTask<SqlValue> EvaluateAsync(Subquery query, KnownResults? known, SqlValue[] row, StatementRun run)
+    {
+        foreach ((BoundExpression value, int slot) in query.Outer)
+            row[slot] = value.Evaluate(row, run);
+        PlanNode node = query.Query.Node;
+        if (query.Query.IsCorrelated)
+        {
+            if (known?.Find(row) is { } before)
+                return before;
+            SqlValue result = await ReduceAsync(query, node, row, run).ConfigureAwait(false);
+            known?.Keep(result);
+            return result;
+        }
+
+        // The result of ANY or ALL depends on the outer value, so the subquery's rows are cached. For other kinds, the value is cached.
+        if (run.FindResult<object>(query.Query) is not { } kept)
+        {
+            kept = query.Comparison is null ? await ReduceAsync(query, node, row, run).ConfigureAwait(false)
+                : await HashedInList.TryBuildAsync(query, row, run).ConfigureAwait(false) ?? (object)new SharedRowsNode(node, "subquery");
+            run.KeepResult(query.Query, kept);
+        }
+
+        return kept switch
+        {
+            HashedInList members => members.Find(row, run),
+            PlanNode shared => await ReduceAsync(query, shared, row, run).ConfigureAwait(false),
+            _ => (SqlValue)kept,
+        };
+    }
+
+    private static async ValueTask<SqlValue> ReduceAsync(Subquery query, PlanNode node, SqlValue[] outer, StatementRun run)
+    {
+        if (query.Comparison is not null)
+            return await CompareAsync(query, node, outer, run).ConfigureAwait(false);
+        using StatementMemory.Share memory = run.Memory.Open();
+        List<SqlValue> values = [];
+        IReadOnlyList<OutputColumn> columns = query.Query.Columns;
+        await foreach (List<SqlValue[]> rows in node.ReadAsync(run, outer).ConfigureAwait(false))
+        {
+            foreach (SqlValue[] row in rows)
+            {
+                if (query.Kind == SubqueryKind.Exists)
+                    return SqlValue.From(true);
+                if (query.Kind != SubqueryKind.Array && values.Count > 0)
+                    throw new SqlException(SqlState.CardinalityViolation, "more than one row returned by a subquery used as an expression");
+                BoundExpression value =
+                    query.Kind == SubqueryKind.Row ? new RowValue([.. columns.Select(static column => column.Value)]) : columns[0].Value;
+                values.Add(value.Evaluate(row, run));
+                memory.Add(16L + values[^1].HeapBytes);
+            }
+        }
+
+        return query.Kind switch
+        {
+            SubqueryKind.Exists => SqlValue.From(false),
+            SubqueryKind.Array when columns[0].Value.Type is { IsArray: true } type =>
+                new ArrayValue(type, values.ConvertAll(value => new ConstantValue(type, value))).Evaluate(outer, run),
+            SubqueryKind.Array => SqlValue.From(SqlArray.Of(columns[0].Value.Type, [.. values])),
+            _ => values.FirstOrDefault(),
+        };
+    }
+
+    /// <summary>Evaluates ANY or ALL. The result is NULL if no row decides it and at least one comparison is NULL.</summary>
+    private static async ValueTask<SqlValue> CompareAsync(Subquery query, PlanNode node, SqlValue[] outer, StatementRun run)
+    {
+        bool isAll = query.Kind == SubqueryKind.All;
+        bool hasNull = false;
+        await foreach (List<SqlValue[]> rows in node.ReadAsync(run, outer).ConfigureAwait(false))
+        {
+            foreach (SqlValue[] inner in rows)
+            {
+                for (int i = 0; i < query.Outer.Count; i++)
+                    inner[query.Outer[i].Slot] = outer[query.Outer[i].Slot];
+                SqlValue holds = query.Comparison!.Evaluate(inner, run);
+                if (!holds.IsNull && holds.Boolean != isAll)
+                    return holds;
+                hasNull |= holds.IsNull;
+            }
+        }
+
+        return hasNull ? SqlValue.Null : SqlValue.From(isAll);
+    }
+}

@@ -1,0 +1,429 @@
+using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
+using ShardForge.Routing;
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Operators;
+
+/// <summary>Reads a table's rows by primary key, by a primary key range, or through a secondary index.</summary>
+/// <remarks><code>
+/// the whole primary key       keys ─► rows, in parallel
+/// a primary key prefix        range of rows
+/// a secondary index           range of entries ─► keys ─► rows, a batch at a time
+/// all rows, in any order      pushed down to the shards
+/// </code></remarks>
+internal sealed class TableScanNode : PlanNode
+{
+    private const int RowsKeptMax = 65_536;
+
+    // A filter that passes fewer than one in this many rows is pushed down to the shards.
+    private const int RareOneIn = 8;
+
+    private readonly Table _table;
+    private readonly ScopeTable _names;
+    private readonly IndexRange _range;
+    private readonly BoundExpression[] _filter;
+    private int[]? _places;
+    private BoundExpression[] _shown = [];
+    private bool _showsAsDecoded;
+    private bool? _isCovered, _isFilterPure, _isFilterSteady, _isPureLookup;
+
+    /// <param name="table">The table to read.</param>
+    /// <param name="names">The columns that are used, and their slots.</param>
+    /// <param name="range">The index, and the part of it to read.</param>
+    /// <param name="filter">The conditions that the range does not guarantee.</param>
+    public TableScanNode(Table table, ScopeTable names, IndexRange range, IReadOnlyList<BoundExpression> filter)
+    {
+        _table = table;
+        _names = names;
+        _range = range;
+        _filter = [.. filter];
+    }
+
+    public bool IsReverse { get; init; }
+
+    /// <summary>The pushed-down LIMIT and OFFSET, each null if absent. A shard need not send more rows than their sum.</summary>
+    public (BoundExpression? Limit, BoundExpression? Offset) Wanted { get; init; }
+
+    /// <summary>
+    /// Returns a copy with a pushed-down LIMIT, or null if the scan has a filter, because the limit then does not bound the rows read.
+    /// </summary>
+    public TableScanNode? WithLimit(BoundExpression? limit, BoundExpression? offset) => _filter.Length > 0 ? null
+        : new TableScanNode(_table, _names, _range, _filter)
+        {
+            IsReverse = IsReverse,
+            PromisedOrder = PromisedOrder,
+            KeySlot = KeySlot,
+            ValueSlot = ValueSlot,
+            Wanted = (limit, offset),
+        };
+
+    /// <summary>Returns a copy that projects these pure expressions, and decodes only the columns that they and the filter need.</summary>
+    public TableScanNode Showing(BoundExpression[] shown)
+    {
+        // If the outputs are distinct plain columns, they are decoded directly into the result row.
+        int[] positions = Array.ConvertAll(Places, place => Array.FindIndex(shown, each => each is SlotValue slot && slot.Slot == place));
+        bool isPlain = _filter.Length == 0 && _names.TransactionSlot < 0 && positions.Count(static at => at >= 0) == shown.Length;
+        return new(_table, _names, _range, _filter)
+        {
+            IsReverse = IsReverse,
+            Wanted = Wanted,
+            _shown = shown,
+            _showsAsDecoded = isPlain,
+            _places = isPlain ? positions
+                : Array.ConvertAll(Places, place => shown.Concat(_filter).Any(expression => Uses(expression, place)) ? place : -1),
+        };
+    }
+
+    /// <summary>
+    /// Returns the limit plus the offset. Returns null if there is no limit, or if the sum is out of range and left to the Limit operator.
+    /// </summary>
+    public int? CountWanted(StatementRun run, SqlValue[] seed)
+    {
+        if (Wanted.Limit?.Evaluate(seed, run) is not { IsNull: false } limit)
+            return null;
+        Int128 count = (Int128)limit.Integer + (Wanted.Offset?.Evaluate(seed, run).Integer ?? 0);
+        return count >= 0 && count < int.MaxValue ? (int)count : null;
+    }
+
+    /// <summary>The order of the index that the plan relies on, or an empty list if the rows may come in any order.</summary>
+    public IReadOnlyList<SortKey> PromisedOrder { get; init; } = [];
+
+    public override IReadOnlyList<SortKey> Order => PromisedOrder;
+
+    /// <summary>The slot for each row's storage key, which locking or modifying the row needs, or -1 if it is not needed.</summary>
+    public int KeySlot { get; init; } = -1;
+
+    public int ValueSlot { get; init; } = -1;
+
+    public override IEnumerable<BoundExpression?> Reads => RangeReads.Concat(_filter);
+
+    /// <summary>The expressions that are evaluated before any row is read, and so cannot use the table's columns.</summary>
+    public IEnumerable<BoundExpression?> RangeReads =>
+    [
+        Wanted.Limit, Wanted.Offset, _range.Low?.Value, _range.High?.Value,
+        .. _range.Conditions.SelectMany(static condition => condition.Values.Append(condition.ArrayOfValues)),
+    ];
+
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(_names);
+
+    public override string Describe()
+    {
+        string name = _names.Name == _table.Name ? _table.Name : $"{_table.Name} {_names.Name}";
+        string direction = IsReverse ? " Backward" : "";
+        if (!_range.Index.IsPrimary)
+            return $"Index {(IsCovered ? "Only " : "")}Scan{direction} using {_range.Index.Name} on {name}";
+        if (_range.IsExact)
+            return $"Key Lookup on {name}";
+        return _range.Conditions.Count == 0 && _range.Low is null && _range.High is null
+            ? $"Seq Scan{direction} on {name}"
+            : $"Key Range Scan{direction} on {name}";
+    }
+
+    // Computed lazily, because the used columns are known only after the whole statement is planned.
+    private int[] Places => _places ??= [.. _names.Columns.Take(_table.Columns.Count).Select(static column => column.FilledSlot)];
+
+    private RowDecoder Decoder => field ??= _table.Storage.CreateDecoder(Places) with { TransactionPlace = _names.TransactionSlot };
+
+    private IndexLayout Layout => field ??= _table.Storage.LayoutOf(_range.Index);
+
+    // An index-only scan: the index entries hold all needed columns, so no table row is read.
+    private bool IsCovered => _isCovered ??= !_range.Index.IsPrimary && KeySlot < 0 && _names.TransactionSlot < 0 && Layout.Covers(Places);
+
+    public bool HasFilter => _filter.Length > 0;
+
+    private bool IsFilterPure => _isFilterPure ??= PureExpressions.AreAll(_filter);
+
+    private bool IsFilterSteady => _isFilterSteady ??= PureExpressions.AreSteady(_filter);
+
+    private bool CanPushDown => _range.Index.IsPrimary && !_range.IsExact && IsFilterSteady;
+
+    /// <summary>Whether the shards could run the stages of the operators above, which gives the rows in no order.</summary>
+    public bool CanPushStagesDown => CanPushDown && KeySlot < 0 && Wanted.Limit is null && Order.Count == 0;
+
+    /// <summary>Whether the shards could run the filter, while the scan keeps the rows in key order.</summary>
+    public bool CanPushFilterDown => CanPushDown && HasFilter && !IsReverse;
+
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        List<byte[]> prefixes = _range.BuildPrefixes(_table.Storage, seed, run);
+        if (IsReverse)
+            prefixes.Reverse();
+        IAsyncEnumerable<List<SqlValue[]>> rows = _range.IsExact && (_range.Index.IsPrimary || _range.Index.IsUnique)
+            ? LookUpAsync(prefixes, run, seed) : ScanAsync(prefixes, run, seed);
+        return OrderCheck.Apply(rows, Order, run);
+    }
+
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
+    {
+        if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushStagesDown)
+            return base.RunThroughAsync(stage, run, seed);
+        RowProgram program = new(Decoder, _filter, stage, seed, run);
+        return _range.BuildPrefixes(_table.Storage, seed, run).Select(prefix => RangeOf(prefix, run, seed)).OfType<PlacedRange>()
+            .ToAsyncEnumerable().SelectMany(range => ProgramScans.RunAsync(program, range));
+    }
+
+    private PlacedRange? RangeOf(ReadOnlySpan<byte> prefix, StatementRun run, SqlValue[] seed)
+    {
+        SlotRange slots = Layout.SlotsOf(prefix, _range.Conditions.Count);
+        run.Work += slots == SlotRange.All ? CostModel.ScanOfAllShards : CostModel.ScanOfOneShard;
+        return _range.RangeOf(_table.Storage, prefix, seed, run) is { } keys ? new PlacedRange(keys, slots) : null;
+    }
+
+    /// <summary>Whether the scan reads a single range, and evaluates only <see cref="PureExpressions"/>.</summary>
+    public bool IsPureRange => IsFilterPure && _range.IsSingle && PureExpressions.AreAll(_range.Conditions
+        .SelectMany(static condition => condition.Values)
+        .Concat(new[] { _range.Low?.Value, _range.High?.Value, Wanted.Limit, Wanted.Offset }.OfType<BoundExpression>()));
+
+    /// <summary>
+    /// Returns the projected result row for a stored row, or null if the filter rejects it. Requires a scan from <see cref="Showing"/>.
+    /// </summary>
+    public SqlValue[]? Show(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, SqlValue[] seed, StatementRun run)
+    {
+        SqlValue[] row = _showsAsDecoded ? new SqlValue[_shown.Length] : seed;
+        return !TryRead(key, value, row, run) ? null : _showsAsDecoded ? row : BoundExpression.EvaluateAll(_shown, row, run);
+    }
+
+    /// <summary>
+    /// The secondary index whose entries point to the rows to fetch, or null if the scanned entries hold everything needed.
+    /// </summary>
+    public IndexLayout? Naming => _range.Index.IsPrimary || IsCovered ? null : Layout;
+
+    /// <summary>Whether the scan looks up complete keys of a unique index, each of which has at most one entry.</summary>
+    public bool IsUniqueLookup => _range.IsExact && _range.Index.IsUnique;
+
+    /// <summary>
+    /// Returns the key range of a scan that <see cref="IsPureRange"/> and is not a unique lookup, or null if the range is empty.
+    /// </summary>
+    public PlacedRange? SingleRangeOf(StatementRun run, SqlValue[] seed) =>
+        _range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> prefix) ? RangeOf(prefix, run, seed) : null;
+
+    /// <summary>Looks up complete keys of the primary key or a unique index. Each has at most one entry, in one shard.</summary>
+    private async IAsyncEnumerable<List<SqlValue[]>> LookUpAsync(List<byte[]> values, StatementRun run, SqlValue[] seed)
+    {
+        for (int first = 0; first < values.Count; first += BatchRowsMax)
+        {
+            ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[Math.Min(BatchRowsMax, values.Count - first)];
+            for (int i = 0; i < keys.Length; i++)
+                keys[i] = Layout.KeyOf(values[first + i]);
+            byte[]?[] entries = await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false);
+            List<SqlValue[]> rows = new(keys.Length);
+            List<ReadOnlyMemory<byte>>? rowKeys = null;
+            for (int i = 0; i < keys.Length; i++)
+            {
+                if (entries[i] is { } entry)
+                    AddEntry(rows, ref rowKeys, keys[i].Span, entry, run, seed);
+            }
+
+            if (rowKeys is not null)
+                await AddRowsAsync(rows, rowKeys, run, seed).ConfigureAwait(false);
+            if (rows.Count > 0)
+                yield return rows;
+        }
+    }
+
+    /// <summary>Whether the scan looks up complete primary keys, so that the lookups for many outer rows can be batched.</summary>
+    public bool IsKeyLookup => _range.Index.IsPrimary && _range.IsExact;
+
+    /// <summary>Whether the scan reads one row by primary key, and evaluates only <see cref="PureExpressions"/>.</summary>
+    public bool IsPureLookup => _isPureLookup ??= IsKeyLookup && IsFilterPure && _range.IsSingle
+        && _range.Conditions.All(static condition => PureExpressions.AreAll(condition.Values));
+
+    /// <summary>Returns the key for a single-row lookup, or null if a key column is compared with NULL.</summary>
+    public byte[]? SingleKeyOf(StatementRun run, SqlValue[] seed)
+    {
+        Invariant.Check(_range.IsExact && _range.IsSingle);
+        return _range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> columns) ? Layout.KeyOf(columns) : null;
+    }
+
+    /// <summary>Decodes a stored row's columns into their slots.</summary>
+    /// <returns>Whether the row passes the filter.</returns>
+    public bool TryRead(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, SqlValue[] row, StatementRun run)
+    {
+        if (IsCovered)
+            Layout.Read(key, value, Places, row);
+        else
+            Decoder.Read(key, value, row);
+        return _filter.Length == 0 || FilterNode.Holds(_filter, row, run);
+    }
+
+    /// <summary>
+    /// A batched key lookup join: fetches the matches of all outer rows in parallel. The outer rows may be modified and returned.
+    /// </summary>
+    /// <remarks>If <paramref name="isOuter"/> is true, unmatched outer rows are returned too.</remarks>
+    public async ValueTask<List<SqlValue[]>> JoinEachAsync(StatementRun run, List<SqlValue[]> seeds, bool isOuter)
+    {
+        Invariant.Check(IsKeyLookup);
+
+        // Many outer rows look up the same keys, so fetched rows are cached for the following batches.
+        Dictionary<byte[], StrongBox<byte[]?>>? known = run.FindResult<Dictionary<byte[], StrongBox<byte[]?>>>(this);
+        if (known is null)
+            run.KeepResult(this, known = new(ByteOrder.Instance));
+        if (known.Count > RowsKeptMax)
+            known.Clear();
+        List<(byte[] Key, StrongBox<byte[]?> Value, int Seed)> wanted = new(seeds.Count), asked = [];
+        for (int i = 0; i < seeds.Count; i++)
+        {
+            foreach (byte[] key in KeysOf(run, seeds[i]))
+            {
+                ref StrongBox<byte[]?>? value = ref CollectionsMarshal.GetValueRefOrAddDefault(known, key, out bool isKnown);
+                wanted.Add((key, value ??= new(), i));
+                if (!isKnown)
+                    asked.Add(wanted[^1]);
+            }
+        }
+
+        byte[]?[] values = asked.Count == 0 ? [] : await run.Store.GetManyAsync(
+            asked.ConvertAll(static each => (ReadOnlyMemory<byte>)each.Key), run.Cancellation).ConfigureAwait(false);
+        for (int i = 0; i < values.Length; i++)
+            asked[i].Value.Value = values[i];
+        List<SqlValue[]> joined = new(seeds.Count);
+        int foundCount = 0;
+        bool fillsSeeds = _range.IsSingle && !(isOuter && HasFilter);       // otherwise the seeds must stay intact
+        for (int i = 0, next = 0; i < seeds.Count; i++)
+        {
+            int before = joined.Count;
+            for (; next < wanted.Count && wanted[next].Seed == i; next++)
+            {
+                (byte[] key, StrongBox<byte[]?> stored, _) = wanted[next];
+                if (stored.Value is { } value && Fill(fillsSeeds ? seeds[i] : Copy(seeds[i]), key, value, run) is { } row)
+                    joined.Add(row);
+            }
+
+            foundCount += joined.Count - before;
+            if (isOuter && joined.Count == before)
+                joined.Add(seeds[i]);
+        }
+
+        run.Profile?.Add(this, seeds.Count, foundCount);
+        return joined;
+    }
+
+    private byte[][] KeysOf(StatementRun run, SqlValue[] seed)
+    {
+        if (_range.IsSingle)
+            return SingleKeyOf(run, seed) is { } only ? [only] : [];
+        byte[][] keys = [.. _range.BuildPrefixes(_table.Storage, seed, run).Select(prefix => Layout.KeyOf(prefix))];
+        if (IsReverse)
+            Array.Reverse(keys);
+        return keys;
+    }
+
+    private async ValueTask AddRowsAsync(List<SqlValue[]> rows, List<ReadOnlyMemory<byte>> keys, StatementRun run, SqlValue[] seed)
+    {
+        byte[]?[] values = await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false);
+        rows.EnsureCapacity(values.Length);
+        for (int i = 0; i < values.Length; i++)
+        {
+            if (values[i] is { } value)
+                AddRow(rows, keys[i].Span, value, run, seed);
+        }
+    }
+
+    /// <summary>Adds the row if the entry holds everything needed, and otherwise adds the key of the row to fetch.</summary>
+    private void AddEntry(
+        List<SqlValue[]> rows, ref List<ReadOnlyMemory<byte>>? rowKeys, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
+    {
+        if (_range.Index.IsPrimary || IsCovered)
+            AddRow(rows, key, value, run, seed);
+        else
+            (rowKeys ??= []).Add(Layout.RowKeyOf(key, value));
+    }
+
+    private void AddRow(List<SqlValue[]> rows, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
+    {
+        if (RowOf(key, value, run, seed) is { } row)
+            rows.Add(row);
+    }
+
+    /// <summary>Returns a copy of the seed with a stored row decoded into it, or null if the filter rejects the row.</summary>
+    public SqlValue[]? RowOf(ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed) => Fill(Copy(seed), key, value, run);
+
+    private SqlValue[]? Fill(SqlValue[] row, ReadOnlySpan<byte> key, byte[] value, StatementRun run)
+    {
+        run.Cancellation.ThrowIfCancellationRequested();
+        run.Work += _range.Index.IsPrimary && !_range.IsExact ? 1 : CostModel.KeyRead;
+        if (KeySlot >= 0)
+            (row[KeySlot], row[ValueSlot]) = (SqlValue.From(key.ToArray()), SqlValue.From(value));
+        return TryRead(key, value, row, run) ? row : null;
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ScanAsync(List<byte[]> prefixes, StatementRun run, SqlValue[] seed)
+    {
+        ScanOptions options = new() { Reverse = IsReverse, Limit = CountWanted(run, seed) };
+        List<SqlValue[]> rows = [];
+        List<ReadOnlyMemory<byte>>? keys = null;
+        int batchRows = Math.Clamp(options.Limit ?? 1, 1, BatchRowsMax);
+        long batchBytes = 0;
+        foreach (byte[] prefix in prefixes)
+        {
+            if (RangeOf(prefix, run, seed) is not { } range)
+                continue;
+            IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? entries = run.Store.ScanAsync(range, options, run.Cancellation);
+            bool isFiltered = false;
+            for (long readCount = 0, passedCount = 0; entries is { } reading; isFiltered = true)
+            {
+                entries = null;
+                await foreach ((byte[] key, byte[] value) in reading.ConfigureAwait(false))
+                {
+                    int before = rows.Count;
+                    AddEntry(rows, ref keys, key, value, run, seed);
+                    passedCount += rows.Count - before;
+                    batchBytes += value.Length;
+                    if ((keys?.Count ?? rows.Count) >= batchRows || batchBytes >= BatchBytesMax)
+                    {
+                        if (keys is not null)
+                            await AddRowsAsync(rows, keys, run, seed).ConfigureAwait(false);
+                        batchRows = NextBatchRows(batchRows, rows);
+                        if (rows.Count > 0)
+                            yield return rows;
+                        (rows, keys, batchBytes) = ([], null, 0);
+                    }
+
+                    if (isFiltered || ++readCount < RareOneIn * ProgramScans.FirstRows)
+                        continue;
+                    if (passedCount < ProgramScans.FirstRows && (entries = TryFilterAtShards(range, key, run, seed)) is not null)
+                        break;
+                    (readCount, passedCount) = (0, 0);
+                }
+            }
+        }
+
+        if (keys is not null)
+            await AddRowsAsync(rows, keys, run, seed).ConfigureAwait(false);
+        if (rows.Count > 0)
+            yield return rows;
+    }
+
+    // Sizes the next batch from the previous batch, because index entries do not tell how large their rows are.
+    private static int NextBatchRows(int batchRows, List<SqlValue[]> rows) =>
+        (int)Math.Clamp(BatchBytesMax / (rows.Count == 0 ? 1 : StatementMemory.SizeOf(rows[^1])), 1, Math.Min(4 * batchRows, BatchRowsMax));
+
+    /// <summary>
+    /// Pushes the filter down for the rest of the range, after <paramref name="key"/>. Returns null if the entries must be filtered on this
+    /// node.
+    /// </summary>
+    private IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryFilterAtShards(
+        PlacedRange range, byte[] key, StatementRun run, SqlValue[] seed)
+    {
+        if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushFilterDown || range.Slots != SlotRange.All)
+            return null;
+        RowProgram program = new RowProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants();
+        if (run.Store.TryCompute(MergedScan.RangeAfter(range.Keys, key, reverse: false), program, run.Cancellation) is not { } results)
+            return null;
+        run.Store.Instruments.Count(FastPaths.Pushdown);
+        return ProgramScans.InKeyOrderAsync(results);
+    }
+
+    private RowDecoder FilterDecoder => field ??=
+        Decoder with { Stored = Array.FindAll(Decoder.Stored, stored => _filter.Any(condition => Uses(condition, stored.Place))) };
+
+    private static bool Uses(BoundExpression expression, int place) => SlotFinder.Any(expression, slot => slot == place);
+}

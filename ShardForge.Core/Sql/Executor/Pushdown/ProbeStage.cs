@@ -1,0 +1,77 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor.Joins;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Executor.Pushdown;
+
+/// <summary>The probe phase of an in-memory hash join as a pipeline stage: looks each row up, and passes on the joined rows.</summary>
+/// <remarks><paramref name="Seed"/> supplies the NULLs for an unmatched row of an outer join.</remarks>
+internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide Build, SqlValue[] Seed, RowStage Next) : PassingStage(Next)
+{
+    // Limited, because the build keys are sent to remote nodes with each page request.
+    private const int DemandedKeysMax = 4_096;
+
+    private readonly DenseJoinTable? _dense = DenseJoinTable.TryCreate(Table, Build);
+
+    public override int FanOutMax => Next.FanOutMax / Table.MatchesMax;
+
+    public override IEnumerable<BoundExpression> Demands => Join.KeepsProbe || Table.Count > DemandedKeysMax
+        ? Next.Demands : Join.Keys.Select(TryDemand).OfType<BoundExpression>().Concat(Next.Demands);
+
+    public override RowSink Begin(StatementRun run) => new Sink(this, BeginNext(run), run);
+
+    // Builds the runtime filter "key = any (the build side's keys)".
+    private ArrayComparisonValue? TryDemand(BoundExpression key, int at)
+    {
+        SqlType type = Build.Keys[at].Type;
+        SqlFunction? equal =
+            FunctionCatalog.BuiltIn.GetOperators("=").FirstOrDefault(each => each.Arguments.SequenceEqual([key.Type, type]));
+        if (equal is null || key is not (SlotValue or CastValue { IsRelabelling: true, Operand: SlotValue }))
+            return null;
+        ConstantValue keys = new(type.Array, SqlValue.From(SqlArray.Of(type, [.. Table.Entries.Select(entry => entry[at])])));
+        return new(key, keys, new ResolvedFunction(equal, equal.Arguments, SqlTypes.Boolean), isAll: false);
+    }
+
+    private sealed class Sink(ProbeStage stage, RowSink next, StatementRun run) : PassingSink(next)
+    {
+        private readonly SqlValue[] _key = new SqlValue[stage.Join.Keys.Length];
+        private readonly DenseJoinTable? _dense = stage._dense;
+        private readonly BoundExpression? _denseKey = stage._dense is null ? null : stage.Join.Keys[0];
+        private readonly bool _hasConditions = stage.Join.Conditions.Count > 0;
+
+        public override void Add(SqlValue[] row)
+        {
+            bool isMatched = _dense is null ? PassAll(row) : _dense.TryCopyTo(_denseKey!.Evaluate(row, run), row) && TryPass(row);
+            if (isMatched || !stage.Join.KeepsProbe)
+                return;
+            foreach (int place in stage.Build.Places)
+                row[place] = stage.Seed[place];
+            Next.Add(row);
+        }
+
+        private bool PassAll(SqlValue[] row)
+        {
+            if (!JoinTable.TryEvaluate(stage.Join.Keys, row, run, _key))
+                return false;
+            bool isMatched = false;
+            foreach (SqlValue[] entry in stage.Table.Find(_key))
+            {
+                run.Cancellation.ThrowIfCancellationRequested();
+                stage.Table.CopyTo(entry, row);
+                isMatched |= TryPass(row);
+            }
+
+            return isMatched;
+        }
+
+        private bool TryPass(SqlValue[] pair)
+        {
+            if (_hasConditions && !FilterNode.Holds(stage.Join.Conditions, pair, run))
+                return false;
+            Next.Add(pair);
+            return true;
+        }
+    }
+}

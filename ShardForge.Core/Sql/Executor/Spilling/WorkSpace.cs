@@ -1,0 +1,42 @@
+using ShardForge.Common;
+
+namespace ShardForge.Sql.Executor.Spilling;
+
+/// <summary>The memory and the temporary folder that all SQL statements of a node share. Safe for concurrent use.</summary>
+/// <remarks><code>
+/// WorkSpace (node) ─► StatementMemory (session) ─► Share (operator)
+/// ExternalSorter, RowBuffer, JoinTable ─► SpillFile ─► SpillCodec ─► (disk)
+/// </code>
+/// The folder is emptied when the node opens, so a crash leaves nothing to recover.</remarks>
+internal sealed class WorkSpace(IFileSystem files, string folder, long bytesMax)
+{
+    // A test cluster's file system retains a deleted file until its folder is fsynced, because a simulated power cut could bring it back.
+    private const int FilesBetweenFlushes = 128;
+
+    private long _bytes;
+    private long _lastFile;
+
+    public IFileSystem Files => files;
+
+    public long BytesMax => bytesMax;
+
+    /// <summary>Whether the node has no data directory, so that temporary files count as memory.</summary>
+    public required bool IsInMemory { get; init; }
+
+    /// <summary>Tells whether a number of bytes can be written without using the disk space that the node needs for its data.</summary>
+    public required Func<long, bool> HasRoomFor { get; init; }
+
+    public long Bytes => Volatile.Read(ref _bytes);
+
+    /// <summary>Adjusts the memory in use, and returns the new total in bytes.</summary>
+    public long Add(long bytes) => Interlocked.Add(ref _bytes, bytes);
+
+    public IFile CreateFile()
+    {
+        files.CreateDirectory(folder);
+        long number = Interlocked.Increment(ref _lastFile);
+        if (number % FilesBetweenFlushes == 0)
+            files.FlushDirectory(folder);
+        return files.Open(Path.Combine(folder, $"sql-{number}.rows"), FileOpenMode.CreateOrTruncate);
+    }
+}

@@ -1,0 +1,30 @@
+using System.Text.Json.Serialization;
+
+namespace ShardForge.Sql.PgCatalog;
+
+/// <summary>A row of <c>pg_stat_activity</c>. Times are microseconds since 2000-01-01 UTC.</summary>
+internal sealed record ClientReport(int ProcessId, string User, string Database, string Application)
+{
+    /// <summary>The node to which the client is connected, or null for this node.</summary>
+    [JsonIgnore]
+    public string? Node { get; init; }
+
+    /// <summary>The role that logged in. A node of an older version reports only its name.</summary>
+    public uint? UserOid { get; init; }
+
+    public string? Address { get; init; }
+
+    public int? Port { get; init; }
+
+    public long? ConnectedAt { get; init; }
+
+    public long? TransactionAt { get; init; }
+
+    public long? QueryAt { get; init; }
+
+    public long? StateAt { get; init; }
+
+    public string? State { get; init; }
+
+    public string? Query { get; init; }
+}

@@ -1,0 +1,49 @@
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+using static ShardForge.Sql.Types.Cell;
+
+namespace ShardForge.Sql.PgCatalog.Functions;
+
+/// <summary>The set-returning system information functions, such as <c>pg_get_keywords</c>.</summary>
+internal static class ListFunctions
+{
+    public static void AddTo(FunctionCatalog catalog)
+    {
+        catalog.AddRows("pg_get_keywords() record", static _ => static (_, _) => Keywords.All.Select(ToRow),
+            ("word", SqlTypes.Text), ("catcode", SqlTypes.InternalChar), ("barelabel", SqlTypes.Boolean), ("catdesc", SqlTypes.Text),
+            ("baredesc", SqlTypes.Text));
+        foreach (SqlType element in (SqlType[])[SqlTypes.Int2, SqlTypes.Int4, SqlTypes.Oid, SqlTypes.Text])
+        {
+            string[] vectors = element == SqlTypes.Int2 || element == SqlTypes.Oid ? [$"{element.Name}vector"] : [];
+            foreach (string list in vectors.Append($"{element.Name}[]"))
+            {
+                catalog.AddRows($"_pg_expandarray({list}) record",
+                    static _ => static (arguments, _) => arguments[0].Array.Elements.Select(static (x, i) => new[] { x, Number(i + 1) }),
+                    ("x", element), ("n", SqlTypes.Int4));
+            }
+        }
+
+        catalog.AddRows("pg_partition_ancestors(regclass) regclass", static _ => static (_, _) => []);
+        catalog.AddRows("pg_options_to_table(text[]) record", static _ => static (arguments, _) =>
+            arguments[0].Array.Elements.Select(static option =>
+        {
+            string[] parts = !option.IsNull ? option.Text.Split('=', 2)
+                : throw new SqlException(SqlState.NullNotAllowed, "null array element not allowed in this context");
+            return new[] { Text(parts[0]), parts.Length > 1 ? Text(parts[1]) : SqlValue.Null };
+        }), ("option_name", SqlTypes.Text), ("option_value", SqlTypes.Text));
+    }
+
+    private static SqlValue[] ToRow(Keyword keyword)
+    {
+        (char code, string description) = keyword.Kind switch
+        {
+            KeywordKind.Unreserved => ('U', "unreserved"),
+            KeywordKind.ColumnName => ('C', "unreserved (cannot be function or type name)"),
+            KeywordKind.FunctionName => ('T', "reserved (can be function or type name)"),
+            _ => ('R', "reserved"),
+        };
+        return [Text(keyword.Word), Letter(code), Flag(keyword.IsBareLabel), Text(description),
+            Text(keyword.IsBareLabel ? "can be bare label" : "requires AS")];
+    }
+}

@@ -1,0 +1,36 @@
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.PgCatalog.Functions;
+
+/// <summary>
+/// The signatures of functions that may wait, such as <c>pg_advisory_lock</c>. A plan step runs them: see <see cref="SessionCall"/>.
+/// </summary>
+internal static class WaitingFunctions
+{
+    public static void AddTo(FunctionCatalog catalog)
+    {
+        foreach (string key in (string[])["int8", "int4, int4"])
+        {
+            foreach (string mode in (string[])["", "_shared"])
+            {
+                Add(catalog, $"pg_advisory_lock{mode}({key}) void");
+                Add(catalog, $"pg_advisory_xact_lock{mode}({key}) void");
+                Add(catalog, $"pg_try_advisory_lock{mode}({key}) bool");
+                Add(catalog, $"pg_try_advisory_xact_lock{mode}({key}) bool");
+                Add(catalog, $"pg_advisory_unlock{mode}({key}) bool");
+            }
+        }
+
+        Add(catalog, "pg_advisory_unlock_all() void");
+        Add(catalog, "pg_cancel_backend(int4) bool");
+        Add(catalog, "pg_terminate_backend(int4) bool");
+        Add(catalog, "pg_blocking_pids(int4) int4[]");
+        Add(catalog, "pg_isolation_test_session_is_blocked(int4, int4[]) bool");
+        Add(catalog, "pg_sleep(float8) void");
+    }
+
+    private static void Add(FunctionCatalog catalog, string signature) =>
+        catalog.Add(signature, static (_, _) => throw SqlException.NotSupported("This function in this place"), Volatility.Volatile);
+}

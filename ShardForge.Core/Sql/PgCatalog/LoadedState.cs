@@ -1,0 +1,22 @@
+using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows.Locks;
+
+namespace ShardForge.Sql.PgCatalog;
+
+/// <summary>What one statement has fetched for the system views. Each member is null until a view that needs it is read.</summary>
+internal sealed class LoadedState
+{
+    /// <summary>The clients of all nodes, for <c>pg_stat_activity</c>.</summary>
+    public List<ClientReport>? Clients { get; set; }
+
+    /// <summary>The locks and waits of all nodes, for <c>pg_locks</c> and <c>pg_stat_activity</c>.</summary>
+    public WaitForGraph? Waits { get; set; }
+
+    public bool? IsDatabaseDropped { get; set; }
+
+    /// <summary>The statistics of each table, by its id.</summary>
+    public Dictionary<long, TableStatistics?>? Statistics { get; set; }
+
+    /// <summary>The last value of each sequence that was used and that the user may read, by its id, for <c>pg_sequences</c>.</summary>
+    public Dictionary<long, long>? LastValues { get; set; }
+}

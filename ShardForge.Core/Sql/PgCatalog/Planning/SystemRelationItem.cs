@@ -1,0 +1,112 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.PgCatalog.Planning;
+
+/// <summary>
+/// A <c>pg_catalog</c> or <c>information_schema</c> relation in a FROM clause. Any of its columns can be used for a lookup.
+/// </summary>
+internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable names) : JoinItem
+{
+    private const double RowsAssumed = 1_000;
+
+    public override IReadOnlyList<ScopeTable> Tables { get; } = [names];
+
+    /// <summary>
+    /// Binds a name to a system relation. Unqualified names are looked up in <c>pg_catalog</c> first, regardless of the search path.
+    /// </summary>
+    /// <returns>Null if the name is not that of a system relation.</returns>
+    public static SystemRelationItem? TryBind(PlanContext plan, NamedTable source)
+    {
+        string name = source.Name.Name;
+        SystemRelation? relation = null;
+        if (source.Name.Schema is { } schema)
+            SystemRelation.TryGet(schema, name, out relation);
+        else if (!SystemRelation.TryGet(SystemRelation.PgCatalog, name, out relation) && IsInPath(plan))
+            SystemRelation.TryGet(SystemRelation.InformationSchema, name, out relation);
+        if (relation is null)
+            return null;
+        Authorization.Check(plan, relation.Oid, Privileges.Select);
+        FromBinder.CheckAliases(source.Alias, relation.Columns.Count, source.Alias?.Name ?? name);
+        ScopeColumn[] columns = [.. relation.Columns.Select((column, i) => new ScopeColumn(
+            plan.Layout, source.Alias is { } alias && i < alias.Columns.Count ? alias.Columns[i] : column.Name, column.Type,
+                column.Modifier))];
+        if (!relation.IsView)
+            columns = [.. columns, ScopeColumn.OfSystem(plan.Layout, "tableoid", SqlTypes.Oid)];
+        return new SystemRelationItem(relation,
+            new ScopeTable(source.Alias?.Name ?? name, columns) { Schema = source.Alias is null ? relation.Schema : null });
+    }
+
+    private static bool IsInPath(PlanContext plan) => plan.Evaluation.SearchPath.Contains(SystemRelation.InformationSchema);
+
+    public override ColumnEstimate? Describe(PlanContext plan, int slot) =>
+        new(RowsAssumed / RowsPerValue(names.FindSlot(slot)), RowsAssumed);
+
+    /// <summary>
+    /// Estimates the rows per distinct value from the column's name, because the rows are only built when a statement reads them.
+    /// </summary>
+    private double RowsPerValue(int column) => relation.Columns.ElementAtOrDefault(column)?.Name switch
+    {
+        "oid" or "indexrelid" => 1,
+        [.., 'n', 'a', 'm', 'e'] => 2,
+        [.., 'i', 'd'] => 4,
+        _ => 50,
+    };
+
+    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    {
+        double rows = Math.Max(RowsAssumed * new Selectivity(plan, [this]).Of(conditions), 1);
+        Access best = new(new SystemScanNode(relation, names, keyColumn: -1, key: null, conditions), rows, RowsAssumed);
+        foreach (BoundExpression condition in conditions)
+        {
+            if (condition is not FunctionValue { Function.Name: "=", Operands: [var left, var right] })
+                continue;
+            int column = FindKey(left, right);
+            BoundExpression value = right;
+            if (column < 0)
+                (column, value) = (FindKey(right, left), left);
+            if (column < 0)
+                continue;
+            BoundExpression[] others = [.. conditions.Where(other => other != condition)];
+            // Rows that are not cached are rebuilt for each lookup.
+            double cost = relation.Rows.IsKept ? RowsPerValue(column) : RowsAssumed - (1 / RowsPerValue(column));
+            if (cost < best.Cost)
+                best = new Access(new SystemScanNode(relation, names, column, value, others), rows, cost);
+        }
+
+        return best;
+    }
+
+    /// <returns>The index of the lookup column, or -1 if the expression is not a column or the value is not known before the
+    /// scan.</returns>
+    private int FindKey(BoundExpression expression, BoundExpression value)
+    {
+        while (expression is CastValue { IsRelabelling: true } cast)
+            expression = cast.Operand;
+        if (expression is not SlotValue slot || SlotFinder.Any(value, Owns) || VolatilityCheck.IsVolatile(value))
+            return -1;
+        for (int i = 0; i < relation.Columns.Count; i++)
+        {
+            if (names.Columns[i].UsedSlot == slot.Slot)
+                return HaveSameForm(relation.Columns[i].Type, value.Type) ? i : -1;
+        }
+
+        return -1;
+    }
+
+    private static bool HaveSameForm(SqlType column, SqlType value) =>
+        (IsWhole(column) && IsWhole(value)) || (IsText(column) && IsText(value));
+
+    private static bool IsWhole(SqlType type) => type.Category == TypeCategory.Numeric && type != SqlTypes.Numeric
+        && type != SqlTypes.Float4
+        && type != SqlTypes.Float8;
+
+    private static bool IsText(SqlType type) => type.IsString && type != SqlTypes.Char;
+}

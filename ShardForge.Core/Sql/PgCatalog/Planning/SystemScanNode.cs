@@ -1,0 +1,63 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.PgCatalog.Relations;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.PgCatalog.Planning;
+
+/// <summary>Scans a system relation, whose rows are normally built from the in-memory catalog without reading a shard.</summary>
+/// <remarks>Only rows whose <paramref name="keyColumn"/> equals <paramref name="key"/> are returned, or all rows if it is -1.</remarks>
+internal sealed class SystemScanNode(
+    SystemRelation relation, ScopeTable names, int keyColumn, BoundExpression? key, IReadOnlyList<BoundExpression> filter) : PlanNode
+{
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(names);
+
+    public override string Describe() => $"{(key is null ? "Seq" : "Index")} Scan on {relation.Name}";
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        StatementRun source = AtSnapshot(run);
+        ServerView server = source.Context.Server!;
+        if (relation.Rows.Load is { } load)
+            await load(server, source).ConfigureAwait(false);
+        if (relation.Columns.Where((column, i) => column.Name is "reltuples" or "relpages" && names.Columns[i].UsedSlot >= 0).Any())
+            await StatisticsRelations.LoadAsync(server, source).ConfigureAwait(false);
+        SystemTable table = server.GetTable(relation);
+        (int Column, int Slot)[] used = [.. names.Columns.Select(static (column, i) => (i, column.UsedSlot)).Where(
+            static each => each.UsedSlot >= 0)];
+        List<SqlValue[]> rows = [];
+        foreach (object entry in key is null ? table.Rows : table.Find(keyColumn, key.Evaluate(seed, run), source.Context))
+        {
+            if (relation.Schema == SystemRelation.InformationSchema
+                && !RightsRelations.IsShown((entry as SystemRows.PartRow)?.Row ?? entry, run.Context))
+                continue;
+            SqlValue[] row = Copy(seed);
+            foreach ((int column, int slot) in used)
+                row[slot] = column < relation.Columns.Count ? table.Get(entry, column, source.Context) : Cell.Number(relation.Oid);
+            if (!FilterNode.Holds(filter, row, run))
+                continue;
+            rows.Add(row);
+            if (rows.Count < BatchRowsMax)
+                continue;
+            run.Cancellation.ThrowIfCancellationRequested();
+            yield return rows;
+            rows = [];
+        }
+
+        if (rows.Count > 0)
+            yield return rows;
+    }
+
+    /// <summary>
+    /// Privileges are checked against the current catalog, but relations such as <c>pg_roles</c> are read at the snapshot, like any table.
+    /// </summary>
+    private StatementRun AtSnapshot(StatementRun run) =>
+        run.Context.Server is { } server && relation.Rows.IsKept
+        && (server.Catalog.Snapshot ?? (run.Store as StoreView)?.Owner.SnapshotCatalog.Outdated) is { } snapshot
+            ? run.With(run.Context with { Host = server.With(snapshot) }) : run;
+}

@@ -1,0 +1,54 @@
+using System.Globalization;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.PgCatalog.Relations;
+
+/// <summary>
+/// The <c>pg_type</c> columns that describe how PostgreSQL stores a built-in type. Clients read them, but rarely depend on them.
+/// </summary>
+/// <remarks>
+/// <paramref name="Functions"/> lists input, output, receive, send, typmod in, typmod out, analyze and subscript, with "-" for none.
+/// </remarks>
+internal sealed record BaseType(
+    uint Oid, short Length, bool IsByValue, char Alignment, char Storage, IReadOnlyList<string> Functions, uint Collation,
+    uint OperatorClass, string OperatorClassName)
+{
+    private static readonly Dictionary<uint, BaseType> s_byOid = DataFile.ReadLines("BaseTypes.txt").Select(Parse)
+        .ToDictionary(static type => type.Oid);
+
+    public static IReadOnlyCollection<BaseType> All => s_byOid.Values;
+
+    /// <summary>The entry for pseudo-types, which no column can have.</summary>
+    private static readonly BaseType s_none = new(0, 4, IsByValue: true, 'i', 'p', ["-", "-", "-", "-", "-", "-", "-", "-"], 0, 0, "-");
+
+    private static readonly string[] s_arrayFunctions =
+        ["array_in", "array_out", "array_recv", "array_send", "-", "-", "array_typanalyze", "array_subscript_handler"];
+
+    public static BaseType Of(SqlType type)
+    {
+        if (s_byOid.TryGetValue(type.Oid, out BaseType? found))
+            return found;
+        if (type is { IsArray: false, Parent: { } parent } && Of(parent) is var inherited)
+            return inherited with
+            {
+                Functions =
+                ["domain_in", inherited.Functions[1], "domain_recv", inherited.Functions[3], "-", "-", "-", "-"]
+            };
+        if (type.Category is TypeCategory.Enum or TypeCategory.Composite)
+            return s_byOid[type.IsRow ? SqlTypes.Record.Oid : SqlTypes.AnyEnum.Oid];
+        return type.Element is { } element && Of(element) is var inner
+            ? new BaseType(type.Oid, -1, IsByValue: false, inner.Alignment == 'd' ? 'd' : 'i', 'x', s_arrayFunctions, inner.Collation,
+                10_000,
+                "array_ops")
+            : s_none;
+    }
+
+    private static BaseType Parse(string line)
+    {
+        string[] words = line.Split(' ', StringSplitOptions.RemoveEmptyEntries);
+        return new BaseType(
+            DataFile.ToOid(words[0]), short.Parse(words[2], CultureInfo.InvariantCulture), words[3] == "t", words[4][0], words[5][0],
+            words[6..14], DataFile.ToOid(words[14]), DataFile.ToOid(words[15]), words[16]);
+    }
+}

@@ -1,0 +1,54 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+using static ShardForge.Sql.Types.Cell;
+using static ShardForge.Sql.PgCatalog.Functions.ServerFunctions;
+
+namespace ShardForge.Sql.PgCatalog.Relations;
+
+/// <summary>The relations and functions that expose comments, such as <c>pg_description</c> and <c>obj_description</c>.</summary>
+internal static class CommentRelations
+{
+    private sealed record Entry(CommentKey Key, int? Column, string Comment);
+
+    // Without this default comment, pg_dump would assume that it was removed and dump that change.
+    private static readonly KeyValuePair<CommentKey, string> s_public = new(new("pg_namespace", 2_200), "standard public schema");
+
+    public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
+    {
+        ["pg_description"] = CreateRows(areShared: false).With("objsubid", static (entry, _) => Number(entry.Column!.Value)),
+        ["pg_shdescription"] = CreateRows(areShared: true),
+    };
+
+    private static SystemRows<Entry> CreateRows(bool areShared) => new(server => server.Catalog.Defined.Comments
+        .UnionBy(server.Objects.Schemas.Any(static schema => schema.Oid == s_public.Key.Oid) ? [s_public] : [], static each => each.Key)
+        .Where(each => (each.Key.Class is "pg_database" or "pg_authid") == areShared)
+        .Select(each => new Entry(each.Key, each.Key.NumberIn(server.Catalog), each.Value))
+            .Where(static entry => entry.Column is not null))
+    {
+        IsKept = true,
+        ["objoid"] = static entry => Number(entry.Key.Oid),
+        ["classoid"] = static entry =>
+            Number(SystemRelation.TryGet(SystemRelation.PgCatalog, entry.Key.Class, out SystemRelation? found) ? found.Oid : 0),
+        ["description"] = static entry => Text(entry.Comment),
+    };
+
+    public static void AddTo(FunctionCatalog catalog)
+    {
+        foreach (string name in (string[])["obj_description", "shobj_description"])
+            Add(catalog, $"{name}(oid, name) text",
+                static (arguments, server, _) => Find(new CommentKey(arguments[1].Text, OidOf(arguments[0])), server));
+        Add(catalog, "obj_description(oid) text", static (arguments, server, _) =>
+            Find(server.Catalog.Defined.Comments.Keys.FirstOrDefault(key => key.Oid == OidOf(arguments[0]) && key.Column == 0), server));
+        Add(catalog, "col_description(oid, int4) text", static (arguments, server, _) =>
+            server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? relation)
+            && (arguments[1].Integer == 0 ? 0 : relation.Columns.FirstOrDefault(each => each.Number == arguments[1].Integer)?.Id) is { } id
+                ? Find(new CommentKey("pg_class", relation.Oid, id), server)
+                : SqlValue.Null);
+    }
+
+    private static SqlValue Find(CommentKey? key, ServerView server) =>
+        Text(key is not null && server.Catalog.Defined.Comments.TryGetValue(key, out string? text)
+            && key.NumberIn(server.Catalog) is not null ? text : key == s_public.Key ? s_public.Value : null);
+}

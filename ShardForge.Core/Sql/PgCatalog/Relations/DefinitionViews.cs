@@ -1,0 +1,103 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.PgCatalog.Texts;
+using ShardForge.Sql.Types;
+using static ShardForge.Sql.Types.Cell;
+
+namespace ShardForge.Sql.PgCatalog.Relations;
+
+/// <summary>The <c>pg_catalog</c> views that list objects by name instead of oid, such as <c>pg_tables</c>.</summary>
+internal static class DefinitionViews
+{
+    public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
+    {
+        ["pg_tables"] = new SystemRows<RelationEntry>(
+            static server => server.Objects.Relations.Where(static relation => relation.Kind == 'r'))
+        {
+            IsKept = true,
+            ["schemaname"] = static table => Text(table.Schema.Name),
+            ["tablename"] = static table => Text(table.Name),
+            ["hasindexes"] = static table => Flag(table.Table?.Indexes.Count > 0),
+            ["hasrules"] = static _ => Flag(false),
+            ["hastriggers"] = static _ => Flag(false),
+            ["rowsecurity"] = static _ => Flag(false),
+        }.With("tableowner", static (table, context) => OwnerOf(table, context)),
+        ["pg_indexes"] = new SystemRows<RelationEntry>(
+            static server => server.Objects.Relations.Where(static relation => relation.Index is not null))
+        {
+            IsKept = true,
+            ["schemaname"] = static index => Text(index.Schema.Name),
+            ["tablename"] = static index => Text(index.Owner!.Name),
+            ["indexname"] = static index => Text(index.Name),
+            ["indexdef"] = static index => Text(IndexText.Of(index, hidesSchema: false, isPretty: false, EvaluationContext.Default)),
+        },
+        ["pg_sequences"] = new SystemRows<RelationEntry>(static server => server.Objects.Sequences)
+        {
+            IsKept = true,
+            Load = LoadLastValuesAsync,
+            ["schemaname"] = static entry => Text(entry.Schema.Name),
+            ["sequencename"] = static entry => Text(entry.Name),
+            ["data_type"] = static entry => Number(entry.Sequence!.Type.Oid),
+            ["start_value"] = static entry => Number(entry.Sequence!.Start),
+            ["min_value"] = static entry => Number(entry.Sequence!.Min),
+            ["max_value"] = static entry => Number(entry.Sequence!.Max),
+            ["increment_by"] = static entry => Number(entry.Sequence!.Increment),
+            ["cycle"] = static entry => Flag(entry.Sequence!.IsCycle),
+            ["cache_size"] = static entry => Number(entry.Sequence!.Cache),
+        }.With("sequenceowner", static (entry, context) => OwnerOf(entry, context)).With("last_value", static (entry, context) =>
+            context.Server!.Loaded.LastValues!.TryGetValue(entry.Sequence!.Id, out long last) ? Number(last) : SqlValue.Null),
+        ["pg_views"] = new SystemRows<RelationEntry>(
+            static server => server.Objects.Relations.Where(static relation => relation.Kind == 'v'))
+        {
+            IsKept = true,
+            ["schemaname"] = static view => Text(view.Schema.Name),
+            ["viewname"] = static view => Text(view.Name),
+            ["definition"] = static view => Text(view.View?.Text),
+        }.With("viewowner", static (view, context) => OwnerOf(view, context)),
+        ["pg_matviews"] =
+            new SystemRows<RelationEntry>(static server => server.Objects.Relations.Where(static relation => relation.Kind == 'm'))
+            {
+                IsKept = true,
+                ["schemaname"] = static view => Text(view.Schema.Name),
+                ["matviewname"] = static view => Text(view.Name),
+                ["hasindexes"] = static view => Flag(view.Table!.Indexes.Any(static index => !index.IsHidden)),
+                ["ispopulated"] = static view => Flag(view.View!.IsPopulated),
+                ["definition"] = static view => Text(view.View!.Text),
+            }.With("matviewowner", OwnerOf),
+        ["pg_stat_all_tables"] = Statistics(static _ => true),
+        ["pg_stat_user_tables"] = Statistics(static table => !CatalogObjects.IsSystem(table.Schema)),
+        ["pg_stat_sys_tables"] = Statistics(static table => CatalogObjects.IsSystem(table.Schema)),
+    };
+
+    private static SqlValue OwnerOf(RelationEntry relation, EvaluationContext context) =>
+        Text(context.Server!.Catalog.Security.Find(relation.Role)?.Name);
+
+    /// <summary>Returns the rows of a table statistics view. Every table is listed, but no activity is counted.</summary>
+    private static SystemRows<RelationEntry> Statistics(Func<RelationEntry, bool> isWanted) =>
+        new(server => server.Objects.Relations.Where(relation => relation.Kind == 'r' && isWanted(relation)))
+        {
+            IsKept = true,
+            ["relid"] = static table => Number(table.Oid),
+            ["schemaname"] = static table => Text(table.Schema.Name),
+            ["relname"] = static table => Text(table.Name),
+        };
+
+    private static async ValueTask LoadLastValuesAsync(ServerView server, StatementRun run)
+    {
+        if (server.Loaded.LastValues is not null)
+            return;
+        Dictionary<long, long> found = [];
+        foreach (RelationEntry entry in server.Objects.Sequences)
+        {
+            if (Authorization.May(run.Context, NamedObject.Of(entry), Privileges.Usage | Privileges.Select)
+                && await server.OwnSession.Sequences.ReadAsync(entry.Sequence!, run.Cancellation).ConfigureAwait(false)
+                    is { IsCalled: true } state)
+                found[entry.Sequence!.Id] = state.Last;
+        }
+
+        server.Loaded.LastValues = found;
+    }
+}

@@ -1,0 +1,102 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using static ShardForge.Sql.Types.Cell;
+
+namespace ShardForge.Sql.PgCatalog.Relations;
+
+/// <summary>
+/// The <c>pg_depend</c> rows from which pg_dump orders its output: the objects that must exist before an object is created.
+/// </summary>
+/// <remarks>
+/// Dependencies of defaults, CHECK constraints and view queries are attributed to the whole object. Foreign keys and indexes are left out,
+/// because they are created after all tables.
+/// </remarks>
+internal static class DependencyRelations
+{
+    private const uint TypeClass = 1_247, ProcClass = 1_255, DefaultClass = 2_604, SchemaClass = 2_615, ExtensionClass = 3_079;
+
+    private sealed record Edge(NamedObject From, NamedObject To);
+
+    private sealed record DefaultEdge(ColumnEntry From, uint Sequence);
+
+    public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
+    {
+        ["pg_depend"] = new SystemRows<Edge>(Read)
+        {
+            IsKept = true,
+            ["classid"] = static edge => Number(ClassOf(edge.From)),
+            ["objid"] = static edge => Number(edge.From.Oid),
+            ["refclassid"] = static edge => Number(ClassOf(edge.To)),
+            ["refobjid"] = static edge => Number(edge.To.Oid),
+            ["deptype"] = static _ => Letter('n'),
+        },
+    };
+
+    /// <summary>
+    /// The dependencies of defaults on sequences. If the sequence is owned by the same table, pg_dump sets the default last.
+    /// </summary>
+    public static IReadOnlyDictionary<string, SystemRows> OfDefaults { get; } = new Dictionary<string, SystemRows>
+    {
+        ["pg_depend"] = new SystemRows<DefaultEdge>(ReadDefaults)
+        {
+            IsKept = true,
+            ["classid"] = static _ => Number(DefaultClass),
+            ["objid"] = static edge => Number(edge.From.ExpressionOid),
+            ["refclassid"] = static _ => Number(ObjectRelations.ClassOid),
+            ["refobjid"] = static edge => Number(edge.Sequence),
+            ["deptype"] = static _ => Letter('n'),
+        },
+    };
+
+    // Finding dependencies reads no rows, so it needs no store.
+    private static DefinitionContext ContextOf(ServerView server) =>
+        new(store: null!, server.Catalog, server.OwnSession.Context, CancellationToken.None);
+
+    private static IEnumerable<DefaultEdge> ReadDefaults(ServerView server)
+    {
+        StoredTexts texts = new(ContextOf(server));
+        foreach (ColumnEntry column in server.Objects.UserColumns.Where(static column => column.Default is not null))
+        {
+            IEnumerable<uint> needs = column.Column!.SequenceId is { } id ? [Oids.Of(id)]
+                : BoundText.MayNameRelation(column.Default) ? texts.Bind(column.Default!, []).Needs.Distinct() : [];
+            foreach (uint oid in needs)
+            {
+                if (server.Objects.TryGetRelation(oid, out RelationEntry? needed) && needed.Sequence is not null)
+                    yield return new DefaultEdge(column, oid);
+            }
+        }
+    }
+
+    private static IEnumerable<Edge> Read(ServerView server)
+    {
+        DependencyGraph graph = new(ContextOf(server));
+        ILookup<uint, NamedObject> objects = NamedObject.AllOf(server.Catalog).ToLookup(static item => item.Oid);
+        foreach (NamedObject item in objects.SelectMany(static same => same))
+        {
+            IEnumerable<uint> needs = graph.PartsOf(item).Where(static part => !IsCreatedLater(part)).SelectMany(static part => part.Needs);
+            foreach (NamedObject needed in needs.Select(CatalogTypes.SourceOf).Except([item.Oid]).SelectMany(oid => objects[oid]))
+            {
+                // A table is created before the sequences that it owns, so that dependency is left out.
+                if (needed.Relation?.Sequence is not { } sequence || Oids.Of(sequence.OwnerTable) != item.Oid)
+                    yield return new Edge(item, needed);
+            }
+        }
+    }
+
+    private static bool IsCreatedLater(Dependent part) => part.Removal is Drop
+        || (part is { Removal: Alter { Actions: [DropConstraint constraint] }, Whole.Relation.Table: { } table }
+            && table.ForeignKeys.Any(key => key.Name == constraint.Constraint));
+
+    private static uint ClassOf(NamedObject item) => item switch
+    {
+        { Kind: ObjectKind.Schema } => SchemaClass,
+        { Definition: UserType } => TypeClass,
+        { Definition: Routine } => ProcClass,
+        { Definition: Extension } => ExtensionClass,
+        _ => ObjectRelations.ClassOid,
+    };
+}

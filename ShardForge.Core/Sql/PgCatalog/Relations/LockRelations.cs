@@ -1,0 +1,111 @@
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Sql.Types;
+using static ShardForge.Sql.Types.Cell;
+
+namespace ShardForge.Sql.PgCatalog.Relations;
+
+/// <summary><c>pg_locks</c> and the wait events of <c>pg_stat_activity</c>, built from the whole cluster's wait-for graph.</summary>
+/// <remarks>
+/// As in PostgreSQL, row locks are not listed. A session that waits for a row is shown as waiting for the holder's transaction.
+/// </remarks>
+internal static class LockRelations
+{
+    internal sealed record LockRow(string Type, int ProcessId, string Mode, bool IsGranted)
+    {
+        public uint? Relation { get; init; }
+
+        public uint? Transaction { get; init; }
+
+        public (uint Class, uint Id, int SubId)? Object { get; init; }
+
+        public bool IsFastPath { get; init; }
+
+        public long? WaitingSince { get; init; }
+    }
+
+    // The oid of pg_class, which is reported as the class of the locks on names and definitions.
+    private const uint ClassOid = 1259;
+
+    public static SystemRows Locks { get; } = new SystemRows<LockRow>(static server => RowsOf(server.Loaded.Waits!))
+    {
+        Load = LoadAsync,
+        ["locktype"] = static row => Text(row.Type),
+        ["database"] = static row => row.Transaction is null ? Number(Oids.Database) : SqlValue.Null,
+        ["relation"] = static row => Optional(row.Relation),
+        ["page"] = static _ => SqlValue.Null,
+        ["tuple"] = static _ => SqlValue.Null,
+        ["virtualxid"] = static _ => SqlValue.Null,
+        ["transactionid"] = static row => Optional(row.Transaction),
+        ["classid"] = static row => Optional(row.Object?.Class),
+        ["objid"] = static row => Optional(row.Object?.Id),
+        ["objsubid"] = static row => Optional(row.Object?.SubId),
+        ["virtualtransaction"] = static row => Text($"{row.ProcessId}/0"),
+        ["pid"] = static row => Number(row.ProcessId),
+        ["mode"] = static row => Text(row.Mode),
+        ["granted"] = static row => Flag(row.IsGranted),
+        ["fastpath"] = static row => Flag(row.IsFastPath),
+        ["waitstart"] = static row => Optional(row.WaitingSince),
+    };
+
+    public static async ValueTask LoadAsync(ServerView server, StatementRun run) =>
+        server.Loaded.Waits ??= await server.OwnSession.Engine.Locks.CollectAsync(run.Cancellation).ConfigureAwait(false);
+
+    /// <returns>The kind of lock that a session waits for, or null if it waits for none.</returns>
+    public static string? WaitEventOf(WaitForGraph graph, int processId) =>
+        graph.BlockersOf(processId).Length == 0 ? null : graph.Find(processId)?.Wait switch
+        {
+            { Kind: WaitKind.Table, Table.Kind: LockTargetKind.Relation } => "relation",
+            { Kind: WaitKind.Table } => "object",
+            { Kind: WaitKind.Row } => "transactionid",
+            null when graph.Find(processId)?.Blockers.Length > 0 => "transactionid",
+            _ => "advisory",
+        };
+
+    private static SqlValue Optional(long? number) => number is { } known ? Number(known) : SqlValue.Null;
+
+    private static IEnumerable<LockRow> RowsOf(WaitForGraph graph) => graph.Reports.SelectMany(static report => report.Sessions)
+        .SelectMany(session => RowsOf(graph, session)).Concat(graph.Advisory.Select(entry => RowOf(entry, graph)));
+
+    private static IEnumerable<LockRow> RowsOf(WaitForGraph graph, SessionReport session)
+    {
+        foreach (TableLock held in session.Held
+            .Where(static held => held is not { Kind: LockTargetKind.Catalog, Mode: TableLockMode.AccessShare })
+            .Distinct())
+            yield return RowOf(held, session.ProcessId, isGranted: true);
+        if (session is { Transaction: { } own, Held.Length: > 0 })
+            yield return new LockRow("transactionid", session.ProcessId, "ExclusiveLock", IsGranted: true) { Transaction = own.Xid };
+        if (graph.BlockersOf(session.ProcessId).Length == 0)
+            yield break;
+        if (session.Wait is { Kind: WaitKind.Table } wait)
+            yield return RowOf(wait.Table, session.ProcessId, isGranted: false) with { WaitingSince = wait.Since };
+        if (session.Blockers is [var blocker, ..])
+        {
+            yield return new LockRow("transactionid", session.ProcessId, "ShareLock", IsGranted: false)
+            {
+                Transaction = blocker.Xid,
+                WaitingSince = session.Wait?.Since,
+            };
+        }
+    }
+
+    private static LockRow RowOf(TableLock table, int processId, bool isGranted) => table.Kind == LockTargetKind.Relation
+        ? new("relation", processId, $"{table.Mode}Lock", isGranted)
+        {
+            Relation = Oids.Of(table.Id),
+            IsFastPath = isGranted && table.Mode.IsWeak(),
+        }
+        : new("object", processId, $"{table.Mode}Lock", isGranted)
+        {
+            Object = (ClassOid, table.Kind == LockTargetKind.Definition ? Oids.Of(table.Id) : unchecked((uint)table.Id), 0),
+        };
+
+    private static LockRow RowOf(AdvisoryLockEntry entry, WaitForGraph graph) =>
+        new("advisory", entry.ProcessId, entry.IsShared ? "ShareLock" : "ExclusiveLock", entry.IsGranted)
+        {
+            Object = (unchecked((uint)(entry.Key.Value >> 32)), unchecked((uint)entry.Key.Value), entry.Key.IsPair ? 2 : 1),
+            WaitingSince = entry.IsGranted ? null : graph.Find(entry.ProcessId)?.Wait?.Since,
+        };
+}

@@ -1,0 +1,187 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.PgCatalog.Texts;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using static ShardForge.Sql.Types.Cell;
+
+namespace ShardForge.Sql.PgCatalog.Relations;
+
+/// <summary>The <c>pg_catalog</c> relations that describe schemas, tables, columns, indexes and constraints.</summary>
+internal static class ObjectRelations
+{
+    private const int HeapMethod = 2;
+    private const int HashMethod = 405;
+    public const int BtreeMethod = 403;
+
+    public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
+    {
+        ["pg_namespace"] = new SystemRows<SchemaEntry>(static server => server.Objects.Schemas)
+        {
+            IsKept = true,
+            ["oid"] = static schema => Number(schema.Oid),
+            ["nspname"] = static schema => Text(schema.Name),
+            ["nspacl"] = static schema => Access(schema.Access),
+            ["nspowner"] = static schema =>
+                Number(schema.Role),
+        },
+        ["pg_class"] = new SystemRows<RelationEntry>(static server => server.Objects.Relations)
+        {
+            IsKept = true,
+            ["oid"] = static relation => Number(relation.Oid),
+            ["relname"] = static relation => Text(relation.Name),
+            ["relnamespace"] = static relation => Number(relation.Schema.Oid),
+            ["relowner"] = static relation => Number(relation.Role),
+            ["relacl"] = static relation => Access(relation.Access),
+            ["relam"] = static relation => Number(
+                relation.Index is { } index ? index.IsHash ? HashMethod : BtreeMethod : relation.Table is not null || relation.Kind == 'r'
+                    ? HeapMethod : 0),
+            ["reloptions"] = static relation => (relation.Index?.Options ?? relation.Table?.Options)
+                ?.Where(static option => !option.StartsWith("toast.", StringComparison.Ordinal)).ToArray() is [_, ..] options
+                ? Cell.Array(SqlTypes.Text, options.Select(Text)) : SqlValue.Null,
+            ["relfilenode"] = static relation => Number(relation.Kind == 'v' ? 0 : relation.Oid),
+            ["relhasindex"] = static relation => Flag(relation is { Kind: 'r', Table.Indexes.Count: > 0 }),
+            ["reltype"] = static relation => Number(CatalogTypes.RowOidOf(relation)),
+            ["relpersistence"] = static relation => Letter(SchemaNames.IsTemporary(relation.Schema.Name) ? 't' : 'p'),
+            ["relkind"] = static relation => Letter(relation.Kind),
+            ["relnatts"] = static relation => Number(relation.Columns.Count),
+            ["relchecks"] = static relation => Number(relation.Kind == 'r' ? relation.Table?.Checks.Count ?? 0 : 0),
+            ["relhastriggers"] = static relation => Flag(relation.HasReferences),
+            ["relispopulated"] = static relation => Flag(relation.View?.IsPopulated != false),
+            ["relreplident"] = static relation => Letter(relation.Kind == 'r' && relation.Table is not null ? 'd' : 'n'),
+        }.With("reltuples", StatisticsRelations.CountRows).With("relpages", StatisticsRelations.CountPages),
+        ["pg_attribute"] = new SystemRows<ColumnEntry>(
+            static server => server.Objects.Relations.SelectMany(static relation => relation.Columns))
+        {
+            IsKept = true,
+            ["attrelid"] = static column => Number(column.Relation.Oid),
+            ["attname"] = static column => Text(column.Name),
+            ["atttypid"] = static column => Number(column.Type.Oid),
+            ["attlen"] = static column => Number(column.Type.Length),
+            ["attnum"] = static column => Number(column.Number),
+            ["attcacheoff"] = static _ => Number(-1),
+            ["atttypmod"] = static column => Number(column.Modifier),
+            ["attndims"] = static column => Number(column.Type.IsArray ? 1 : 0),
+            ["attbyval"] = static column => Flag(BaseType.Of(column.Type).IsByValue),
+            ["attalign"] = static column => Letter(BaseType.Of(column.Type).Alignment),
+            ["attstorage"] = static column => Letter(BaseType.Of(column.Type).Storage),
+            ["attnotnull"] = static column => Flag(column.IsNotNull),
+            ["atthasdef"] = static column => Flag(column.Expression is not null),
+            ["attgenerated"] = static column => Text(column.Column?.Generated is null ? "" : "s"),
+            ["attidentity"] = static column => Text(column.Column?.Identity switch
+            {
+                IdentityKind.Always => "a",
+                IdentityKind.ByDefault => "d",
+                _ => "",
+            }),
+            ["attislocal"] = static _ => Flag(true),
+            ["attstattarget"] = static _ => Number(-1),
+            ["attcollation"] = static column => Number(BaseType.Of(column.Type).Collation),
+        }.With("attacl", static (column, context) =>
+            AccessList.ToValue(
+                context.Server!.Catalog.Security.GrantsOn(column.Relation.Oid, column.Id), context.Server!.Catalog.Security)),
+        ["pg_attrdef"] = new SystemRows<ColumnEntry>(
+            static server => server.Objects.UserColumns.Where(static column => column.Expression is not null))
+        {
+            IsKept = true,
+            ["oid"] = static column => Number(column.ExpressionOid),
+            ["adrelid"] = static column => Number(column.Relation.Oid),
+            ["adnum"] = static column => Number(column.Number),
+            ["adbin"] = static column => Text(column.Expression),
+        },
+        ["pg_index"] = new SystemRows<RelationEntry>(
+            static server => server.Objects.Relations.Where(static relation => relation.Index is not null))
+        {
+            IsKept = true,
+            ["indexrelid"] = static index => Number(index.Oid),
+            ["indrelid"] = static index => Number(index.Owner!.Oid),
+            ["indnatts"] = static index => Number(index.Columns.Count),
+            ["indnkeyatts"] = static index => Number(index.Index!.Columns.Count),
+            ["indisunique"] = static index => Flag(index.Index!.IsUnique || index.Index.IsDeferrable),
+            ["indnullsnotdistinct"] = static index => Flag(index.Index!.IsNullsNotDistinct),
+            ["indpred"] = static index => Text(index.Index!.Condition),
+            ["indexprs"] = static index => Text(
+                string.Join(", ", index.Index!.Columns.Select(static part => part.Expression).OfType<string>()) is [_, ..] list
+                    ? $"{DefinitionText.List}({list})" : null),
+            ["indisprimary"] = static index => Flag(index.Index!.IsPrimary),
+            ["indimmediate"] = static index => Flag(!index.Index!.IsDeferrable),
+            ["indisvalid"] = static index => Flag(index.Owner!.Table?.Storage.IsOutdated(index.Index!) != true),
+            ["indisready"] = static _ => Flag(true),
+            ["indislive"] = static _ => Flag(true),
+            ["indkey"] = static index => Vector(SqlTypes.Int2,
+                index.Index!.Columns.Select(static part => part.ColumnId).Concat(index.Index.Included)
+                    .Select(id => Number(index.Owner!.FindColumn(id)?.Number ?? 0))),
+            ["indcollation"] = static index => Vector(SqlTypes.Oid,
+                index.Columns.Take(index.Index!.Columns.Count).Select(static column => Number(BaseType.Of(column.Type).Collation))),
+            ["indclass"] = static index => Vector(SqlTypes.Oid,
+                index.Columns.Take(index.Index!.Columns.Count).Select(static column => Number(BaseType.Of(column.Type).OperatorClass))),
+            ["indoption"] = static index => Vector(SqlTypes.Int2,
+                index.Index!.Columns.Select(static part => Number((part.IsDescending ? 1 : 0) + (part.IsNullsFirst ? 2 : 0)))),
+        },
+        ["pg_constraint"] = new SystemRows<ConstraintEntry>(static server => server.Objects.Constraints)
+        {
+            IsKept = true,
+            ["oid"] = static constraint => Number(constraint.Oid),
+            ["conname"] = static constraint => Text(constraint.Name),
+            ["connamespace"] = static constraint => Number(constraint.Relation.Schema.Oid),
+            ["contype"] = static constraint => Letter(constraint.Kind),
+            ["condeferrable"] = static constraint => Flag(constraint.Timing != ConstraintTiming.Immediate),
+            ["condeferred"] = static constraint => Flag(constraint.Timing == ConstraintTiming.Deferred),
+            ["convalidated"] = static constraint => Flag(constraint.ForeignKey?.IsValidated ?? constraint.Check?.IsValidated ?? true),
+            ["conrelid"] = static constraint => Number(constraint.Relation.Oid),
+            ["conindid"] = static constraint => Number(constraint.Index?.Oid ?? 0),
+            ["confrelid"] = static constraint => Number(constraint.Referenced?.Oid ?? 0),
+            ["confupdtype"] = static constraint => Letter(LetterOf(constraint.ForeignKey?.OnUpdate)),
+            ["confdeltype"] = static constraint => Letter(LetterOf(constraint.ForeignKey?.OnDelete)),
+            ["confmatchtype"] = static constraint => Letter(constraint.ForeignKey is { } key ? key.IsMatchFull ? 'f' : 's' : ' '),
+            ["confkey"] = static constraint => constraint.ForeignKey is null ? SqlValue.Null
+                : Cell.Array(SqlTypes.Int2, constraint.ReferencedColumns.Select(static number => Number(number))),
+            ["conislocal"] = static _ => Flag(true),
+            ["connoinherit"] = static constraint => Flag(constraint.Kind != 'c'),
+            ["conkey"] = static constraint => Cell.Array(SqlTypes.Int2, constraint.Columns.Select(static number => Number(number))),
+            ["conbin"] = static constraint => Text(constraint.Check?.Condition),
+        },
+        ["pg_sequence"] = new SystemRows<RelationEntry>(static server => server.Objects.Sequences)
+        {
+            IsKept = true,
+            ["seqrelid"] = static entry => Number(entry.Oid),
+            ["seqtypid"] = static entry => Number(entry.Sequence!.Type.Oid),
+            ["seqstart"] = static entry => Number(entry.Sequence!.Start),
+            ["seqincrement"] = static entry => Number(entry.Sequence!.Increment),
+            ["seqmax"] = static entry => Number(entry.Sequence!.Max),
+            ["seqmin"] = static entry => Number(entry.Sequence!.Min),
+            ["seqcache"] = static entry => Number(entry.Sequence!.Cache),
+            ["seqcycle"] = static entry => Flag(entry.Sequence!.IsCycle),
+        },
+        ["pg_depend"] = new SystemRows<ColumnEntry>(
+            static server => server.Objects.UserColumns.Where(static column => column.Sequence is not null))
+        {
+            // Tools read these rows to find a column's sequence.
+            IsKept = true,
+            ["classid"] = static _ => Number(ClassOid),
+            ["objid"] = static column => Number(column.Sequence!.Oid),
+            ["refclassid"] = static _ => Number(ClassOid),
+            ["refobjid"] = static column => Number(column.Relation.Oid),
+            ["refobjsubid"] = static column => Number(column.Number),
+            ["deptype"] = static column => Letter(column.Column!.Identity == IdentityKind.None ? 'a' : 'i'),
+        },
+    };
+
+    private static char LetterOf(ReferentialAction? action) => action switch
+    {
+        ReferentialAction.NoAction => 'a',
+        ReferentialAction.Restrict => 'r',
+        ReferentialAction.Cascade => 'c',
+        ReferentialAction.SetNull => 'n',
+        ReferentialAction.SetDefault => 'd',
+        _ => ' ',
+    };
+
+    private static SqlValue Access(IReadOnlyList<string>? items) =>
+        items is null ? SqlValue.Null : Cell.Array(SqlTypes.AclItem, items.Select(Text));
+
+    /// <summary>The oid of <c>pg_class</c> itself.</summary>
+    public const uint ClassOid = 1_259;
+}

@@ -1,0 +1,73 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.PgCatalog.Texts;
+
+/// <summary>Formats a view's query for <c>pg_get_viewdef</c>, so that a view created from it now has the same columns and rows.</summary>
+/// <remarks>
+/// The text is returned as written, unless the view has a column list or the columns that it reads have changed:
+/// <code>
+/// create view v (x) as select a from t      SELECT * FROM (select a from public.t) v (x)
+/// after a was renamed to b                  select a from (SELECT b AS a FROM public.t) t
+/// </code></remarks>
+internal static class ViewText
+{
+    public static string Of(View view, EvaluationContext context)
+    {
+        CatalogImage catalog = context.Server!.Catalog;
+        PlanContext plan = new(catalog, context.As(Role.Administrator) with { ChecksNothing = true }, new ParameterTable([], names: null));
+        UsedNames bound = plan.Names = new UsedNames();
+        QueryPlan query = ViewExpander.Plan(plan, view);
+        TokenEdits edits = new(view.Text);
+        List<Token> tokens = edits.Tokens;
+        bool readsAll = tokens.Index().Any(each => each.Item.Is("natural") || (each.Item.Is("*") && IsBeforeStar(tokens[each.Index - 1])));
+        foreach (UsedRelation used in plan.Relations.Where(each => view.Sources.Contains(each.Id)))
+        {
+            // A stored name has three tokens: schema, dot, name.
+            UsedColumn[] references = [.. bound.Columns.Where(each => each.Table.RelationOid == Oids.Of(used.Id))];
+            bool hasWholeRow = used.Columns.Any(static each => each.Column is { IsNamed: true, IsNeeded: false });
+            if (edits.Find(used.Source.Name.Position) is not { } at || tokens[at + 2].Text != used.Name
+                || FindOldColumns(view, used, catalog, readsAll, hasWholeRow) is not { } columns)
+                continue;
+            string name = Identifiers.Quote(used.Name);
+            edits.Replace(at, 3, $"(SELECT {columns} FROM {view.Text[tokens[at].Start..tokens[at + 2].End]})"
+                + (used.Source.Alias is null ? $" {name}" : ""));
+            foreach (UsedColumn reference in references.Where(static each => each.Qualifiers > 1))
+                edits.Replace(edits.Find(reference.Position)!.Value, (2 * reference.Qualifiers) - 1, name);
+        }
+
+        string text = edits.ToString();
+        string[] names = [.. view.Columns.Select(static column => column.Name)];
+        if (!query.Columns.Select(static column => column.Name).SequenceEqual(names))
+            text = $"SELECT * FROM ({text}) {Identifiers.Quote(view.Name)} ({string.Join(", ", names.Select(Identifiers.Quote))})";
+
+        // pg_dump strips the last character, which it expects to be a semicolon.
+        return $" {text};";
+    }
+
+    private static bool IsBeforeStar(Token token) =>
+        token.Is("select") || token.Is("distinct") || token.Is("all") || token.Is(",") || token.Is(".") || token.Is(")");
+
+    /// <returns>A select list that restores the columns as the view knew them, or null if they are unchanged.</returns>
+    private static string? FindOldColumns(View view, UsedRelation used, CatalogImage catalog, bool readsAll, bool hasWholeRow)
+    {
+        RelationEntry relation = catalog.Objects.GetRelation(used.Id);
+
+        // A whole-row reference shows the current columns, which a list of the old ones would hide.
+        if (hasWholeRow && view.Reads.Where(read => read.Relation == used.Id && read.IsUsed)
+            .All(read => relation.FindColumn(read.Column)?.Name == read.Name))
+            return null;
+        (string Now, string Then)[] columns = [.. view.Reads.Where(read => read.Relation == used.Id).Join(
+            relation.Columns, static read => read.Column, static column => column.Column?.Id ?? column.Number,
+            static (read, column) => (Identifiers.Quote(column.Name), Identifiers.Quote(read.Name)))];
+        return Array.Exists(columns, static column => column.Now != column.Then) || (readsAll && columns.Length < relation.Columns.Count)
+            ? string.Join(", ", columns.Select(static column => column.Now == column.Then ? column.Now : $"{column.Now} AS {column.Then}"))
+            : null;
+    }
+}

@@ -1,0 +1,156 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Net;
+using System.Net.Sockets;
+using System.Security.Authentication;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.PgWire.Login;
+using ShardForge.Sql.PgWire.Messages;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Syntax;
+
+namespace ShardForge.Sql.PgWire;
+
+/// <summary>The lifetime of one wire-protocol connection: TLS negotiation, authentication, and then the session.</summary>
+[SuppressMessage("Design", "CA1001", Justification = "The sources have no timers; a signal may arrive after the connection has ended.")]
+internal sealed class ClientConnection(ListenerContext context, Socket socket)
+{
+    // The time limit for sending a final error to a client that may not be reading.
+    private static readonly TimeSpan s_farewellLimit = TimeSpan.FromSeconds(2);
+
+    private readonly CancellationTokenSource _closing = new();
+    private readonly CancellationTokenSource _aborted = new();
+
+    public ClientPoll Poll { get; } = new(socket);
+
+    public RunningStatement Running { get; } = new(context.TimeProvider);
+
+    /// <summary>A token that cancels the wait for the client's next request.</summary>
+    public CancellationToken Closing => _closing.Token;
+
+    /// <summary>A token that cancels every wait of the connection.</summary>
+    public CancellationToken Aborted => _aborted.Token;
+
+    /// <summary>Closes the connection with 57P01 after the current request has been answered.</summary>
+    public void Close() => _ = _closing.CancelAsync();
+
+    /// <summary>Cancels the running statement and closes the connection with 57P01.</summary>
+    public void Abort()
+    {
+        Close();
+        _ = _aborted.CancelAsync();
+        Running.Abort();
+    }
+
+    /// <summary>Closes the socket without sending an error.</summary>
+    public void Drop()
+    {
+        socket.Dispose();
+        Abort();
+    }
+
+    /// <summary>Serves the connection until it ends. Never throws, whatever the client does.</summary>
+    public async Task RunAsync(Action loggedIn)
+    {
+        // Yield, so that the accept loop can continue.
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        try
+        {
+            using ClientChannel channel = new(socket);
+            try
+            {
+                if (await LogInAsync(channel).ConfigureAwait(false) is not (StartupRequest request, Role role))
+                    return;
+                loggedIn();
+                await ServeAsync(channel, request, role).ConfigureAwait(false);
+            }
+            catch (Exception error) when (error is SqlException or ShardForgeException)
+            {
+                await SayFarewellAsync(channel, ErrorTranslation.Translate(error)!).ConfigureAwait(false);
+            }
+            catch (OperationCanceledException) when (Closing.IsCancellationRequested)
+            {
+                SqlException error = new(SqlState.AdminShutdown, "terminating connection due to administrator command");
+                await SayFarewellAsync(channel, error).ConfigureAwait(false);
+            }
+        }
+        catch (Exception error) when (error is IOException or SocketException or ObjectDisposedException or AuthenticationException
+            or OperationCanceledException)
+        {
+            // The client disconnected, failed the TLS handshake, or did not log in within the time limit.
+        }
+        catch (Exception error)
+        {
+            context.ReportFault(error);
+        }
+        finally
+        {
+            socket.Dispose();
+        }
+    }
+
+    /// <returns>The startup message and the authenticated role, or null if the client disconnected or only sent a CancelRequest.</returns>
+    private async Task<(StartupRequest, Role)?> LogInAsync(ClientChannel channel)
+    {
+        using CancellationTokenSource clock = new(context.Options.LoginTimeout, context.TimeProvider);
+        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, Closing);
+        if (await ClientHandshake.RunAsync(channel, context.Certificates, context.Cancels, either.Token).ConfigureAwait(false)
+            is not { } request)
+            return null;
+        if (context.Options.RequireTls && channel is { Certificate: null, IsUnixSocket: false })
+        {
+            throw new SqlException(SqlState.InvalidAuthorization, "this server accepts only connections with TLS")
+            {
+                Hint = "Connect with sslmode=require or stronger.",
+            };
+        }
+
+        if (!await context.IsReadyAsync(either.Token).ConfigureAwait(false))
+            throw new SqlException(SqlState.CannotConnectNow, "the database system is starting up");
+        return (request, await context.Login.AdmitAsync(request, channel, either.Token).ConfigureAwait(false));
+    }
+
+    private async Task ServeAsync(ClientChannel channel, StartupRequest request, Role role)
+    {
+        ClusterClients clients = context.Engine.Clients;
+        using SqlSession session = new(context.Engine) { ProcessId = clients.TakeProcessId() };
+        session.Client = new ConnectedClient(session, request.Database, socket.RemoteEndPoint as IPEndPoint, Signal);
+        session.Settings.LogIn(role, context.Options.ConnectionsMax);
+        foreach ((string name, string value) in request.Settings)
+            await SettingAccess.SetAsync(session, name, [value], isLocal: false, Closing).ConfigureAwait(false);
+        session.Settings.UseAsDefaults();
+        if (!context.TryEnter(role.IsSuperuser))
+            throw new SqlException(SqlState.TooManyConnections, "sorry, too many clients already");
+        clients.Add(session.Client);
+        try
+        {
+            // A client registers before it counts the others, so two concurrent logins cannot both take the role's last connection.
+            if (role is { IsSuperuser: false, ConnectionLimit: >= 0 }
+                && (await clients.RunAsync(new ClientRequest(User: role.Name, UserOid: role.Oid), Closing).ConfigureAwait(false)).Count
+                    > role.ConnectionLimit)
+                throw new SqlException(SqlState.TooManyConnections, $"too many connections for role \"{role.Name}\"");
+            await new ClientSession(this, channel, session, context).RunAsync().ConfigureAwait(false);
+        }
+        finally
+        {
+            clients.Remove(session.Client);
+            context.Leave(role.IsSuperuser);
+        }
+    }
+
+    private void Signal(ClientSignal signal)
+    {
+        if (signal == ClientSignal.Terminate)
+            Abort();
+        else
+            Running.Cancel();
+    }
+
+    private async Task SayFarewellAsync(ClientChannel channel, SqlException error)
+    {
+        using CancellationTokenSource limit = new(s_farewellLimit, context.TimeProvider);
+        channel.Writer.WriteError(error, isFatal: true);
+        await channel.Writer.FlushAsync(limit.Token).ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,233 @@
+using ShardForge.Sql.PgWire.Login;
+using ShardForge.Sql.PgWire.Messages;
+using ShardForge.Sql.PgWire.Queries;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Syntax;
+
+namespace ShardForge.Sql.PgWire;
+
+/// <summary>The message loop of an authenticated client: reads its messages, handles them in order, and writes the responses.</summary>
+/// <remarks>
+/// Responses are flushed at the end of a batch (Sync or Query) and when no further message has arrived, so that a batch's responses travel
+/// together. The flush never waits for the next batch, which may run long, because a client cancels that batch only once it knows that the
+/// previous one has finished.
+/// </remarks>
+internal sealed class ClientSession(ClientConnection connection, ClientChannel channel, SqlSession session, ListenerContext context)
+{
+    // Notices beyond this size are dropped, because a statement cannot wait for the client while it raises one.
+    private const int UnsentNoticeBytesMax = 16 * 1024 * 1024;
+
+    private const string MessageTypes = "QPBDECHSdcfF";
+
+    private readonly MessageReader _reader = channel.Reader;
+    private readonly MessageWriter _writer = channel.Writer;
+    private readonly SimpleQuery _simple = new(session, channel.Writer, connection.Running);
+    private readonly ExtendedQuery _extended = new(session, channel, connection.Running);
+    private readonly SettingReports _reports = new(session.Settings);
+    private bool _skipsToSync;
+    private bool _hasEndedBatch;
+
+    private bool IsInTransaction => session.Transaction.Status != TransactionStatus.Idle;
+
+    private bool TakesNotifications => _hasEndedBatch && !IsInTransaction && !session.Channels.Listening.IsEmpty;
+
+    private TimeSpan IdleLimit => IsInTransaction ? session.Settings.View.IdleInTransactionTimeout : session.Settings.View.IdleTimeout;
+
+    /// <summary>
+    /// The token for waiting on the client. During a graceful stop, the client may still finish a batch that it has begun.
+    /// </summary>
+    private CancellationToken EndOfWaiting => _hasEndedBatch ? connection.Closing : connection.Aborted;
+
+    /// <summary>Handles messages until the client disconnects.</summary>
+    /// <exception cref="SqlException">A fatal error, which the caller must still send to the client.</exception>
+    public async Task RunAsync()
+    {
+        Greet();
+        try
+        {
+            while (true)
+            {
+                if (_hasEndedBatch || _writer.IsFull || !_reader.HasMessage)
+                    await _writer.FlushAsync(connection.Aborted).ConfigureAwait(false);
+                EndOfWaiting.ThrowIfCancellationRequested();
+                if (_hasEndedBatch && !_reader.HasMore)
+                    connection.Poll.Wait();
+                while (!_reader.TryRead(MessageReader.BytesMax))
+                {
+                    if (!_reader.Advance(await ReceiveAsync().ConfigureAwait(false)))
+                        return;
+                }
+
+                char type = (char)_reader.Type;
+                if (type == 'X')
+                    return;
+                if (!MessageTypes.Contains(type, StringComparison.Ordinal))
+                    throw new SqlException(SqlState.ProtocolViolation, $"invalid frontend message type {_reader.Type}");
+
+                // CopyData, CopyDone and CopyFail are leftovers of a failed COPY. After an error, all messages up to Sync are skipped.
+                if (type is 'd' or 'c' or 'f' || (_skipsToSync && type != 'S'))
+                    continue;
+                _hasEndedBatch = _skipsToSync = false;
+                try
+                {
+                    await HandleAsync(type, _reader.Body, connection.Aborted).ConfigureAwait(false);
+                }
+                catch (Exception error) when (error is not (IOException or ObjectDisposedException))
+                {
+                    Fail(error);
+                }
+
+                if (type is not ('Q' or 'S' or 'F'))
+                    continue;
+                if (!IsInTransaction)
+                    await _extended.ClosePortalsAsync().ConfigureAwait(false);
+                await session.Locks.Released.ConfigureAwait(false);
+                WriteReady();
+            }
+        }
+        finally
+        {
+            await _extended.ClosePortalsAsync().ConfigureAwait(false);
+        }
+    }
+
+    private void Greet()
+    {
+        session.CopyChannel = new WireCopyChannel(_reader, _writer, connection.Aborted);
+        session.Notices.Receiver = WriteNotice;
+        _reports.WriteChanges(_writer);
+        _writer.Begin('K');
+        _writer.WriteInt32(session.ProcessId);
+        _writer.WriteInt32(session.Client!.CancelKey);
+        _writer.End();
+        WriteReady();
+    }
+
+    private ValueTask HandleAsync(char type, ReadOnlyMemory<byte> body, CancellationToken aborted) => type switch
+    {
+        'Q' => _simple.RunAsync(new MessageBody(body).ReadText(), aborted),
+        'P' or 'B' or 'D' => PrepareAsync(type, body),
+        'E' => _extended.ExecuteAsync(body, aborted),
+        'C' => _extended.CloseAsync(body),
+        'H' => _writer.FlushAsync(aborted),
+        'S' => _extended.SyncAsync(aborted),
+        _ => throw SqlException.NotSupported("The function call protocol"),
+    };
+
+    /// <summary>
+    /// Handles Parse, Bind and Describe. They may parse and plan, so a cancel request and <c>statement_timeout</c> apply to them too.
+    /// </summary>
+    private async ValueTask PrepareAsync(char type, ReadOnlyMemory<byte> body)
+    {
+        CancellationToken cancellationToken = connection.Running.Begin(session.Settings.View.StatementTimeout);
+        try
+        {
+            if (type == 'P')
+                await _extended.ParseAsync(body, cancellationToken).ConfigureAwait(false);
+            else if (type == 'B')
+                await _extended.BindAsync(body, cancellationToken).ConfigureAwait(false);
+            else
+                await _extended.DescribeAsync(body, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            connection.Running.End();
+        }
+    }
+
+    /// <summary>Sends an ErrorResponse, and skips the client's pipelined messages up to the next Sync.</summary>
+    private void Fail(Exception error)
+    {
+        SqlException? translated = ErrorTranslation.Translate(error);
+        if (translated is null)
+        {
+            context.ReportFault(error);
+            translated = new SqlException(SqlState.InternalError, $"{error.GetType().Name}: {error.Message}");
+        }
+
+        // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
+        if (connection.Aborted.IsCancellationRequested && translated.SqlState == SqlState.OutcomeUnknown)
+            throw translated;
+        if (session.Lease.IsTerminated && translated.SqlState == SqlState.AdminShutdown)
+            throw translated;
+        connection.Aborted.ThrowIfCancellationRequested();
+        session.Transaction.Fail();
+        _writer.WriteError(connection.Running.Explain(translated));
+        _skipsToSync = true;
+    }
+
+    private void WriteReady()
+    {
+        (_hasEndedBatch, _skipsToSync) = (true, false);
+        session.Client!.BecomeIdle();
+        WriteNotifications();
+        _reports.WriteChanges(_writer);
+        _writer.Begin('Z');
+        _writer.WriteByte((byte)(session.Transaction.Status switch
+        {
+            TransactionStatus.Failed => 'E',
+            TransactionStatus.Open => 'T',
+            _ => 'I',
+        }));
+        _writer.End();
+    }
+
+    private void WriteNotice(ShardForgeNotice notice)
+    {
+        if (_writer.UnsentBytes > UnsentNoticeBytesMax)
+            return;
+        _writer.WriteNotice(notice);
+        if (_writer.UnsentBytes > UnsentNoticeBytesMax)
+            _writer.WriteNotice(new ShardForgeNotice("WARNING", SqlState.LimitExceeded, "too many notices; further ones are dropped"));
+    }
+
+    private void WriteNotifications()
+    {
+        while (TakesNotifications && !_writer.IsFull && session.Channels.TryTake() is { } notification)
+        {
+            _writer.Begin('A');
+            _writer.WriteInt32(notification.ProcessId);
+            _writer.WriteText(notification.Channel);
+            _writer.WriteText(notification.Payload);
+            _writer.End();
+        }
+    }
+
+    // ---- waiting for the client
+
+    private ValueTask<int> ReceiveAsync() =>
+        IdleLimit == TimeSpan.Zero && !TakesNotifications ? _reader.ReceiveAsync(EndOfWaiting) : WatchAndReceiveAsync();
+
+    /// <summary>Waits for the client's next bytes, while enforcing the idle timeout and sending notifications.</summary>
+    private async ValueTask<int> WatchAndReceiveAsync()
+    {
+        using CancellationTokenSource clock = new(IdleLimit == TimeSpan.Zero ? Timeout.InfiniteTimeSpan : IdleLimit, context.TimeProvider);
+        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, EndOfWaiting);
+        Task<int> receiving = _reader.ReceiveAsync(either.Token).AsTask();
+        try
+        {
+            while (TakesNotifications
+                && await Task.WhenAny(receiving, session.Channels.Inbox.WaitAsync()).ConfigureAwait(false) != receiving)
+            {
+                WriteNotifications();
+                await _writer.FlushAsync(either.Token).ConfigureAwait(false);
+            }
+
+            return await receiving.ConfigureAwait(false);
+        }
+        catch (OperationCanceledException) when (clock.IsCancellationRequested)
+        {
+            throw IsInTransaction
+                ? new SqlException(SqlState.IdleInTransactionTimeout, "terminating connection due to idle-in-transaction timeout")
+                : new SqlException(SqlState.IdleTimeout, "terminating connection due to idle-session timeout");
+        }
+        finally
+        {
+            // The reader's buffer must not go back to its pool while the socket may write into it.
+            await either.CancelAsync().ConfigureAwait(false);
+            await ((Task)receiving).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+}

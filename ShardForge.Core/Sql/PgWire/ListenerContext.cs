@@ -1,0 +1,74 @@
+using Microsoft.Extensions.Logging;
+using ShardForge.Sql.PgWire.Login;
+using ShardForge.Sql.Session;
+
+namespace ShardForge.Sql.PgWire;
+
+/// <summary>The options and state that all connections of a listener share.</summary>
+internal sealed partial class ListenerContext(
+    PostgresListenerOptions options, SqlEngine engine, Func<CancellationToken, Task> waitUntilReady, ILogger logger)
+{
+    // How long a login waits for the cluster to become ready. A single node is ready sooner than this.
+    private static readonly TimeSpan s_readyLimit = TimeSpan.FromSeconds(1);
+
+    private readonly Lock _gate = new();
+    private volatile bool _isReady;
+    private int _count, _superuserCount;
+
+    public PostgresListenerOptions Options { get; } = options;
+
+    public SqlEngine Engine { get; } = engine;
+
+    public TimeProvider TimeProvider { get; } = engine.Client.Context.TimeProvider;
+
+    public CancelRequests Cancels { get; } = new(engine.Clients, engine.Client.Context.TimeProvider);
+
+    public ServerCertificates Certificates { get; } = new(options);
+
+    public ClientLogin Login { get; } = new(options, engine);
+
+    /// <summary>Whether every shard has had a leader since the node was opened. Waits briefly if not.</summary>
+    public async ValueTask<bool> IsReadyAsync(CancellationToken cancellationToken)
+    {
+        if (_isReady)
+            return true;
+        using CancellationTokenSource clock = new(s_readyLimit, TimeProvider);
+        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, cancellationToken);
+        try
+        {
+            await waitUntilReady(either.Token).ConfigureAwait(false);
+            _isReady = true;
+        }
+        catch (Exception error) when (error is ShardForgeException or OperationCanceledException)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+        }
+
+        return _isReady;
+    }
+
+    /// <returns>False if the connection limit has been reached.</returns>
+    public bool TryEnter(bool isSuperuser)
+    {
+        lock (_gate)
+        {
+            bool isReserved = isSuperuser && _superuserCount < Math.Min(Options.SuperuserReservedConnections, Options.ConnectionsMax);
+            if (_count >= Options.ConnectionsMax && !isReserved)
+                return false;
+            (_count, _superuserCount) = (_count + 1, _superuserCount + (isSuperuser ? 1 : 0));
+            return true;
+        }
+    }
+
+    public void Leave(bool isSuperuser)
+    {
+        lock (_gate)
+            (_count, _superuserCount) = (_count - 1, _superuserCount - (isSuperuser ? 1 : 0));
+    }
+
+    public void ReportFault(Exception error) => LogFault(logger, error);
+
+    [LoggerMessage(EventId = 10001, Level = LogLevel.Error,
+        Message = "An unexpected error occurred while serving a PostgreSQL client")]
+    private static partial void LogFault(ILogger logger, Exception error);
+}

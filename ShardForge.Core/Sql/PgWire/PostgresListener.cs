@@ -1,0 +1,187 @@
+using System.Collections.Concurrent;
+using System.Net;
+using System.Net.Sockets;
+
+namespace ShardForge.Sql.PgWire;
+
+/// <summary>Accepts PostgreSQL wire-protocol connections over TCP and a Unix socket.</summary>
+/// <remarks><code>
+/// PostgresListener ─► ClientConnection ─► ClientHandshake ─► ClientLogin ─► ClientSession ─► SimpleQuery, ExtendedQuery ─► SqlSession
+/// </code>
+/// The sockets are bound immediately. Clients that connect before the cluster is ready get 57P03.
+/// </remarks>
+internal sealed class PostgresListener : IAsyncDisposable
+{
+    private const int Backlog = 4_096;
+
+    // The limit on unauthenticated connections. Above it the oldest is closed, so that they cannot lock out other clients.
+    private const int WaitingMax = 1_000;
+
+    private static readonly TimeSpan s_acceptRetry = TimeSpan.FromMilliseconds(100);
+
+    private readonly ListenerContext _context;
+    private readonly List<Socket> _sockets = [];
+    private readonly List<Task> _accepting = [];
+    private readonly ConcurrentDictionary<ClientConnection, Task> _clients = new();
+    private readonly LinkedList<ClientConnection> _waiting = new();
+    private readonly CancellationTokenSource _stopping = new();
+    private readonly Lock _gate = new();
+    private string? _unixPath;
+    private Task? _stop;
+
+    private PostgresListener(ListenerContext context) => _context = context;
+
+    /// <summary>The bound address, with the actual port if port 0 was configured.</summary>
+    public EndPoint EndPoint { get; private set; } = null!;
+
+    /// <exception cref="ConfigurationException">An address cannot be bound.</exception>
+    public static PostgresListener Start(ListenerContext context)
+    {
+        PostgresListener listener = new(context);
+        try
+        {
+            listener.Bind();
+        }
+        catch
+        {
+            listener.CloseSockets();
+            throw;
+        }
+
+        foreach (Socket socket in listener._sockets)
+            listener._accepting.Add(listener.AcceptAsync(socket));
+        return listener;
+    }
+
+    private void Bind()
+    {
+        IPEndPoint address = _context.Options.EndPoint;
+        Socket socket = new(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp);
+        _sockets.Add(socket);
+        if (address.Address.Equals(IPAddress.IPv6Any) && Socket.OSSupportsIPv4)
+            socket.DualMode = true;
+        Bind(socket, address, nameof(PostgresListenerOptions.EndPoint));
+        EndPoint = socket.LocalEndPoint!;
+
+        string? path = _context.Options.FindUnixPath(((IPEndPoint)EndPoint).Port);
+        if (path is null)
+            return;
+
+        // We own the TCP port, so an existing socket file was left by a node that was killed.
+        File.Delete(path);
+        Socket local = new(AddressFamily.Unix, SocketType.Stream, ProtocolType.Unspecified);
+        _sockets.Add(local);
+        Bind(local, new UnixDomainSocketEndPoint(path), nameof(PostgresListenerOptions.UnixSocketDirectory));
+        _unixPath = path;
+    }
+
+    private static void Bind(Socket socket, EndPoint address, string setting)
+    {
+        try
+        {
+            socket.Bind(address);
+            socket.Listen(Backlog);
+        }
+        catch (SocketException error)
+        {
+            string name = $"{PostgresListenerOptions.Section}.{setting}";
+            string reason = error.SocketErrorCode == SocketError.AddressAlreadyInUse ? "is in use" : "cannot be bound";
+            throw new ConfigurationException(
+                name, $"{name} {address} {reason} ({error.SocketErrorCode}: {error.Message}). Nothing was started.", error);
+        }
+    }
+
+    private async Task AcceptAsync(Socket socket)
+    {
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        while (!_stopping.IsCancellationRequested)
+        {
+            try
+            {
+                Serve(new ClientConnection(_context, await socket.AcceptAsync(_stopping.Token).ConfigureAwait(false)));
+            }
+            catch (SocketException)
+            {
+                // The client disconnected immediately, or the process is temporarily out of file descriptors.
+                await Task.Delay(s_acceptRetry, _context.TimeProvider, _stopping.Token)
+                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+            catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException)
+            {
+                return;
+            }
+        }
+    }
+
+    private void Serve(ClientConnection client)
+    {
+        LinkedListNode<ClientConnection> waiting = new(client);
+        ClientConnection? oldest = null;
+        lock (_gate)
+        {
+            _waiting.AddLast(waiting);
+            if (_waiting.Count > Math.Max(WaitingMax, _context.Options.ConnectionsMax))
+            {
+                oldest = _waiting.First!.Value;
+                _waiting.RemoveFirst();
+            }
+        }
+
+        oldest?.Abort();
+        Task running = _clients[client] = client.RunAsync(loggedIn: () => EndWaiting(waiting));
+        _ = running.ContinueWith(
+            done =>
+            {
+                EndWaiting(waiting);
+                _clients.TryRemove(client, out _);
+            },
+            CancellationToken.None, TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
+    }
+
+    private void EndWaiting(LinkedListNode<ClientConnection> waiting)
+    {
+        lock (_gate)
+            waiting.List?.Remove(waiting);
+    }
+
+    public void DropClients()
+    {
+        foreach (ClientConnection client in _clients.Keys)
+            client.Drop();
+    }
+
+    private void CloseSockets()
+    {
+        foreach (Socket socket in _sockets)
+            socket.Dispose();
+        if (_unixPath is not null)
+            File.Delete(_unixPath);
+    }
+
+    /// <summary>
+    /// Stops the listener. Running statements get a grace period, and then clients get 57P01 and open transactions are rolled back.
+    /// </summary>
+    public ValueTask DisposeAsync()
+    {
+        lock (_gate)
+            return new ValueTask(_stop ??= StopAsync());
+    }
+
+    private async Task StopAsync()
+    {
+        await _stopping.CancelAsync().ConfigureAwait(false);
+        CloseSockets();
+        await Task.WhenAll(_accepting).ConfigureAwait(false);
+        Task ended = Task.WhenAll(_clients.Values);
+        foreach (ClientConnection client in _clients.Keys)
+            client.Close();
+
+        // This uses the real clock, so that the stop ends even if a test's clock is frozen.
+        await ended.WaitAsync(_context.Options.StopTimeout, TimeProvider.System, CancellationToken.None)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        foreach (ClientConnection client in _clients.Keys)
+            client.Abort();
+        await ended.ConfigureAwait(false);
+        _stopping.Dispose();
+    }
+}

@@ -1,0 +1,69 @@
+using ShardForge.Sql.PgWire.Messages;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.PgWire.Queries;
+
+/// <summary>A partly parsed Bind message. Its parameter values are read later, once the statement's parameter types are known.</summary>
+internal readonly struct BindMessage
+{
+    private readonly FormatCodes _formats;
+    private readonly int _count;
+    private readonly ReadOnlyMemory<byte> _rest;
+
+    public BindMessage(ReadOnlyMemory<byte> message)
+    {
+        MessageBody body = new(message);
+        PortalName = body.ReadText();
+        StatementName = body.ReadText();
+        _formats = FormatCodes.Read(ref body);
+        _count = body.ReadInt16();
+        _rest = message[^body.Length..];
+        if (!_formats.Fits(_count))
+            throw Violation($"bind message has {_formats.Count} parameter formats but {_count} parameters");
+    }
+
+    public string PortalName { get; }
+
+    public string StatementName { get; }
+
+    /// <summary>Whether the statement must be described first, because a binary value cannot be read without its type.</summary>
+    public bool NeedsDescription(PreparedStatement statement)
+    {
+        for (int i = 0; i < _count && statement.Description is null; i++)
+        {
+            if (_formats.IsBinary(i) && TypeOf(statement, i) == SqlTypes.Unknown)
+                return true;
+        }
+
+        return false;
+    }
+
+    public Portal CreatePortal(PreparedStatement statement)
+    {
+        int needed = Math.Max(statement.ParameterTypes.Count, statement.IsPlanned ? statement.Text.ParameterCount : 0);
+        if (_count < needed || (_count > needed && statement.IsPlanned))
+            throw Violation($"bind message supplies {_count} parameters, but prepared statement \"{StatementName}\" requires {needed}");
+        MessageBody body = new(_rest);
+        StatementParameter[] parameters = _count == 0 ? [] : new StatementParameter[_count];
+        for (int i = 0; i < _count; i++)
+        {
+            SqlType type = TypeOf(statement, i);
+            int length = body.ReadInt32();
+            parameters[i] = length == -1 ? new StatementParameter(type, SqlValue.Null)
+                : _formats.IsBinary(i) && type.IsUserDefined ? StatementParameter.OfBytes(type, body.Take(length))
+                : _formats.IsBinary(i) ? new StatementParameter(type, type.Format.Read(body.Take(length)))
+                : new StatementParameter(type, SqlTypes.Text.Format.Read(body.Take(length))) { IsText = type != SqlTypes.Unknown };
+        }
+
+        FormatCodes resultFormats = FormatCodes.Read(ref body);
+        body.CheckEnd();
+        return new Portal(statement, parameters, resultFormats);
+    }
+
+    private static SqlType TypeOf(PreparedStatement statement, int index) =>
+        index < statement.ParameterTypes.Count ? statement.ParameterTypes[index] : SqlTypes.Unknown;
+
+    private static SqlException Violation(string message) => new(SqlState.ProtocolViolation, message);
+}

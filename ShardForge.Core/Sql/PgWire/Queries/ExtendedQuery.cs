@@ -1,0 +1,317 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.PgWire.Login;
+using ShardForge.Sql.PgWire.Messages;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.PgWire.Queries;
+
+/// <summary>The extended query protocol: Parse, Bind, Describe and Execute. Everything up to a Sync is one implicit transaction.</summary>
+/// <remarks>
+/// Clients send these messages together, so peeking at the next one saves work. A statement that is executed right away is not planned
+/// separately for Describe. A single statement before the Sync runs as autocommit, and is retried after a conflict.
+/// </remarks>
+internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, RunningStatement running)
+{
+    private const int PortalsMax = 4_096;
+
+    private readonly Dictionary<string, Portal> _portals = new(StringComparer.Ordinal);
+    private PreparedStatement? _unnamed;
+
+    // The portal whose Describe is postponed because Execute follows, which yields the columns without extra planning.
+    private Portal? _describedNext;
+    private bool _hasExecuted;
+
+    private MessageWriter Writer => channel.Writer;
+
+    // ---- Parse
+
+    public async ValueTask ParseAsync(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
+    {
+        PreparedStatement query = ReadQuery(message, cancellationToken);
+        CheckTransaction(query);
+
+        // Errors must be reported now, unless a Bind or Describe of the unnamed statement follows and will find them.
+        if (query.Name.Length > 0 || channel.Reader.NextType is not ((byte)'B' or (byte)'D'))
+            await query.DescribeAsync(session, cancellationToken).ConfigureAwait(false);
+        if (query.Name.Length == 0)
+            _unnamed = query;
+        else
+            session.Prepared.Add(query, session.Engine.Client.Context.TimeProvider);
+        Writer.Write('1');
+    }
+
+    private PreparedStatement ReadQuery(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
+    {
+        MessageBody body = new(message);
+        string name = body.ReadText();
+        if (name.Length == 0)
+            _unnamed = null;
+        string text = body.ReadText();
+        SqlType[] types = new SqlType[body.ReadInt16()];
+        for (int i = 0; i < types.Length; i++)
+        {
+            uint oid = (uint)body.ReadInt32();
+            if (oid == 0)
+                types[i] = SqlTypes.Unknown;
+            else if (SqlTypes.TryGet(oid, out SqlType? type))
+                types[i] = type;
+            else if (oid >= Oids.FirstUserOid)
+                types[i] = UserTypes.Unresolved(oid);
+            else
+                throw new SqlException(SqlState.UndefinedObject, $"type with OID {oid} does not exist");
+        }
+
+        body.CheckEnd();
+        PreparedText prepared = session.Engine.Statements.Get(text, parameterNames: null, cancellationToken);
+        return prepared.Statements.Count <= 1
+            ? new PreparedStatement(name, text, prepared, types)
+            : throw new SqlException(SqlState.SyntaxError, "cannot insert multiple commands into a prepared statement");
+    }
+
+    private void CheckTransaction(PreparedStatement query)
+    {
+        if (session.Transaction.Status == TransactionStatus.Failed
+            && query.Text.Statements is [{ Statement: not (Commit or Rollback or RollbackToSavepoint) }])
+        {
+            throw new SqlException(SqlState.FailedTransaction,
+                "current transaction is aborted, commands ignored until end of transaction block");
+        }
+    }
+
+    // ---- Bind
+
+    public async ValueTask BindAsync(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
+    {
+        BindMessage bind = new(message);
+        PreparedStatement query = FindQuery(bind.StatementName);
+        CheckTransaction(query);
+        if (bind.PortalName.Length > 0 && _portals.ContainsKey(bind.PortalName))
+            throw new SqlException(SqlState.DuplicateCursor, $"cursor \"{bind.PortalName}\" already exists");
+        if (bind.PortalName.Length > 0 && _portals.Count >= PortalsMax)
+            throw new SqlException(SqlState.LimitExceeded, $"a session can have {PortalsMax} open portals at most");
+        if (bind.NeedsDescription(query))
+            await query.DescribeAsync(session, cancellationToken).ConfigureAwait(false);
+        Portal portal = bind.CreatePortal(query);
+        await ClosePortalAsync(bind.PortalName).ConfigureAwait(false);
+        _portals[bind.PortalName] = portal;
+        Writer.Write('2');
+    }
+
+    private PreparedStatement FindQuery(string name) => name.Length > 0
+        ? session.Prepared.Find(name) ?? throw PreparedStatements.Missing(name)
+        : _unnamed ?? throw new SqlException(SqlState.UndefinedPrepared, "unnamed prepared statement does not exist");
+
+    private Portal FindPortal(string name) => _portals.TryGetValue(name, out Portal? portal)
+        ? portal : throw new SqlException(SqlState.UndefinedCursor, $"portal \"{name}\" does not exist");
+
+    // ---- Describe
+
+    public ValueTask DescribeAsync(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
+    {
+        (char kind, string name) = ReadTarget(message);
+        if (kind == 'S')
+            return DescribeAsync(FindQuery(name), cancellationToken);
+        if (!_portals.TryGetValue(name, out Portal? portal) && session.Cursors.Find(name) is { } cursor)
+        {
+            WriteColumns(cursor.Columns, default);
+            return default;
+        }
+
+        portal ??= FindPortal(name);
+        if (channel.Reader.NextType != 'E' || portal is not { Script: null, Query.Text.Statements: [{ Statement: not Copy }] })
+            return DescribeAsync(portal, cancellationToken);
+        _describedNext = portal;
+        return default;
+    }
+
+    private async ValueTask DescribeAsync(PreparedStatement query, CancellationToken cancellationToken)
+    {
+        CheckTransaction(query);
+        StatementDescription description = await query.DescribeAsync(session, cancellationToken).ConfigureAwait(false);
+        Writer.Begin('t');
+        Writer.WriteInt16(description.ParameterTypes.Count);
+        foreach (SqlType type in description.ParameterTypes)
+            Writer.WriteInt32((int)type.Oid);
+        Writer.End();
+        WriteColumns(description.Columns, default);
+    }
+
+    private async ValueTask DescribeAsync(Portal portal, CancellationToken cancellationToken)
+    {
+        StatementDescription description = await portal.Query.DescribeAsync(session, cancellationToken).ConfigureAwait(false);
+        WriteColumns(description.Columns, portal.Formats);
+    }
+
+    private void WriteColumns(IReadOnlyList<ResultColumn>? columns, FormatCodes formats)
+    {
+        if (columns is null)
+        {
+            Writer.Write('n');
+            return;
+        }
+
+        CheckFormats(formats, columns.Count);
+        ResultCursor.WriteColumns(Writer, columns, formats);
+    }
+
+    private static void CheckFormats(FormatCodes formats, int columnCount)
+    {
+        if (!formats.Fits(columnCount))
+        {
+            throw new SqlException(
+                SqlState.ProtocolViolation, $"bind message has {formats.Count} result formats but query has {columnCount} columns");
+        }
+    }
+
+    private static (char Kind, string Name) ReadTarget(ReadOnlyMemory<byte> message)
+    {
+        MessageBody body = new(message);
+        char kind = (char)body.ReadByte();
+        string name = body.ReadText();
+        body.CheckEnd();
+        return kind is 'S' or 'P'
+            ? (kind, name) : throw new SqlException(SqlState.ProtocolViolation, $"invalid message subtype {(int)kind}");
+    }
+
+    // ---- Execute
+
+    public async ValueTask ExecuteAsync(ReadOnlyMemory<byte> message, CancellationToken stopping)
+    {
+        (string name, int rowsMax) = ReadExecution(message);
+        Portal portal = FindPortal(name);
+        Portal? described = Interlocked.Exchange(ref _describedNext, null);
+        if (described is not null && described != portal)
+            await DescribeAsync(described, stopping).ConfigureAwait(false);
+        if (portal.Query.IsEmpty)
+        {
+            Writer.Write('I');
+            return;
+        }
+
+        CheckTransaction(portal.Query);
+        session.Client!.BeginQuery(portal.Query.Source);
+        CancellationToken cancellationToken = running.Begin(session.Settings.View.StatementTimeout);
+        try
+        {
+            if (portal.Script is null)
+            {
+                ScriptRun script = Begin(portal, maySuspend: rowsMax > 0, cancellationToken);
+                Open(portal, (await script.NextAsync().ConfigureAwait(false))!, described == portal);
+            }
+            else if (portal.IsDone && portal.Cursor is null)
+            {
+                throw new SqlException(SqlState.NotInRequiredState, $"portal \"{name}\" cannot be run");
+            }
+
+            long count = portal is { Cursor: not null, IsDone: false }
+                ? await SendAsync(portal, rowsMax, stopping).ConfigureAwait(false) : 0;
+            if (portal.Cursor is { IsAtEnd: false })
+            {
+                Writer.Write('s');
+                return;
+            }
+
+            if (!portal.IsDone)
+                await portal.Script!.NextAsync().ConfigureAwait(false);
+            portal.IsDone = true;
+            Writer.WriteCompletion(portal.Result!, count);
+            if (portal.Query.Text.Statements[0].Statement is Commit or Rollback)
+                await ClosePortalsAsync().ConfigureAwait(false);
+        }
+        finally
+        {
+            running.End();
+        }
+    }
+
+    private static (string Portal, int RowsMax) ReadExecution(ReadOnlyMemory<byte> message)
+    {
+        MessageBody body = new(message);
+        string name = body.ReadText();
+        int rowsMax = body.ReadInt32();
+        body.CheckEnd();
+        return (name, Math.Max(rowsMax, 0));
+    }
+
+    private ScriptRun Begin(Portal portal, bool maySuspend, CancellationToken cancellationToken)
+    {
+        bool isLast = channel.Reader.NextType == 'S';
+        ScriptRun script = session.Start(portal.Query.Text, portal.Parameters, !_hasExecuted, isLast, cancellationToken);
+        script.MaySuspend = maySuspend;
+        script.Promised = portal.Query.IsPlanned ? portal.Query.Description : null;
+        _hasExecuted = true;
+        portal.Begin(script);
+        return script;
+    }
+
+    private void Open(Portal portal, StatementResult result, bool isDescribed)
+    {
+        portal.Script!.Promised?.RequireSame(result.HasRows ? result.Columns : []);
+        if (result.HasRows)
+            CheckFormats(portal.Formats, result.Columns.Count);
+        if (isDescribed)
+            WriteColumns(result.HasRows ? result.Columns : null, portal.Formats);
+        portal.Open(result);
+    }
+
+    private async ValueTask<long> SendAsync(Portal portal, int rowsMax, CancellationToken stopping)
+    {
+        try
+        {
+            return await portal.Cursor!.WriteAsync(Writer, rowsMax, session.Context, stopping).ConfigureAwait(false);
+        }
+        catch
+        {
+            portal.Script!.Fail();
+            throw;
+        }
+    }
+
+    // ---- Close, and the end of a batch
+
+    public async ValueTask CloseAsync(ReadOnlyMemory<byte> message)
+    {
+        (char kind, string name) = ReadTarget(message);
+        if (kind == 'P' && session.Cursors.Find(name) is not null)
+            await session.Cursors.CloseAsync(name).ConfigureAwait(false);
+        else if (kind == 'P')
+            await ClosePortalAsync(name).ConfigureAwait(false);
+        else if (name.Length == 0)
+            _unnamed = null;
+        else if (session.Prepared.Find(name) is not null)
+            session.Prepared.Remove(name);
+        Writer.Write('3');
+    }
+
+    private ValueTask ClosePortalAsync(string name) => _portals.Remove(name, out Portal? portal) ? portal.DisposeAsync() : default;
+
+    /// <summary>Handles Sync, which commits the implicit transaction, if there is one.</summary>
+    public ValueTask SyncAsync(CancellationToken cancellationToken)
+    {
+        _hasExecuted = false;
+        _describedNext = null;
+
+        // A query that was not read to its end may have called pg_notify.
+        if (session.HasChannelWork)
+            session.Transaction.Begin(modes: null, isImplicit: true);
+        return session.Transaction.IsImplicit ? CommitAsync(cancellationToken) : default;
+    }
+
+    private async ValueTask CommitAsync(CancellationToken cancellationToken)
+    {
+        await ClosePortalsAsync().ConfigureAwait(false);
+        await session.CommitAsync(cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Closes all portals, which end with their transaction.</summary>
+    public async ValueTask ClosePortalsAsync()
+    {
+        foreach (string name in _portals.Keys)
+            await ClosePortalAsync(name).ConfigureAwait(false);
+    }
+}

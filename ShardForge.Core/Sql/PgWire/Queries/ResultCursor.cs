@@ -1,0 +1,89 @@
+using ShardForge.Sql.PgWire.Messages;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.PgWire.Queries;
+
+/// <summary>Sends a result as RowDescription and DataRow messages, all at once or a limited number of rows at a time.</summary>
+internal sealed class ResultCursor(StatementResult result, FormatCodes formats) : IAsyncDisposable
+{
+    private readonly IAsyncEnumerator<List<SqlValue[]>> _batches = result.Rows.GetAsyncEnumerator();
+    private List<SqlValue[]> _batch = [];
+    private int _next;
+
+    public bool IsAtEnd { get; private set; }
+
+    public static void WriteColumns(MessageWriter writer, IReadOnlyList<ResultColumn> columns, FormatCodes formats)
+    {
+        writer.Begin('T');
+        writer.WriteInt16(columns.Count);
+        for (int i = 0; i < columns.Count; i++)
+        {
+            ResultColumn column = columns[i];
+            writer.WriteText(column.Name);
+            writer.WriteInt32((int)column.Origin.Relation);
+            writer.WriteInt16(column.Origin.Number);
+            writer.WriteInt32((int)column.Type.Oid);
+            writer.WriteInt16(column.Type.Length);
+            writer.WriteInt32(column.Modifier);
+            writer.WriteInt16(formats.IsBinary(i) ? 1 : 0);
+        }
+
+        writer.End();
+    }
+
+    /// <summary>Sends up to <paramref name="rowsMax"/> rows, or all if it is 0, and waits if the client reads slowly.</summary>
+    /// <returns>The number of rows that were sent.</returns>
+    public async ValueTask<long> WriteAsync(
+        MessageWriter writer, int rowsMax, EvaluationContext context, CancellationToken cancellationToken)
+    {
+        long count = 0;
+        while (rowsMax == 0 || count < rowsMax)
+        {
+            if (_next == _batch.Count)
+            {
+                if (!await _batches.MoveNextAsync().ConfigureAwait(false))
+                {
+                    IsAtEnd = true;
+                    break;
+                }
+
+                (_batch, _next) = (_batches.Current, 0);
+                continue;
+            }
+
+            WriteRow(writer, _batch[_next++], context);
+            count++;
+            if (writer.IsFull)
+                await writer.FlushAsync(cancellationToken).ConfigureAwait(false);
+        }
+
+        return count;
+    }
+
+    private void WriteRow(MessageWriter writer, SqlValue[] row, EvaluationContext context)
+    {
+        writer.Begin('D');
+        writer.WriteInt16(row.Length);
+        for (int i = 0; i < row.Length; i++)
+        {
+            if (row[i].IsNull)
+            {
+                writer.WriteInt32(-1);
+                continue;
+            }
+
+            int part = writer.BeginPart();
+            if (formats.IsBinary(i))
+                result.Columns[i].Type.Format.Write(row[i], writer);
+            else
+                result.Columns[i].Type.Format.WriteText(row[i], writer, context);
+            writer.EndPart(part);
+        }
+
+        writer.End();
+    }
+
+    public ValueTask DisposeAsync() => _batches.DisposeAsync();
+}

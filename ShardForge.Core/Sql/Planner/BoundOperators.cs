@@ -1,0 +1,38 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Joins;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Windows;
+
+namespace ShardForge.Sql.Planner;
+
+/// <summary>Turns the calls and subqueries that the binder has collected into operators of a plan.</summary>
+internal static class BoundOperators
+{
+    extension(Subquery subquery)
+    {
+        public QueryPlan Plan => (QueryPlan)subquery.Query;
+
+        public double CostPerRow => subquery.Query.IsCorrelated ? subquery.Plan.Access.Cost + CostModel.Rerun : CostModel.HashProbe;
+    }
+
+    public static PlanNode ApplyInner(this AggregateList aggregates, PlanNode node) =>
+        aggregates.Subqueries.Count == 0 ? node : new SubqueryNode(node, aggregates.Subqueries);
+
+    public static PlanNode Apply(this WindowList windows, PlanNode node) =>
+        windows.Calls.Aggregate(node, static (input, call) => new WindowNode(input, call));
+
+    public static PlanNode Apply(this SetCallList functions, PlanNode node, SubquerySet pending)
+    {
+        foreach ((SetCall[] calls, ScopeColumn[] columns) in functions.Levels)
+        {
+            if (pending.Take(calls.SelectMany(static call => call.Arguments)) is [_, ..] queries)
+                node = new SubqueryNode(node, queries);
+            node = new NestedLoopNode(node, new FunctionScanNode(calls, new ScopeTable("", columns), hasOrdinality: false), isOuter: false);
+        }
+
+        return node;
+    }
+}

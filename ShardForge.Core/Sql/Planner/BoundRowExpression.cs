@@ -1,0 +1,95 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Planner.Printing;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Planner;
+
+/// <summary>Binds and evaluates an index expression or an index predicate.</summary>
+internal sealed class BoundRowExpression : RowExpression
+{
+    private readonly Table _table;
+    private readonly string _text;
+    private readonly int _width;
+    private readonly EvaluationRun _run = EvaluationRun.ForConstants;
+
+    /// <exception cref="SqlException">The expression is not valid for the table, or is not immutable.</exception>
+    public BoundRowExpression(Table table, string text, bool isCondition)
+    {
+        (_table, _text) = (table, text);
+        PlanContext plan = new(table.Catalog ?? CatalogImage.Empty, EvaluationContext.Default, new ParameterTable([], names: null));
+        ScopeColumn[] columns = [.. table.Columns.Select(
+            column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })];
+
+        // Slots are allocated on first use, so touching the columns in order makes each slot equal to the column's ordinal.
+        foreach (ScopeColumn column in columns)
+            _ = column.Slot;
+        Scope scope = new(outer: null);
+        scope.Tables.Add(new ScopeTable(table.Name, columns));
+        Value = isCondition ? plan.Expressions.BindCondition(SqlParser.ParseExpression(text), scope, "WHERE")
+            : plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
+        _width = plan.Layout.Count;
+        Routines = plan.CalledRoutines;
+        if (Routines.Count > 0)
+        {
+            string owner = plan.Catalog.Security.GetOwner(Oids.Of(table.Id)).Name;
+            _run = EvaluationRun.Of(plan.Evaluation with { UserName = owner });
+        }
+
+        if (scope.Subqueries.Count > 0 || plan.Types.HasReadClock || !IsImmutable(Value))
+            throw NotImmutable(isCondition);
+    }
+
+    public BoundExpression Value { get; }
+
+    public override SqlType Type => Value.Type;
+
+    public override IEnumerable<SqlFunction> Calls => CallsOf(Value);
+
+    /// <summary>The user-defined functions that the expression calls. In them, <c>current_user</c> is the table's owner.</summary>
+    public override IReadOnlyList<Routine> Routines { get; }
+
+    /// <summary>
+    /// Whether the expression calls a non-immutable function through ANY or VARIADIC. Such an index cannot be created. If an older version
+    /// accepted it, it is maintained but never read.
+    /// </summary>
+    public override bool DependsOnSession => HasMutableCall(Value);
+
+    private static bool HasMutableCall(BoundExpression value) => value.Operands.Any(HasMutableCall)
+        || value is ArrayComparisonValue { Comparison.Volatility: not Volatility.Immutable }
+            or VariadicValue { Function.Volatility: not Volatility.Immutable };
+
+    public override SqlValue Evaluate(SqlValue[] row)
+    {
+        if (row.Length < _width)
+            Array.Resize(ref row, _width);
+        return Value.Evaluate(row, _run);
+    }
+
+    public override string Print(EvaluationContext context) => StoredExpression.WriteIndexKey(_table, _text, isPretty: true, context);
+
+    private static IEnumerable<SqlFunction> CallsOf(BoundExpression value) => value.Operands.SelectMany(CallsOf).Concat(value switch
+    {
+        FunctionValue call => [call.Function],
+        ArrayComparisonValue any => [any.Comparison],
+        _ => (SqlFunction[])[],
+    });
+
+    public static bool IsImmutable(BoundExpression value) => value.Operands.All(IsImmutable) && value switch
+    {
+        // I/O casts and || are marked stable because the text form of some types depends on settings. For other types they are immutable.
+        CastValue { IsImmutable: false } or FunctionValue { Function: { Name: "||", Schema: null, Volatility: Volatility.Stable } } =>
+            HasOneText(value.Type) && value.Operands.All(static operand => HasOneText(operand.Type)),
+        _ => value is not (ContextValue or FunctionValue { Function.Volatility: not Volatility.Immutable }),
+    };
+
+    /// <summary>
+    /// Returns whether a type's input and output functions are immutable in PostgreSQL: they depend on no time zone, date style or catalog.
+    /// </summary>
+    private static bool HasOneText(SqlType type) => !type.Base.Name.StartsWith("reg", StringComparison.Ordinal)
+        && type.Base.Category is TypeCategory.Boolean or TypeCategory.Numeric or TypeCategory.String or TypeCategory.Network
+            or TypeCategory.BitString or TypeCategory.User;
+}

@@ -1,0 +1,85 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Planner.Changes;
+
+/// <summary>Binds ON CONFLICT. <paramref name="scope"/> contains the columns of the INSERT's target.</summary>
+internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, ChangeTarget target, Scope scope)
+{
+    public ConflictAction Bind(RowRules rules, StepChecks? checks)
+    {
+        Table table = target.Item.Table;
+        List<TableIndex>? indexes = FindIndexes();
+        if ((indexes ?? table.Indexes).FirstOrDefault(static index => index.IsDeferrable) is { } deferrable)
+        {
+            throw new SqlException(SqlState.NotInRequiredState,
+                "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters")
+            {
+                SchemaName = table.Schema,
+                TableName = table.Name,
+                ConstraintName = deferrable.Name,
+            };
+        }
+
+        if (clause.Assignments is null)
+            return new ConflictAction(indexes, Excluded: null, Update: null);
+        if (indexes is null)
+        {
+            throw new SqlException(SqlState.SyntaxError, "ON CONFLICT DO UPDATE requires inference specification or constraint name",
+                clause.Position)
+            {
+                Hint = "For example, ON CONFLICT (column_name).",
+            };
+        }
+
+        ScopeTable excluded = new("excluded",
+            [.. table.Columns.Select((column, i) => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier)
+            {
+                IsHidden = column.IsHidden,
+                Denial = target.Item.Names.Columns[i].Denial,
+            })])
+        {
+            RelationOid = target.Item.Names.RelationOid,
+        };
+        Scope both = new(scope.Outer);
+        both.Tables.AddRange([target.Names, target.Rename(excluded)]);
+        BoundExpression?[] assigned = new ChangePlanner(plan).BindAssignments(target, clause.Assignments, both);
+        BoundExpression? where = clause.UpdateWhere is null ? null : plan.Expressions.BindCondition(clause.UpdateWhere, both, "WHERE");
+        target.RequireStoredColumns(both.Tables[1]);
+        plan.HideWritesFrom(both);
+        return new ConflictAction(indexes, excluded, new RowUpdate(table, assigned, rules, checks, where)
+        {
+            Steps = both.Subqueries.Count == 0 ? null : SubqueryBinder.Apply(new SingleRowNode(), both),
+        });
+    }
+
+    /// <summary>Infers the arbiter indexes from the conflict target. Returns null if the clause has no conflict target.</summary>
+    private List<TableIndex>? FindIndexes()
+    {
+        Table table = target.Item.Table;
+        if (clause.Constraint is { } name)
+        {
+            return [table.Indexes.FirstOrDefault(index => index.IsConstraint && index.Name == name)
+                ?? throw new SqlException(SqlState.UndefinedObject, $"constraint \"{name}\" for table \"{table.Name}\" does not exist",
+                    clause.Position)];
+        }
+
+        if (clause.Keys.Count == 0)
+            return null;
+        BoundExpression[] keys = [.. clause.Keys.Select(item => plan.Expressions.BindValue(item.Value, scope))];
+        BoundExpression[] known = clause.Where is null ? [] : [plan.Expressions.BindCondition(clause.Where, scope, "WHERE")];
+        List<TableIndex> found = [.. table.Indexes.Where(index => (index.IsUnique || index.IsDeferrable)
+            && new IndexMatch(target.Item, index) is var match && match.HasColumns(keys) && match.HoldsAllRowsOf(known))];
+        return found.Count > 0
+            ? found
+            : throw new SqlException(
+                SqlState.InvalidColumnReference, "there is no unique or exclusion constraint matching the ON CONFLICT specification",
+                    clause.Position);
+    }
+}

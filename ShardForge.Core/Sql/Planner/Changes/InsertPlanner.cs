@@ -1,0 +1,236 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner.Changes;
+
+/// <summary>Plans INSERT, with ON CONFLICT and RETURNING.</summary>
+internal sealed class InsertPlanner(PlanContext plan)
+{
+    private readonly ChangePlanner _changes = new(plan);
+
+    /// <summary>The source rows of COPY or MERGE, which replace the statement's own source.</summary>
+    public QueryPlan? CopiedRows { get; init; }
+
+    public QueryPlan Plan(Insert insert, Scope? outer = null)
+    {
+        Scope around = _changes.CreateScope(insert.With, outer);
+        Privileges needed = insert.OnConflict?.Assignments is null ? Privileges.Insert : Privileges.Insert | Privileges.Update;
+        ChangeTarget target = new(plan, insert.Table, needed);
+        Table table = target.Item.Table;
+        plan.AddTarget(table.Id, TableLockMode.RowExclusive);
+        int[] ordinals = BindColumns(target, insert);
+        BoundExpression?[] values = new BoundExpression?[table.Columns.Count];
+        bool[] isGiven = new bool[values.Length];
+        PlanNode source = insert.Source is { Body: ValuesBody body, OrderBy: [], Limit: null, Offset: null, With: null }
+            && !RowBinder.HasStar(body.Rows[0])
+            ? BindValues(table, ordinals, body, insert, around, values, isGiven)
+            : BindQuery(table, ordinals, insert, around, values, isGiven);
+        Scope defaults = new(outer: null);
+        int[] missing = [.. Enumerable.Range(0, values.Length)
+            .Where(i => !isGiven[i] || (insert.OverridesSystemValue == false && table.Columns[i].Identity != IdentityKind.None))];
+        foreach (int i in missing)
+            values[i] = _changes.BindDefault(table.Columns[i], defaults);
+
+        // A default that calls a sequence function, such as currval('orders_id_seq'), must see the values that earlier columns drew.
+        if (defaults.Subqueries.Count > 0 && missing.Any(i => table.Columns[i].SequenceId is not null))
+        {
+            defaults = new Scope(outer: null);
+            foreach (int i in missing.Where(i => !table.Columns[i].IsHidden))
+                values[i] = _changes.BindAnyDefault(table.Columns[i], defaults);
+        }
+
+        // Such a default must also run before the next VALUES row draws its number, so the numbers cannot be drawn in a batch.
+        if (defaults.Subqueries.Count > 0 && source is NumberedValuesNode numbered)
+            source = numbered.Inputs[0];
+        (RowRules rules, StepChecks? checks) = _changes.BindRules(table, target.Item.Names);
+        Scope scope = new(around);
+        scope.Tables.Add(target.Names);
+        plan.NeedsLocks |= insert.OnConflict is not null
+            || table.Columns.Index().Any(each => each.Item.SequenceId is not null && values[each.Index] is null);
+        PlanNode node = new InsertNode
+        {
+            Source = SubqueryBinder.Apply(source, defaults),
+            Table = table,
+            SourceOnlyReads = plan.Targets.Count == 1 && !plan.CallsVolatileRoutine,
+            IsOfCopy = CopiedRows is not null,
+            Values = values,
+            Sequences = [.. table.Columns.Select(column => column.SequenceId is { } id ? plan.Catalog.GetSequence(id) : null)],
+            Rules = rules,
+            Checks = checks,
+            OnConflict = insert.OnConflict is null ? null : new ConflictBinder(plan, insert.OnConflict, target, scope).Bind(rules, checks),
+        };
+        return _changes.AddReturning(target.Finish(node, hasNewRows: true), insert.Returning, scope);
+    }
+
+    private int[] BindColumns(ChangeTarget table, Insert insert)
+    {
+        if (insert.Columns.Count == 0)
+        {
+            int count = insert.Source?.Body is ValuesBody body && !RowBinder.HasStar(body.Rows[0]) ? body.Rows[0].Count
+                : insert.Source is null && CopiedRows is null ? 0 : int.MaxValue;
+            return [.. table.Names.Columns.Where(static column => column.IsShown).Take(count)
+                .Select(column => table.Find(column, Privileges.Insert))];
+        }
+
+        List<int> ordinals = [];
+        foreach (AssignmentTarget target in insert.Columns)
+        {
+            int ordinal = table.Find(target, Privileges.Insert), earlier = ordinals.IndexOf(ordinal);
+            if (earlier >= 0 && (PartOf(insert, earlier) is null || target.Path is ColumnReference))
+                throw new SqlException(SqlState.DuplicateColumn, $"column \"{target.Column}\" specified more than once", target.Position);
+            ordinals.Add(ordinal);
+        }
+
+        return [.. ordinals];
+    }
+
+    /// <summary>
+    /// Returns the target at an index if it is an element or field, such as <c>a[1]</c> or <c>c.f</c>, and null if it is a whole column.
+    /// </summary>
+    private static Expression? PartOf(Insert insert, int place) =>
+        place < insert.Columns.Count && insert.Columns[place].Path is not ColumnReference and var path ? path : null;
+
+    /// <summary>
+    /// Binds targets that are array elements or fields. The column starts as NULL, and its parts are assigned one after another.
+    /// </summary>
+    /// <returns>An expression for each such target, and null for the other targets. The last target of a column has the column's complete
+    /// value.</returns>
+    private BoundExpression?[] BindParts(Table table, int[] ordinals, Insert insert, Func<int, BoundExpression> bindValue, Scope scope)
+    {
+        BoundExpression?[] wholes = new BoundExpression?[insert.Columns.Count];
+        for (int i = 0; i < wholes.Length; i++)
+        {
+            if (PartOf(insert, i) is not { } path)
+                continue;
+            Column column = table.Columns[ordinals[i]];
+            int earlier = ordinals.AsSpan(0, i).LastIndexOf(ordinals[i]);
+            ConstantValue none = new(column.Type, SqlValue.Null, column.Modifier);
+            wholes[i] = new PartAssignment(plan, scope).Bind(path, earlier < 0 ? none : wholes[earlier]!, bindValue(i));
+            if (earlier >= 0)
+                wholes[earlier] = none;
+            if (ordinals.AsSpan().LastIndexOf(ordinals[i]) == i)
+                wholes[i] = _changes.BindStored(column, wholes[i]!, path.Position);
+        }
+
+        return wholes;
+    }
+
+    private static void CheckCount(int count, int[] ordinals, Insert insert, int position)
+    {
+        if (count > ordinals.Length)
+            throw new SqlException(SqlState.SyntaxError, "INSERT has more expressions than target columns", position);
+        if (count < ordinals.Length && insert.Columns.Count > 0)
+            throw new SqlException(SqlState.SyntaxError, "INSERT has more target columns than expressions", insert.Columns[count].Position);
+    }
+
+    // ---- VALUES: literals get the types of their columns, and DEFAULT is allowed
+
+    private PlanNode BindValues(
+        Table table, int[] ordinals, ValuesBody body, Insert insert, Scope around, BoundExpression?[] values, bool[] isGiven)
+    {
+        Scope scope = new(around);
+        int count = body.Rows[0].Count;
+        CheckCount(count, ordinals, insert, body.Rows[0][Math.Min(count - 1, ordinals.Length)].Position);
+        int[] slots = new int[count];
+        for (int i = 0; i < count; i++)
+        {
+            Column column = table.Columns[ordinals[i]];
+            bool isDefault = body.Rows.All(row => row.Count > i && row[i] is DefaultValue);
+            slots[i] = plan.Layout.Allocate();
+            if (isDefault)
+                continue;
+            CheckIdentity(column, insert);
+            isGiven[ordinals[i]] = true;
+            values[ordinals[i]] = new SlotValue(column.Type, column.Modifier, slots[i]);
+        }
+
+        bool hasParts = insert.Columns.Any(static target => target.Path is not ColumnReference);
+        if (!hasParts && body.Rows is LiteralRows literals
+            && FastPathPlanner.TryPlanLiteralRows(plan, literals, Array.ConvertAll(ordinals, at => table.Columns[at]), slots) is { } plain)
+        {
+            return plain;
+        }
+
+        BoundExpression[][] rows = new BoundExpression[body.Rows.Count][];
+        PlanNode?[] inner = new PlanNode?[rows.Length];
+        List<Subquery> steps = [];
+        for (int r = 0; r < rows.Length; r++)
+        {
+            IReadOnlyList<Expression> given = body.Rows[r];
+            if (given.Count != count)
+                throw new SqlException(SqlState.SyntaxError, "VALUES lists must all be the same length", given[0].Position);
+            BoundExpression?[]? parts = hasParts ? BindParts(table, ordinals, insert, BinderOf(given, scope), scope) : null;
+            rows[r] = new BoundExpression[count];
+            for (int i = 0; i < count; i++)
+                rows[r][i] = parts?[i] ?? BindValue(table.Columns[ordinals[i]], given[i], isGiven[ordinals[i]], scope);
+            steps.AddRange(scope.Subqueries);
+            if (scope.Subqueries.Count > 0)
+                inner[r] = SubqueryBinder.Apply(new SingleRowNode(), scope);
+        }
+
+        if (steps.Count == 0)
+            return new ValuesNode(rows, slots);
+        AppendNode list = new([.. rows.Select((row, r) => new ProjectNode(inner[r] ?? new SingleRowNode(), row, slots))]);
+        return SequenceBatch.FindCalls(steps) is { Length: > 1 } calls ? new NumberedValuesNode(list, calls) : list;
+    }
+
+    private Func<int, BoundExpression> BinderOf(IReadOnlyList<Expression> row, Scope scope) => i => row[i] is DefaultValue
+        ? throw new SqlException(SqlState.FeatureNotSupported, "cannot set a part of a column to DEFAULT", row[i].Position)
+        : plan.Expressions.Bind(row[i], scope);
+
+    private BoundExpression BindValue(Column column, Expression value, bool isGiven, Scope scope)
+    {
+        if (FastPathPlanner.ReadsPlainLiterals(plan) && PlainLiterals.TryRead(value, column) is { } plain)
+            return new ConstantValue(column.Type, plain, column.Modifier);
+        if (value is not DefaultValue)
+            return _changes.BindStored(column, plan.Expressions.Bind(value, scope), value.Position);
+        if (!isGiven)
+            return new ConstantValue(column.Type, SqlValue.Null);
+        return _changes.BindAnyDefault(column, scope);
+    }
+
+    private static void CheckIdentity(Column column, Insert insert)
+    {
+        if (column.Generated is not null)
+        {
+            throw ChangePlanner.AlwaysGenerated(column, $"cannot insert a non-DEFAULT value into column \"{column.Name}\"");
+        }
+
+        if (column.Identity != IdentityKind.Always || insert.OverridesSystemValue is not null)
+            return;
+        SqlException error = ChangePlanner.AlwaysGenerated(column, $"cannot insert a non-DEFAULT value into column \"{column.Name}\"");
+        throw new SqlException(error.SqlState, error.Message) { Detail = error.Detail, Hint = "Use OVERRIDING SYSTEM VALUE to override." };
+    }
+
+    // ---- any other query
+
+    private PlanNode BindQuery(Table table, int[] ordinals, Insert insert, Scope around, BoundExpression?[] values, bool[] isGiven)
+    {
+        if (insert.Source is null && CopiedRows is null)
+            return new SingleRowNode();
+        QueryPlan query = CopiedRows ?? plan.Queries.Plan(insert.Source!, around, keepsLiterals: true);
+        int position = insert.Source?.Position ?? 0;
+        CheckCount(query.Columns.Count, ordinals, insert, position);
+        Scope scope = new(around);
+        BoundExpression?[] parts = BindParts(table, ordinals, insert, i => query.Columns[i].Value, scope);
+        for (int i = 0; i < query.Columns.Count; i++)
+        {
+            CheckIdentity(table.Columns[ordinals[i]], insert);
+            isGiven[ordinals[i]] = true;
+            values[ordinals[i]] = parts.ElementAtOrDefault(i)
+                ?? _changes.BindStored(table.Columns[ordinals[i]], query.Columns[i].Value, position);
+        }
+
+        return SubqueryBinder.Apply(query.Node, scope);
+    }
+}

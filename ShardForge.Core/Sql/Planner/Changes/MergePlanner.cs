@@ -1,0 +1,105 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Executor.CommonTables;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Planner.Changes;
+
+/// <summary>
+/// Plans MERGE. The source is joined with the target, and each WHEN branch runs as an INSERT, UPDATE or DELETE of the rows that it selects.
+/// </summary>
+internal sealed class MergePlanner(PlanContext plan, Merge merge)
+{
+    private readonly ChangePlanner _changes = new(plan);
+
+    public QueryPlan Plan()
+    {
+        Scope around = _changes.CreateScope(merge.With, around: null);
+        (Scope unmatched, Scope matched) = (new(around), new(around));
+        ChangeTarget target = _changes.BindTarget(merge.Target, matched, merge.Branches.Aggregate(Privileges.None,
+            static (needed, branch) => needed | branch.Action switch
+            {
+                MergeUpdate => Privileges.Update,
+                MergeDelete => Privileges.Delete,
+                MergeNothing => Privileges.Select,
+                _ => Privileges.Insert,
+            }));
+        if (target.IsView)
+            throw SqlException.NotSupported("MERGE into a view", merge.Position);
+        List<BoundExpression> conditions = [];
+        JoinItem source = JoinedItem.Of(new FromBinder(plan).Bind([merge.Source], unmatched, conditions), conditions);
+        if (unmatched.FindTable([target.Names.Name]) is not null)
+            throw new SqlException(SqlState.DuplicateAlias, $"name \"{target.Names.Name}\" specified more than once", merge.Position);
+        matched.Tables.AddRange(unmatched.Tables);
+        List<BoundExpression> on = Conjunction.Split(plan.Expressions.BindCondition(merge.On, matched, "JOIN/ON"));
+        plan.Subqueries.OfConditions.MoveFrom(matched);
+
+        List<MergeStep> steps = [];
+        foreach (MergeBranch branch in merge.Branches)
+        {
+            if (merge.Branches.Take(steps.Count).Any(other => other.IsMatched == branch.IsMatched && other.Condition is null))
+                throw new SqlException(SqlState.SyntaxError, "unreachable WHEN clause specified after unconditional WHEN clause");
+            steps.Add(Bind(branch, target, branch.IsMatched ? matched : unmatched));
+        }
+
+        JoinItem joined = merge.Branches.All(static branch => branch.IsMatched)
+            ? new JoinedItem([source, target.Item], on) : new OuterJoinItem(source, target.Item, on);
+        PlanNode rows = joined.Plan(plan, [], RowGoal.All).Node;
+        RowRecheck recheck = new RecheckPlanner(plan, [target.Item]).Plan([], on, []);
+        plan.NeedsLocks = true;
+        return new QueryPlan(new MergeNode(rows, RecheckPlanner.Describe(target.Item), recheck, steps), [], IsCorrelated: false);
+    }
+
+    private MergeStep Bind(MergeBranch branch, ChangeTarget target, Scope scope)
+    {
+        (WorkingRowsNode rows, TableItem item) = (new("branch"), target.Item);
+        BoundExpression[] condition = branch.Condition is null ? [] : [plan.Expressions.BindCondition(branch.Condition, scope, "WHEN")];
+        PlanNode choice = new FilterNode(SubqueryBinder.Apply(rows, scope), condition);
+        PlanNode? change = branch.Action switch
+        {
+            MergeDelete => new DeleteNode(new FoundRows(rows, RecheckPlanner.Describe(item), recheck: null)),
+            MergeUpdate update => BindUpdate(update, target, rows, scope),
+            MergeInsert insert => BindInsert(insert, target, rows, scope),
+            _ => null,
+        };
+        return new MergeStep(branch.IsMatched, rows, SubqueryBinder.Apply(choice, scope), change);
+    }
+
+    private UpdateNode BindUpdate(MergeUpdate update, ChangeTarget target, PlanNode rows, Scope scope)
+    {
+        TableItem item = target.Item;
+        BoundExpression?[] values = _changes.BindAssignments(target, update.Assignments, scope);
+        (RowRules rules, StepChecks? checks) = _changes.BindRules(item.Table, item.Names);
+        return new UpdateNode(
+            new FoundRows(rows, RecheckPlanner.Describe(item), recheck: null),
+            new RowUpdate(item.Table, values, rules, checks, Condition: null));
+    }
+
+    private PlanNode BindInsert(MergeInsert action, ChangeTarget target, PlanNode rows, Scope scope)
+    {
+        IReadOnlyList<Expression> values = action.Values ?? [];
+        IReadOnlyList<AssignmentTarget> columns = action.Columns.Count > 0 ? action.Columns
+            : [.. target.Names.Columns.Where(static column => column.IsShown).Take(values.Count).Select(column =>
+                new AssignmentTarget(action.Position, column.Name, new ColumnReference(action.Position, [column.Name])))];
+        if (columns.Count != values.Count)
+        {
+            throw new SqlException(SqlState.SyntaxError, columns.Count < values.Count
+                ? "INSERT has more expressions than target columns" : "INSERT has more target columns than expressions", action.Position);
+        }
+
+        Insert insert = new(action.Position, merge.Target, [.. columns.Where((_, i) => values[i] is not DefaultValue)], Source: null)
+        {
+            OverridesSystemValue = action.OverridesSystemValue,
+        };
+        OutputColumn[] given = [.. values.Where(static value => value is not DefaultValue)
+            .Select(value => new OutputColumn("value", plan.Expressions.Bind(value, scope)))];
+        return new InsertPlanner(plan) { CopiedRows = new QueryPlan(rows, given, IsCorrelated: false) }.Plan(insert).Node;
+    }
+}

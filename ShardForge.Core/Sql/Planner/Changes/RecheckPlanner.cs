@@ -1,0 +1,61 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Planner.Joins;
+
+namespace ShardForge.Sql.Planner.Changes;
+
+/// <summary>
+/// Finds the conditions that must be checked again when a row changes while the statement waits to lock it (EvalPlanQual in PostgreSQL).
+/// </summary>
+internal sealed class RecheckPlanner(PlanContext plan, IReadOnlyList<TableItem> locked)
+{
+    private readonly List<RecheckStep> _steps = [];
+    private readonly List<JoinItem> _changing = [.. locked];
+
+    public static LockedTable Describe(TableItem item) => new(item.Table, item.Names, item.KeySlot, item.ValueSlot);
+
+    /// <param name="items">The joined items.</param>
+    /// <param name="conditions">The conditions that every joined row must satisfy.</param>
+    /// <param name="later">See <see cref="RowRecheck"/>.</param>
+    public RowRecheck Plan(IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<Subquery> later)
+    {
+        foreach (JoinItem item in items)
+            Visit(item);
+        Add(conditions, nullable: null);
+
+        // Rechecked subqueries run after the statement has written other rows, and must not see those writes.
+        plan.ReadsWhileWriting |= later.Count > 0 || _steps.Exists(static step => step.Queries.Count > 0);
+        return new RowRecheck(_steps, later);
+    }
+
+    // A locked table is never on the nullable side of a join.
+    private void Visit(JoinItem item)
+    {
+        if (item is OuterJoinItem outer)
+        {
+            Visit(outer.Left);
+            Add(outer.On, outer.Right);
+            return;
+        }
+
+        foreach (JoinItem part in item is FullJoinItem ? [] : item.Parts)
+            Visit(part);
+        if (item is JoinedItem joined)
+            Add(joined.On, nullable: null);
+    }
+
+    private void Add(IReadOnlyList<BoundExpression> conditions, JoinItem? nullable)
+    {
+        SubquerySet queries = plan.Subqueries.OfConditions;
+        BoundExpression[] affected = [.. conditions.Where(condition =>
+            SlotFinder.All([condition, .. queries.NeededBy([condition]).SelectMany(static query => query.Inputs)])
+                .Any(slot => _changing.Exists(item => item.Owns(slot))))];
+        if (affected.Length == 0)
+            return;
+        _steps.Add(new RecheckStep(queries.NeededBy(affected), affected, nullable?.Tables));
+        if (nullable is not null)
+            _changing.Add(nullable);
+    }
+}

@@ -1,0 +1,68 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner.Costs;
+
+/// <summary>
+/// The table statistics that one plan is based on. Tells when they have changed and the statement should be planned again.
+/// </summary>
+internal sealed class Estimates(StatisticsCache? cache)
+{
+    private readonly List<(Table Table, StatisticsCache.Entry Entry, TableStatistics Used)> _tables = [];
+
+    /// <summary>Whether the planner made a cost-based choice. If it did not, the plan is good whatever the statistics say.</summary>
+    public bool Matter { get; set; }
+
+    public bool AreOutdated => Matter && _tables.Exists(static each => !ReferenceEquals(each.Entry.Current, each.Used));
+
+    public TableStatistics Of(Table table)
+    {
+        foreach ((Table known, _, TableStatistics used) in _tables)
+        {
+            if (ReferenceEquals(known, table))
+                return used;
+        }
+
+        if (cache?.Get(table) is not { } entry)
+            return TableStatistics.Unknown;
+        _tables.Add((table, entry, entry.Current));
+        return _tables[^1].Used;
+    }
+
+    public bool AreDue(long now)
+    {
+        for (int i = 0; Matter && i < _tables.Count; i++)
+        {
+            if (_tables[i].Entry.IsDue(now))
+                return true;
+        }
+
+        return false;
+    }
+
+    /// <summary>Samples the tables whose statistics are due for a refresh.</summary>
+    /// <returns>Whether the statement should be planned again.</returns>
+    public async ValueTask<bool> RefreshAsync(IRowStore store, EvaluationContext evaluation, CancellationToken cancellationToken)
+    {
+        if (!AreDue(evaluation.StatementStart))
+            return AreOutdated;
+
+        // A serializable transaction's reads are validated at commit. Sample outside the transaction, so that sampling causes no conflicts.
+        IPlannerSession session = evaluation.Server!.SessionAs<IPlannerSession>();
+        TableSampler.Scanner scan = session.Transaction is { Level: SqlIsolationLevel.Serializable, Store: { } open }
+            ? (range, options, token) =>
+                session.Engine.Client.ScanAsync(range, options with { AtTimestamp = open.Transaction.Start }, token)
+            : store.ScanAsync;
+        foreach ((Table table, StatisticsCache.Entry entry, _) in _tables)
+        {
+            if (entry.IsDue(evaluation.StatementStart))
+                await entry.RefreshAsync(table, scan, evaluation.StatementStart, cancellationToken).ConfigureAwait(false);
+        }
+
+        return AreOutdated;
+    }
+}

@@ -1,0 +1,112 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner.Costs;
+
+/// <summary>Estimates selectivity, the fraction of rows that satisfy conditions. Different columns are assumed to be independent.</summary>
+/// <remarks>Columns that do not belong to <paramref name="items"/> are treated as unknown constants.</remarks>
+internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> items)
+{
+    public const double Unknown = 0.5;
+
+    private const double OpenRange = 0.2, ClosedRange = 0.01, Pattern = 0.05, Least = 1e-9;
+    private const double ArrayLengthDefault = 10;
+
+    public ColumnEstimate? Describe(BoundExpression value)
+    {
+        while (value is CastValue cast)
+            value = cast.Operand;
+        return value is SlotValue slot ? items.FirstOrDefault(item => item.Owns(slot.Slot))?.Describe(plan, slot.Slot) : null;
+    }
+
+    /// <summary>Estimates the number of distinct combinations of <paramref name="values"/> among <paramref name="rows"/> rows.</summary>
+    public double CountGroups(IEnumerable<BoundExpression> values, double rows) => values.Aggregate(1.0,
+        (count, value) => Math.Min(count * (Describe(value)?.Distinct ?? ColumnEstimate.DistinctDefault), Math.Max(rows, 1)));
+
+    public double Of(IEnumerable<BoundExpression> conditions)
+    {
+        double fraction = 1;
+        List<Comparison> bounds = [];
+        foreach (BoundExpression condition in conditions)
+        {
+            if (AsComparison(condition) is not { Symbol: "<" or "<=" or ">" or ">=" } bound)
+            {
+                fraction *= Of(condition);
+            }
+            else if (bounds.Find(other => other.Symbol[0] != bound.Symbol[0] && other.Column.Matches(bound.Column)) is { } opposite)
+            {
+                bounds.Remove(opposite);
+                double? within = OfBound(bound) + OfBound(opposite) - 1 + Describe(bound.Column)?.Statistics?.NullFraction;
+                fraction *= within is { } known ? Math.Max(known, ClosedRange / 100) : ClosedRange;
+            }
+            else
+            {
+                bounds.Add(bound);
+            }
+        }
+
+        return Math.Max(bounds.Aggregate(fraction, (product, bound) => product * (OfBound(bound) ?? OpenRange)), Least);
+    }
+
+    public double Of(BoundExpression condition) => Math.Clamp(condition switch
+    {
+        ConstantValue constant => constant.Value.Boolean ? 1 : 0,
+        LogicValue { IsAnd: true } => Of(condition.Operands),
+        LogicValue => 1 - condition.Operands.Aggregate(1.0, (none, operand) => none * (1 - Of(operand))),
+        NotValue => 1 - Of(condition.Operands[0]),
+        NullTestValue test => Math.Abs((test.IsNegated ? 1 : 0) - (Describe(test.Operands[0])?.Statistics?.NullFraction ?? Pattern)),
+        ArrayComparisonValue { IsMembership: true, Operands: [var column, var array] } => OfEquality(column, array)
+            * (array is ConstantValue { Value.IsNull: false } list ? list.Value.Array.Elements.Length : ArrayLengthDefault),
+        SlotValue when Describe(condition)?.Statistics is not null =>
+            OfEquality(condition, new ConstantValue(SqlTypes.Boolean, SqlValue.From(true))),
+        _ => AsComparison(condition) switch
+        {
+            { Symbol: "=" } equal => OfEquality(equal.Column, equal.Value),
+            { Symbol: "<>" } unequal => 1 - OfEquality(unequal.Column, unequal.Value),
+            { Symbol: "<" or "<=" or ">" or ">=" } bound => OfBound(bound) ?? OpenRange,
+            { Symbol: ['!', ..] } => 1 - Pattern,
+            null => Unknown,
+            _ => Pattern,
+        },
+    }, Least, 1);
+
+    private Comparison? AsComparison(BoundExpression condition) => Comparison.Of(condition, slot => items.Any(item => item.Owns(slot)));
+
+    private double OfEquality(BoundExpression column, BoundExpression value)
+    {
+        (ColumnEstimate? left, ColumnEstimate? right) = (Describe(column), Describe(value));
+        if (left is null && right is null)
+            return 1 / ColumnEstimate.DistinctDefault;
+        if (left?.Statistics is not { } statistics || ConstantOf(value, statistics) is not { } constant)
+            return (1 - Math.Min(left?.Statistics?.NullFraction ?? 0, 0.99)) / Math.Max(left?.Distinct ?? 1, right?.Distinct ?? 1);
+        int common = Array.FindIndex(statistics.CommonValues, each => statistics.Type.Format.Compare(each, constant) == 0);
+        return common >= 0 ? statistics.CommonFractions[common]
+            : statistics.OtherFraction / Math.Max(left.Distinct - statistics.CommonValues.Length, 1);
+    }
+
+    /// <summary>Returns the selectivity of an inequality, or null if the bound is not a constant or the column has no statistics.</summary>
+    private double? OfBound(Comparison bound)
+    {
+        if (Describe(bound.Column)?.Statistics is not { } statistics || ConstantOf(bound.Value, statistics) is not { } constant
+            || statistics.Bounds.Length + statistics.CommonValues.Length == 0)
+            return null;
+        double common = statistics.CommonFractions.Where((_, i) => Passes(statistics.CommonValues[i])).Sum();
+        return common + (statistics.OtherFraction * (statistics.Bounds.Count(Passes) + 0.1) / (statistics.Bounds.Length + 0.2));
+
+        bool Passes(SqlValue value) => statistics.Type.Format.Compare(value, constant) is var order
+            && (order == 0 ? bound.Symbol.Length == 2 : order < 0 == (bound.Symbol[0] == '<'));
+    }
+
+    private static SqlValue? ConstantOf(BoundExpression value, ColumnStatistics statistics) => value switch
+    {
+        not ConstantValue { Value.IsNull: false } => null,
+        ConstantValue constant when KeyTypes.HaveSameKeys(statistics.Type, value.Type) => constant.Value,
+        ConstantValue time when statistics.Type == SqlTypes.Date && value.Type == SqlTypes.Timestamp =>
+            SqlValue.From(time.Value.Integer / TimeSpan.MicrosecondsPerDay),
+        _ => null,
+    };
+}

@@ -1,0 +1,125 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner;
+
+/// <summary>The one place where fast paths are chosen. The general path defines the behaviour, and every plan can run on it.</summary>
+/// <remarks>The choice depends only on the plan and on the session's <c>enable_*</c> settings, so it is cached with the plan. An execution
+/// may still fall back to the general path, but it never takes a fast path that is not in <see cref="StatementPlan.FastPaths"/>.</remarks>
+internal static class FastPathPlanner
+{
+    public static FastPaths Choose(StatementPlan plan, PlanContext context)
+    {
+        FastPaths paths = FastPaths.None;
+        if (FindPureScan(plan) is { } scan)
+            paths |= IsPointRead(scan) ? FastPaths.PointRead : FastPaths.ShortScan;
+        if (IsSingleRowWrite(plan))
+            paths |= FastPaths.SingleRowWrite;
+        if (IsOptimisticAutocommit(plan, context))
+            paths |= FastPaths.OptimisticAutocommit;
+        if (context.HasLiteralRows)
+            paths |= FastPaths.LiteralRows;
+        if (HasPushdown(plan.Rows.Node))
+            paths |= FastPaths.Pushdown;
+        return paths & ~context.Evaluation.DisabledFastPaths;
+    }
+
+    /// <summary><c>short_scan</c>: the fast path for <c>select ... from t where a = $1 limit 10</c> at READ COMMITTED.</summary>
+    /// <remarks>
+    /// <para>Applies when: the plan reads one range of one index with pure expressions, and is reused from the cache.</para>
+    /// <para>Saves: the registered snapshot and the batches. The rows are read from the local engines on the caller's thread.</para>
+    /// <para>Correct because: all rows and the catalog version are read at one fresh timestamp, before the call returns.</para>
+    /// <para>Falls back when: another node leads one of the shards or issues the timestamps, the range has more than 256 rows or is being
+    /// written, the transaction has written anything, or the catalog has changed. Nothing has been done by then.</para>
+    /// </remarks>
+    /// <returns>The scan of such a plan, which may also be a point read, or null for any other plan.</returns>
+    public static TableScanNode? FindPureScan(StatementPlan plan)
+    {
+        // A scan that knows the LIMIT above it returns no more rows than that, so the Limit operator can be left out.
+        PlanNode node = plan.Rows.Node is LimitNode { Inputs: [TableScanNode { Wanted: (not null, null) } limited] }
+            ? limited : plan.Rows.Node;
+        return plan is { IsReusable: true, Writes: false, CallsVolatileRoutine: false } && node is TableScanNode { IsPureRange: true } scan
+            && PureExpressions.AreAll(plan.Rows.Columns.Select(static column => column.Value)) ? scan : null;
+    }
+
+    /// <summary><c>point_read</c>: the fast path for <c>select ... from t where pk = $1</c> at READ COMMITTED.</summary>
+    /// <remarks>
+    /// <para>Applies when: the plan is one primary-key lookup with pure expressions, and is reused from the cache.</para>
+    /// <para>Saves: the snapshot timestamp and the batches. That makes one round trip instead of three, and none on the leader.</para>
+    /// <para>Correct because: one row needs no snapshot (R08), and the catalog version is checked after the row is read.</para>
+    /// <para>Falls back when: the catalog has changed, or an expression fails or takes long. Nothing has been done by then.</para>
+    /// </remarks>
+    private static bool IsPointRead(TableScanNode scan) =>
+        scan is { IsPureLookup: true, Wanted.Limit: null or ConstantValue { Value.Integer: > 0 } };
+
+    /// <summary><c>single_row_write</c>: the fast path for a statement that inserts, updates or deletes one row at READ COMMITTED.</summary>
+    /// <remarks>
+    /// <para>Applies when: the plan inserts one row or finds one by its primary key, and is reused from the cache.</para>
+    /// <para>Saves: the batches, and also the snapshot if the statement reads only the keys that it locks. That makes one round trip
+    /// instead of four.</para>
+    /// <para>Correct because: it locks, checks constraints and writes with the code of the general path. Without a snapshot, the catalog
+    /// version is requested in parallel with the lock, and the write is undone unless the version is that of the plan.</para>
+    /// <para>Falls back when: it would have to wait for a table lock, the catalog has changed, or the row is locked and there is no
+    /// snapshot. Its writes are undone first.</para>
+    /// </remarks>
+    private static bool IsSingleRowWrite(StatementPlan plan) =>
+        plan is { IsReusable: true, ReadsWhileWriting: false, Estimates.Matter: false, Rows.Node: IRowChange { IsOfOneRow: true } };
+
+    /// <summary><c>optimistic_autocommit</c>: the fast path for a write outside a transaction block, which locks no rows (R52).</summary>
+    /// <remarks>
+    /// <para>Applies when: the statement has no side effects, and its tables have no foreign keys or deferrable constraints.</para>
+    /// <para>Saves: the round trips that lock the rows before the commit.</para>
+    /// <para>Correct because: the commit validates every key that it writes, and fails if it meets a lock or a newer version.</para>
+    /// <para>Falls back when: the commit fails in that way, or the statement finds a duplicate key or fails after a write. Nothing was
+    /// written, and the second attempt takes locks, so it waits as it would in PostgreSQL.</para>
+    /// </remarks>
+    private static bool IsOptimisticAutocommit(StatementPlan plan, PlanContext context) =>
+        plan is { IsChange: true, Tag: not "CALL" }
+        && context is { NeedsLocks: false, SideEffects: 0, CallsVolatileRoutine: false, Changes: [] }
+        && context.Targets.TrueForAll(id => HasNoRulesAcrossRows(plan.Catalog, plan.Catalog.GetTable(id)));
+
+    // An index entry in another shard than its row could be prewritten while the row's prewrite meets a lock. It would then block the
+    // holder of that lock.
+    private static bool HasNoRulesAcrossRows(CatalogImage catalog, Table table) =>
+        catalog.GetReferences(table) is { Outgoing: [], Incoming: [], Deferrable: [] }
+        && table.Indexes.All(static index => index.IsUnique || index.PlacedBy.Count == 0);
+
+    /// <summary><c>literal_rows</c>: the fast path for <c>insert into t values (1, 'a'), (2, 'b'), ...</c>.</summary>
+    /// <remarks>
+    /// <para>Applies when: VALUES has at least 16 rows of integers, strings and NULLs that fit their columns without a cast.</para>
+    /// <para>Saves: a syntax node and an expression for each value. The values are read straight from the statement's text.</para>
+    /// <para>Correct because: only the source of the rows differs. The same operator checks and writes them.</para>
+    /// <para>Falls back when: any value needs a cast or a check. The whole list is then bound, which also reports what is wrong.</para>
+    /// </remarks>
+    /// <returns>The operator that yields the rows, or null if they have to be bound.</returns>
+    public static LiteralRowsNode? TryPlanLiteralRows(PlanContext context, LiteralRows rows, Column[] columns, int[] slots)
+    {
+        if (!ReadsPlainLiterals(context) || PlainLiterals.TryRead(rows, columns) is not { } values)
+            return null;
+        context.HasLiteralRows = true;
+        return new LiteralRowsNode(values, slots);
+    }
+
+    /// <summary>Whether a literal that fits its column may skip the binder. It has the switch of <c>literal_rows</c>.</summary>
+    public static bool ReadsPlainLiterals(PlanContext context) => (context.Evaluation.DisabledFastPaths & FastPaths.LiteralRows) == FastPaths.None;
+
+    /// <summary><c>pushdown</c>: the fast path for <c>select a, count(*) from t where b > 0 group by a</c> on a large table.</summary>
+    /// <remarks>
+    /// <para>Applies when: the plan scans a range of a primary key, and has a filter or an operator above the scan. The work moves to the
+    /// shards once the range has proved to be large.</para>
+    /// <para>Saves: sending and decoding the rows that are filtered out or aggregated. All shards work in parallel.</para>
+    /// <para>Correct because: the shards evaluate the same expressions at the same timestamp, and the plan relies on no order of the rows,
+    /// or the scan restores it.</para>
+    /// <para>Falls back when: the transaction has written more than 32 rows of the range, its commit has to validate exactly the keys
+    /// that it has read, or another node cannot evaluate an expression. The rows are then sent as they are.</para>
+    /// </remarks>
+    private static bool HasPushdown(PlanNode root) => root is TableScanNode only ? only.CanPushFilterDown : root.AndAllBelow().Any(
+        static node => node is TableScanNode { CanPushFilterDown: true } or TableScanNode { CanPushStagesDown: true }
+            || node.Subplans.Any(subplan => HasPushdown(StackGuard.Descend(subplan))));
+}

@@ -1,0 +1,90 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Planner.Groups;
+
+/// <summary>
+/// Verifies that every output expression of a grouped query has a single value for each group, and raises 42803 otherwise.
+/// </summary>
+internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinItem> items, Scope scope)
+{
+    private readonly List<BoundExpression> _grouped = [];
+
+    /// <summary>Checks <paramref name="values"/>. Those of <paramref name="beforeGrouping"/> may reference any column.</summary>
+    public void Check(IEnumerable<BoundExpression> values, IEnumerable<BoundExpression> beforeGrouping)
+    {
+        _grouped.AddRange(beforeGrouping);
+        foreach (BoundExpression value in values)
+            Check(value);
+
+        // A subquery inside a GROUP BY expression may reference any column, even where the select list repeats that expression.
+        foreach (Subquery query in scope.Subqueries)
+        {
+            if (groups is not null && groups.Values.Concat(_grouped).Any(group => Reads(group, query)))
+                continue;
+            foreach (BoundExpression value in query.References.Concat(query.Outer.Select(static each => each.Value)))
+                Check(value);
+        }
+    }
+
+    private bool Reads(BoundExpression value, Subquery query) => SlotFinder.Any(value, slot => slot == query.Slot)
+        || scope.Subqueries.Exists(around => around.Outer.Count > 0 && SlotFinder.Any(value, slot => slot == around.Slot)
+            && around.Outer.Any(each => Reads(StackGuard.Descend(each.Value), query)));
+
+    private void Check(BoundExpression value)
+    {
+        if (groups is not null && groups.Values.Any(group => group.Matches(value) || IsSameColumn(group, value)))
+        {
+            _grouped.Add(value);
+            return;
+        }
+
+        if (value is SlotValue { ColumnName: { } name } slot && scope.Tables.Exists(table => Owns(table, slot.Slot)) && !IsDetermined(slot))
+        {
+            throw new SqlException(SqlState.GroupingError,
+                $"column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate function", slot.Position);
+        }
+
+        foreach (BoundExpression operand in value.Operands)
+            Check(operand);
+    }
+
+    /// <summary>Compares slots and ignores types, because USING may expose a column with a wider type.</summary>
+    private static bool IsSameColumn(BoundExpression group, BoundExpression value) =>
+        group is SlotValue one && value is SlotValue other && one.Slot == other.Slot;
+
+    private static bool Owns(ScopeTable table, int slot) => table.Columns.Any(column => column.UsedSlot == slot);
+
+    /// <summary>
+    /// Returns whether a column is functionally dependent on the grouping columns, because they include its table's whole primary key.
+    /// </summary>
+    private bool IsDetermined(SlotValue slot)
+    {
+        TableItem? owner = Flatten(items).FirstOrDefault(item => Owns(item.Names, slot.Slot));
+        bool isDetermined = groups is not null && owner is not null && !owner.Table.Columns.Any(static column => column.IsHidden)
+            && owner.Table.PrimaryKey.Columns.All(key => groups.Common.OfType<SlotValue>()
+                .Any(group => group.Slot == owner.Names.Columns[owner.Table.IndexOfColumn(key.ColumnId)].UsedSlot));
+        if (isDetermined)
+            plan.GroupedByKey.Add(owner!.Table.Id);
+        return isDetermined;
+    }
+
+    public static void CheckRecursion(List<JoinItem> items, SelectBody select)
+    {
+        if (items.Exists(IsRecursion))
+        {
+            throw new SqlException(SqlState.InvalidRecursion,
+                "aggregate functions are not allowed in a recursive query's recursive term", select.Position);
+        }
+
+        static bool IsRecursion(JoinItem item) => item is DerivedItem { IsRecursion: true } || item.Parts.Any(IsRecursion);
+    }
+
+    private static IEnumerable<TableItem> Flatten(IEnumerable<JoinItem> items) =>
+        items.SelectMany(static item => item is TableItem table ? [table] : Flatten(item.Parts));
+}

@@ -1,0 +1,139 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Planner.Statistics;
+
+namespace ShardForge.Sql.Planner.Joins;
+
+/// <summary>Chooses the access path for one table: the index to scan, and its key range.</summary>
+internal sealed class AccessPlanner(PlanContext plan, TableItem item)
+{
+    // Wrongly choosing an index costs a small factor, but wrongly choosing a full scan can cost any factor. So unless statistics show
+    // otherwise, an index is assumed to exclude most rows, and no table is assumed to stay tiny.
+    private const double DoubtfulFractionMax = 0.2;
+    private const double ScannedRowsMin = 200;
+
+    private readonly Selectivity _selectivity = new(plan, [item]);
+    private readonly double _rows = item.CountRows(plan);
+
+    /// <summary>
+    /// Chooses the cheapest path. A path that gives <paramref name="order"/> is preferred whatever it costs, because the caller compares it
+    /// with a sort.
+    /// </summary>
+    public Access Choose(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    {
+        Access always = ChooseScans(conditions, order);
+        if (always.Node is TableScanNode { IsKeyLookup: true } || conditions.Any(VolatilityCheck.IsVolatile))
+            return always;
+
+        // Some paths are usable only for certain parameter values. They are tried at run time, cheapest first. The estimates remain those
+        // of the unconditional path.
+        PlanNode node = always.Node;
+        foreach ((BoundExpression unless, Access way) in FindOptionalWays(conditions, always, order)
+            .Where(each => each.Way.Cost < always.Cost).OrderByDescending(static each => each.Way.Cost))
+        {
+            node = new ChoiceNode(unless, node, way.Node);
+        }
+
+        return node == always.Node ? always : always.Then(node);
+    }
+
+    private IEnumerable<(BoundExpression Unless, Access Way)> FindOptionalWays(
+        IReadOnlyList<BoundExpression> conditions, Access always, IReadOnlyList<SortKey> order)
+    {
+        foreach (BoundExpression condition in conditions)
+        {
+            if (new ImpliedBounds(plan, item).FindOptional(condition) is not var (unless, implied))
+                continue;
+            BoundExpression[] all = [.. conditions, .. implied];
+            Access way = ChooseScans(all, []);
+            if (always.IsOrdered)
+            {
+                Access sorted = way.Then(new SortNode(way.Node, order), CostModel.Sort(way.Rows, way.Rows));
+                way = ChooseIndex(all, order) is { IsOrdered: true } ordered && ordered.Cost <= sorted.Cost ? ordered : sorted;
+            }
+
+            yield return (unless, way);
+        }
+    }
+
+    private Access ChooseScans(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    {
+        Access best = ChooseIndex(conditions, order);
+        foreach (BoundExpression choice in conditions.Where(condition => order.Count == 0 && condition is LogicValue { IsAnd: false }))
+            best = TryUnion(choice, conditions, best) ?? best;
+        return best;
+    }
+
+    private Access ChooseIndex(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    {
+        BoundExpression[] known = [.. conditions, .. conditions.SelectMany(new ImpliedBounds(plan, item).Of)];
+        IndexPath[] paths = [.. item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true)
+            .Select(index => new IndexMatch(item, index))
+            .Where(match => match.Layout is { IsOutdated: false, DependsOnSession: false } && match.HoldsAllRowsOf(conditions))
+            .Select(match => new IndexPath(item, match, known, order)).Where(static path => path.IsUseful)];
+        IndexPath best = paths.MinBy(path => (!path.IsOrdered, CostOf(path), -path.Used.Count))!;
+        plan.Estimates.Matter |= paths.Length > 1 && !best.IsOneRow;
+
+        // Conditions that the key range guarantees need no filter.
+        TableScanNode scan = new(item.Table, item.Names, best.Range, [.. conditions.Except(best.Covered)])
+        {
+            IsReverse = best.IsReverse,
+            PromisedOrder = best.IsOrdered ? order : [],
+            KeySlot = item.KeySlot,
+            ValueSlot = item.ValueSlot,
+        };
+        return new Access(scan, best.IsOneRow ? 1 : Math.Max(_rows * _selectivity.Of(conditions), 1), CostOf(best))
+        {
+            IsOrdered = best.IsOrdered,
+            UsesRange = best.Used.Exists(condition => !item.IsOwn(condition) && condition is not FunctionValue { Function.Name: "=" }),
+        };
+    }
+
+    private double CostOf(IndexPath path)
+    {
+        TableIndex index = path.Range.Index;
+        double rows = Math.Max(_rows, ScannedRowsMin);
+        if (path.Range.IsExact && index.IsUnique)
+            return Math.Min(path.PrefixCount * CostModel.KeyRead * (index.IsPrimary ? 1 : 2), rows);
+        double fraction = _selectivity.Of(path.Used);
+        bool isCertain = _rows >= TableSampler.QuickRowsMax && plan.Estimates.Of(item.Table).AnalyzedAt > 0 && index.Condition is null
+            && path.Used.TrueForAll(static condition => condition.Operands is [_, ConstantValue]);
+
+        // A column's NULL fraction does not depend on any parameter, and NULLs are often most of the rows, so the estimate is trusted.
+        bool isOfNulls = path.Range.HasNull && path.Used.TrueForAll(static condition => condition is NullTestValue);
+        if (!isCertain && !isOfNulls && (path.Used.Count > 0 || index.Condition is not null))
+            fraction = Math.Min(fraction, DoubtfulFractionMax);
+        return (path.PrefixCount * (path.IsInOneShard ? CostModel.ScanOfOneShard : CostModel.ScanOfAllShards))
+            + (rows * fraction * (index.IsPrimary ? 1 : 1 + CostModel.KeyRead));
+    }
+
+    /// <summary>
+    /// Plans an OR as a union of index scans, one for each operand. Each scan excludes the rows of the earlier scans. Returns null unless
+    /// the union is cheaper.
+    /// </summary>
+    private Access? TryUnion(BoundExpression choice, IReadOnlyList<BoundExpression> conditions, Access single)
+    {
+        if (conditions.Any(VolatilityCheck.IsVolatile) || single.Node is TableScanNode { IsKeyLookup: true })
+            return null;
+        plan.Estimates.Matter = true;
+        BoundExpression[] operands = [.. choice.Operands];
+        List<PlanNode> scans = [];
+        double cost = 0;
+        foreach ((int i, BoundExpression operand) in operands.Index())
+        {
+            Access part = ChooseIndex([.. Conjunction.Split(operand), .. conditions.Where(other => other != choice)], []);
+            cost += part.Cost + CostModel.Rerun;
+            if (cost >= single.Cost)
+                return null;
+            LogicValue earlier = new(isAnd: false, new ArraySegment<BoundExpression>(operands, 0, i));
+            scans.Add(i == 0 ? part.Node : new FilterNode(part.Node, [new BooleanTestValue(earlier, expected: true, isNegated: true)]));
+        }
+
+        return new Access(new AppendNode(scans), single.Rows, cost) { UsesRange = !item.IsOwn(choice) };
+    }
+}

@@ -1,0 +1,44 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Types.Formats;
+
+namespace ShardForge.Sql.Planner.Joins;
+
+/// <summary>A function call in FROM, or several with ROWS FROM. <paramref name="inner"/> are the subqueries in the arguments.</summary>
+internal sealed class FunctionItem(PlanNode node, ScopeTable names, IReadOnlyList<SetCall> calls, IReadOnlyList<Subquery> inner) : JoinItem
+{
+    private const double RowsDefault = 50;
+
+    private readonly double _rows = calls.Max(static call => call switch
+    {
+        { Name: "generate_series", Arguments: [ConstantValue { Type.Format: IntegerFormat } first, ConstantValue last] } =>
+            Math.Max((double)last.Value.Integer - first.Value.Integer + 1, 1),
+        _ => RowsDefault,
+    });
+
+    private IEnumerable<BoundExpression> Arguments => calls.SelectMany(static call => call.Arguments);
+
+    public override IReadOnlyList<ScopeTable> Tables { get; } = [names];
+
+    public override IEnumerable<int> References => SlotFinder.All(Arguments.Concat(inner.SelectMany(static query => query.Inputs)))
+        .Except(inner.Select(static query => query.Slot));
+
+    public override bool IsCorrelated => References.Any() || inner.Any(static query => query.Query.IsCorrelated);
+
+    public override bool HasSideEffects => Arguments.Any(VolatilityCheck.IsVolatile) || inner.Any(static query => query.HasSideEffects);
+
+    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    {
+        Access access = new(node, _rows, _rows);
+        if (inner.Count > 0)
+            access = access.After(new SubqueryNode(new SingleRowNode(), inner));
+        return access.Filter(conditions, new Selectivity(plan, [this]).Of(conditions));
+    }
+
+    public override ColumnEstimate? Describe(PlanContext plan, int slot) => new(_rows, _rows);
+}

@@ -1,0 +1,87 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner.Joins;
+
+/// <summary>Matches a statement's expressions against the key columns of an index, and against the predicate of a partial index.</summary>
+internal sealed class IndexMatch(TableItem item, TableIndex index)
+{
+    public IndexLayout Layout { get; } = item.Table.Storage.LayoutOf(index);
+
+    /// <summary>Whether an expression is the key column at a position.</summary>
+    public bool IsColumn(int position, BoundExpression expression) => Layout.Expressions[position] is { } computed
+        ? IsSame(ValueOf(computed), expression)
+        : WithoutRelabelling(expression) is SlotValue slot && slot.Slot == SlotOf(Layout.Ordinals[position]);
+
+    public bool IsNotNull(int position) => Layout.Ordinals[position] is >= 0 and int ordinal && item.Table.Columns[ordinal].IsNotNull;
+
+    /// <summary>Whether the expressions are the key columns, in any order.</summary>
+    public bool HasColumns(IReadOnlyList<BoundExpression> keys)
+    {
+        int[] positions = [.. Enumerable.Range(0, index.Columns.Count)];
+        return positions.All(i => keys.Any(key => IsColumn(i, key))) && keys.All(key => positions.Any(i => IsColumn(i, key)));
+    }
+
+    /// <summary>
+    /// Returns whether the conditions imply the index's predicate, so that every matching row has an entry. False if that cannot be proved.
+    /// </summary>
+    public bool HoldsAllRowsOf(IReadOnlyList<BoundExpression> conditions) =>
+        Layout.Condition is not { } wanted || Implies(new LogicValue(isAnd: true, conditions), ValueOf(wanted));
+
+    /// <summary>Returns whether a condition is a conjunct of the index's predicate, so that every entry satisfies it.</summary>
+    public bool Guarantees(BoundExpression condition) =>
+        Layout.Condition is { } own && Conjunction.Split(ValueOf(own)).Any(part => IsSame(part, condition));
+
+    private static BoundExpression ValueOf(RowExpression expression) => ((BoundRowExpression)expression).Value;
+
+    private bool Implies(BoundExpression known, BoundExpression wanted) => (known, wanted) switch
+    {
+        (_, LogicValue { IsAnd: true }) => wanted.Operands.All(part => Implies(known, part)),
+        (LogicValue { IsAnd: false }, _) => known.Operands.All(part => Implies(part, wanted)),
+        (LogicValue, _) when known.Operands.Any(part => Implies(part, wanted)) => true,
+        (_, LogicValue) => wanted.Operands.Any(part => Implies(known, part)),
+        (FunctionValue { Function.IsStrict: true }, NullTestValue { IsNegated: true, Operands: [var value] }) =>
+            !value.Type.IsRow && known.Operands.Any(operand => IsSame(value, operand)),
+        _ => IsSame(AsTest(wanted), AsTest(known)) || IsNarrower(known, wanted),
+    };
+
+    /// <summary>Normalizes <c>a = true</c> to <c>a</c>, and <c>a = false</c> to <c>not a</c>.</summary>
+    private static BoundExpression AsTest(BoundExpression condition) =>
+        condition is FunctionValue { Function.Name: "=", Operands: [var value, ConstantValue { Value.IsNull: false } constant] }
+        && constant.Type == SqlTypes.Boolean ? constant.Value.Boolean ? value : new NotValue(value) : condition;
+
+    /// <summary>Returns whether one comparison with a constant implies another, as <c>a &gt; 5</c> implies <c>a &gt;= 0</c>.</summary>
+    private bool IsNarrower(BoundExpression known, BoundExpression wanted)
+    {
+        if (known is not FunctionValue { Operands: [var value, ConstantValue { Value.IsNull: false } bound] } have
+            || wanted is not FunctionValue { Operands: [var same, ConstantValue { Value.IsNull: false } limit] } need
+            || bound.Type != limit.Type || !bound.Type.Format.HasOrder || !IsSame(same, value))
+            return false;
+        int order = bound.Type.Format.Compare(bound.Value, limit.Value);
+        return (have.Function.Name, need.Function.Name) switch
+        {
+            ("=", "=") or ("<>", "<>") => order == 0,
+            ("=", "<>") => order != 0,
+            ("=" or ">=", ">") or (">=", "<>") => order > 0,
+            ("=" or ">=", ">=") or (">", ">" or ">=" or "<>") => order >= 0,
+            ("=" or "<=", "<") or ("<=", "<>") => order < 0,
+            ("=" or "<=", "<=") or ("<", "<" or "<=" or "<>") => order <= 0,
+            _ => false,
+        };
+    }
+
+    private bool IsSame(BoundExpression ofIndex, BoundExpression ofStatement) =>
+        WithoutRelabelling(ofIndex).Matches(WithoutRelabelling(ofStatement), SlotOf);
+
+    private int SlotOf(int ordinal) => ordinal < item.Table.Columns.Count ? item.Names.Columns[ordinal].UsedSlot : -1;
+
+    private static BoundExpression WithoutRelabelling(BoundExpression expression)
+    {
+        while (expression is CastValue { IsRelabelling: true } cast)
+            expression = cast.Operand;
+        return expression;
+    }
+}

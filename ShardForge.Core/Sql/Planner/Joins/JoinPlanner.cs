@@ -1,0 +1,161 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Syntax;
+
+namespace ShardForge.Sql.Planner.Joins;
+
+/// <summary>Chooses the join order.</summary>
+/// <remarks><code>
+/// JoinItem ─► JoinGraph (relations, conditions) ─► JoinPlanner (order) ─► JoinStep (method) ─► Lookup, AccessPlanner (index)
+/// </code>
+/// The search is dynamic programming as in System R (Selinger et al., 1979): the best order of each set of relations is extended by one
+/// more relation, avoiding cross products where possible. Above eight relations it becomes a beam search, which keeps only the most
+/// promising sets of each size.
+/// </remarks>
+internal sealed class JoinPlanner
+{
+    private const int ExhaustiveRelationsMax = 8;
+
+    // The beam width is this budget divided by the number of relations.
+    private const int BeamBudget = 128;
+
+    // Above this many relations, each step compares only the first few candidates. Comparing all of them takes cubic time.
+    private const int GreedyRelationsMax = 100, CandidatesMax = 4;
+
+    // Another order must be clearly cheaper to replace the order in which the query was written.
+    private const double Tolerance = 0.98;
+
+    private readonly PlanContext _plan;
+    private readonly JoinGraph _graph;
+    private readonly Dictionary<(JoinRelation, RelationSet), JoinStep> _steps = [];
+
+    private JoinPlanner(PlanContext plan, JoinGraph graph)
+    {
+        _plan = plan;
+        _graph = graph;
+    }
+
+    /// <summary>
+    /// Plans the join of <paramref name="items"/> under all the <paramref name="conditions"/>, whose subqueries are in
+    /// <see cref="SubqueryBinder.OfConditions"/>.
+    /// </summary>
+    public static Access Plan(PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    {
+        StackGuard.Check();
+        if (items.Count == 0)
+            return Check(conditions, plan.Subqueries.OfConditions.NeededBy(conditions));
+        if (items is [TableItem table] && goal.IsAll && conditions.All(condition => condition is FunctionValue && table.IsOwn(condition)))
+            return table.Plan(plan, conditions, goal);
+        JoinPlanner lazy = new(plan, new JoinGraph(plan, items, conditions, computed: []));
+        Access access = lazy.Plan(goal);
+
+        // An uncorrelated scalar subquery can supply an index key if it is evaluated before the scan. Unless that is much cheaper, it is
+        // evaluated only when a row needs it, because it may fail.
+        Subquery[] first = [.. lazy._graph.Relations.Where(static relation => relation.Item is null)
+            .SelectMany(static relation => relation.Queries).Where(static query => query.IsSingleValue).Distinct()];
+        if (first.Length == 0 || conditions.Any(static condition => condition is ConstantValue { Value.Boolean: false }))
+            return access;
+        Access start = Check([], first);
+        Access eager = new JoinPlanner(plan, new JoinGraph(plan, items, conditions, first)).Plan(goal, start.Node);
+        return lazy.Rank(eager, goal) < lazy.Rank(access with { Setup = access.Setup - start.Setup }, goal) / 2
+            ? eager with { Setup = eager.Setup + start.Setup, Cost = eager.Cost + start.Cost } : access;
+    }
+
+    /// <summary>Returns a plan that produces one row if the conditions, which read no table, are true.</summary>
+    private static Access Check(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<Subquery> queries) =>
+        new Access(new SingleRowNode(), Rows: 1, CostModel.OutputRow).Compute(queries).Filter(conditions, fraction: 1);
+
+    private Access Plan(RowGoal goal, PlanNode? start = null)
+    {
+        _plan.Estimates.Matter |= _graph.Relations.Count > 1;
+        JoinRelation[] firsts = [.. _graph.Relations.Where(static relation => relation.CanBeFirst)];
+        Access best = Search([.. firsts.Select(relation => Start(relation, RowGoal.All))], streams: false);
+        if (!goal.IsAll && PlanStreaming(firsts, goal, best) is { } streaming && Rank(streaming, goal) <= Rank(best, goal))
+            best = streaming;
+        if (_graph.Gates.Count > 0)
+            best = best.After(Check(_graph.Gates, _graph.QueriesOf(_graph.Gates)).Node);
+        best = start is null ? best : best.After(start);
+        PlanVerifier.Verify(_plan.Layout, best, goal.Order);
+        return best;
+    }
+
+    /// <summary>Looks for a plan that needs no sort, and so stops reading its first relation when the consumer has enough rows.</summary>
+    private Access? PlanStreaming(JoinRelation[] firsts, RowGoal goal, Access whole)
+    {
+        List<JoinOrder> starts = [];
+        bool isAlone = _graph.Relations.Count == 1;
+        foreach (JoinRelation relation in firsts.Where(relation => goal.Order.All(key => relation.Item!.IsOwn(key.Value))))
+        {
+            JoinOrder start = Start(relation, isAlone ? goal : new RowGoal(goal.Order));
+            Access first = start.Access;
+            if (goal.Order.Count > 0 && !first.IsOrdered)
+                continue;
+            _plan.Estimates.Matter |= first.Cost > whole.Cost;
+
+            // Matching rows are seldom spread evenly, so assume that twice the proportional share must be read.
+            double share = first.IsOrdered || relation.Item is TableItem ? Math.Min(2 * goal.Rows / (isAlone ? first : whole).Rows, 1) : 1;
+            double cost = Math.Min(first.Cost, CostModel.ScanOfAllShards + (first.Cost * share));
+            starts.Add(start with { Access = first with { Rows = Math.Max(first.Rows * share, 1), Cost = cost } });
+        }
+
+        return starts.Count == 0 ? null : Search(starts, streams: true);
+    }
+
+    private Access Search(List<JoinOrder> orders, bool streams)
+    {
+        int count = _graph.Relations.Count;
+        for (int size = 1; size < count; size++)
+        {
+            if (count > ExhaustiveRelationsMax)
+                orders = [.. orders.OrderBy(Promise).Take(Math.Max(BeamBudget / count, 1))];
+            Dictionary<RelationSet, JoinOrder> best = [];
+            foreach (JoinOrder longer in orders.SelectMany(order => Extend(order, streams)))
+            {
+                if (!best.TryGetValue(longer.Joined, out JoinOrder? known) || Rank(longer.Access) < Rank(known.Access) * Tolerance)
+                    best[longer.Joined] = longer;
+            }
+
+            orders = [.. best.Values];
+        }
+
+        return orders[0].Access;
+    }
+
+    private IEnumerable<JoinOrder> Extend(JoinOrder order, bool streams)
+    {
+        List<JoinRelation> possible =
+            _graph.Relations.FindAll(relation => !order.Joined.Contains(relation.Self) && order.Joined.Contains(relation.Required));
+        int candidatesMax = _graph.Relations.Count > GreedyRelationsMax ? CandidatesMax : int.MaxValue;
+        List<JoinRelation> connected = [.. possible.Where(relation => StepOf(relation, order.Joined).IsConnected).Take(candidatesMax)];
+        foreach (JoinRelation relation in connected.Count > 0 ? connected : possible.Take(candidatesMax))
+        {
+            JoinStep step = StepOf(relation, order.Joined);
+            yield return new JoinOrder(order.Joined | relation.Self, step.Extend(order, streams), step, order);
+        }
+    }
+
+    private JoinOrder Start(JoinRelation relation, RowGoal goal)
+    {
+        JoinStep step = StepOf(relation, joined: default);
+        return new JoinOrder(relation.Self, step.Start(goal), step, Before: null);
+    }
+
+    private JoinStep StepOf(JoinRelation relation, RelationSet joined)
+    {
+        Interrupts.Check();
+        (JoinRelation, RelationSet) key = (relation, joined & relation.Neighbours);
+        return _steps.TryGetValue(key, out JoinStep? step) ? step : _steps[key] = new JoinStep(_plan, _graph, relation, joined);
+    }
+
+    private double Rank(Access access) => access.Cost + (access.Setup / (_graph.IsRepeated ? CostModel.CorrelatedRuns : 1));
+
+    private double Rank(Access access, RowGoal goal) =>
+        Rank(access) + (goal.Order.Count == 0 || access.IsOrdered ? 0 : CostModel.Sort(access.Rows, goal.Rows));
+
+    /// <summary>
+    /// Ranks a partial order for the beam search: its cost so far, plus a charge for each row that the remaining steps must process.
+    /// </summary>
+    private double Promise(JoinOrder order) => Rank(order.Access) + (order.Access.Rows * _graph.Relations.Count);
+}

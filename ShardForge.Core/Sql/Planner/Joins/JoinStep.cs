@@ -1,0 +1,169 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Joins;
+using ShardForge.Sql.Planner.Costs;
+
+namespace ShardForge.Sql.Planner.Joins;
+
+/// <summary>Joins one relation to the relations before it, using the cheapest of nested loop, hash join and merge join.</summary>
+/// <remarks>A step depends only on which of the relation's neighbours are already joined, so many join orders share it.</remarks>
+internal sealed class JoinStep
+{
+    // Below this row count the join's sides are not swapped, which keeps the row order of small results predictable.
+    private const double SwappedRowsMin = 100;
+
+    private readonly PlanContext _plan;
+    private readonly JoinGraph _graph;
+    private readonly JoinRelation _relation;
+    private readonly List<BoundExpression> _matching;
+    private readonly List<BoundExpression> _local;
+    private readonly List<BoundExpression> _joining;
+    private readonly List<BoundExpression> _afterwards;
+    private double? _fanOut;
+
+    public JoinStep(PlanContext plan, JoinGraph graph, JoinRelation relation, RelationSet joined)
+    {
+        _plan = plan;
+        _graph = graph;
+        _relation = relation;
+        RelationSet all = joined | relation.Self;
+        List<(BoundExpression Condition, RelationSet Reads)> edges = relation.Edges.FindAll(edge => all.Contains(edge.Reads));
+        List<BoundExpression> ready = edges.ConvertAll(static edge => edge.Condition);
+        (_matching, _afterwards) = relation.IsOuter ? (relation.On, ready) : (ready, []);
+        _local = relation.IsOuter
+            ? _matching.FindAll(condition => graph.ReadBy(condition) == relation.Self)
+            : [.. edges.Where(edge => edge.Reads == relation.Self).Select(static edge => edge.Condition)];
+        _joining = [.. _matching.Except(_local)];
+    }
+
+    /// <summary>Whether the step joins on something, as opposed to forming a cross product.</summary>
+    public bool IsConnected => _joining.Count > 0 || !_relation.Required.IsEmpty;
+
+    private JoinItem Item => _relation.Item!;
+
+    private double Runs => _graph.IsRepeated ? CostModel.CorrelatedRuns : 1;
+
+    private Access Whole => field ??= Item.Plan(_plan, _local, RowGoal.All);
+
+    private Lookup Lookup => field ??= new Lookup(_plan, Item, _matching, RowGoal.All);
+
+    private JoinKeys Keys => field ??= new JoinKeys(Item, _joining);
+
+    /// <summary>
+    /// The plan for the nullable side of an outer join whose ON has subqueries. That side runs like a correlated subquery.
+    /// </summary>
+    private Access WithQueries => field ??= JoinPlanner.Plan(_plan, [Item], _matching, RowGoal.All);
+
+    /// <summary>Plans the relation as the first in the join order.</summary>
+    public Access Start(RowGoal goal) => _graph.IsRepeated
+        ? (goal.IsAll ? Lookup : new Lookup(_plan, Item, _local, goal)).For(Runs)
+        : goal.IsAll ? Whole : Item.Plan(_plan, _local, goal);
+
+    /// <summary>
+    /// Joins the relation to <paramref name="left"/>. If <paramref name="streams"/> is true, the join must preserve the order of the left
+    /// rows.
+    /// </summary>
+    public Access Extend(JoinOrder left, bool streams)
+    {
+        if (_relation.Item is null)
+            return left.Access.Compute(_relation.Queries).Filter(_relation.On, Selectivity.Unknown);
+        Access best = _relation.Queries.Count > 0
+            ? Loop(left.Access, WithQueries, left.Access.Rows * WithQueries.Rows, CostModel.Rerun)
+            : Candidates(left, streams).MinBy(access => access.CostOf(Runs))!;
+        return best.Filter(_afterwards, Selectivity.Unknown);
+    }
+
+    private IEnumerable<Access> Candidates(JoinOrder order, bool streams)
+    {
+        Access left = order.Access;
+        double rows = left.Rows * Math.Max(_fanOut ??= Whole.Rows * EstimateFraction(), _relation.IsOuter ? 1 : 0);
+        bool isKept = _graph.IsRepeated && !Item.IsCorrelated && !Item.HasSideEffects;
+        if (_relation.IsLateral || isKept || (_joining.Count > 0 && !Item.HasSideEffects && !Item.IsCorrelated))
+        {
+            Access? batched = Lookup.Batched;
+            if (batched is not null)
+                yield return Loop(left, batched, rows, isKept ? 0 : CostModel.BatchedRow);
+            if (_relation.IsLateral || isKept)
+                yield return Loop(left, Lookup.For(left.Rows * Runs), rows, CostModel.Rerun);
+            else if (batched is null && (streams || !Lookup.IsAsDearAsAll))
+                yield return Loop(left, Lookup.For(left.Rows, streams ? 1 : CostModel.LookupFactor), rows, CostModel.Rerun);
+        }
+
+        // In a query that runs many times, a hash join would rebuild its hash table each time.
+        if (_relation.IsLateral || isKept)
+            yield break;
+        PlanNode hashed = new HashJoinNode(left.Node, Keys.Outer, new JoinSide(Whole.Node, Keys.Own, Item.Tables), Keys.Rest)
+        {
+            KeepsProbe = _relation.IsOuter,
+            KeepsOrder = streams,
+        };
+        yield return left.Then(hashed, HashCost(left.Rows, Whole.Rows, rows), rows);
+        if (streams || Keys.Own.Length == 0 || Whole.Rows < SwappedRowsMin)
+            yield break;
+        if (_relation.IsOuter || order.Before is not null)
+        {
+            JoinSide built = new(left.Node, Keys.Outer, [.. order.Tables]);
+            PlanNode swapped = new HashJoinNode(Whole.Node, Keys.Own, built, Keys.Rest) { KeepsBuild = _relation.IsOuter };
+            yield return left.Then(swapped, HashCost(Whole.Rows, left.Rows, rows), rows);
+        }
+
+        if (order.Before is null && Spills(Math.Min(left.Rows, Whole.Rows)) && TryMerge(order.Last, rows) is { } merged)
+            yield return merged;
+    }
+
+    private Access Loop(Access left, Access right, double rows, double rerun) => left.Then(
+        new NestedLoopNode(left.Node, right.Node, _relation.IsOuter), (left.Rows * (right.Cost + rerun)) + (rows * CostModel.OutputRow),
+        rows) with
+    {
+        Setup = left.Setup + right.Setup,
+    };
+
+    private double HashCost(double probed, double built, double rows) => Whole.CostOf(1) + (built * CostModel.HashInsert)
+        + (probed * (Keys.Own.Length == 0 ? built * CostModel.Condition : CostModel.HashProbe)) + (rows * CostModel.OutputRow)
+        + (Spills(built) ? (probed + built) * CostModel.SpilledRow : 0);
+
+    private bool Spills(double rows) => rows * CostModel.RowBytes > _plan.WorkBytes;
+
+    /// <summary>
+    /// Plans a merge join of two tables, if indexes give both in key order. Tried only when neither table fits in a hash table.
+    /// </summary>
+    private Access? TryMerge(JoinStep first, double rows)
+    {
+        if (Keys is not { Own: [var own], Outer: [var outer] } || _graph.IsRepeated)
+            return null;
+        Access left = first.Start(new RowGoal([SortKey.Ascending(outer)]));
+        Access right = Item.Plan(_plan, _local, new RowGoal([SortKey.Ascending(own)]));
+        if (!left.IsOrdered || !right.IsOrdered)
+            return null;
+        PlanNode node = new MergeJoinNode(left.Node, outer, new JoinSide(right.Node, [own], Item.Tables), Keys.Rest, _relation.IsOuter);
+        return new Access(node, Math.Max(rows, 1),
+            left.CostOf(1) + right.CostOf(1) + ((left.Rows + right.Rows + rows) * CostModel.OutputRow));
+    }
+
+    /// <summary>
+    /// Estimates the join selectivity. Equalities of one equivalence class count once, and not at all if a constant already filters both
+    /// sides.
+    /// </summary>
+    private double EstimateFraction()
+    {
+        Selectivity selectivity = _graph.Selectivity;
+        double[] equalities = [.. _joining.Except(Keys.Rest).Where(condition => _graph.Equalities.Of(condition)?.Constant is null)
+            .GroupBy(condition => (object?)_graph.Equalities.Of(condition) ?? condition).Select(same => same.Max(selectivity.Of))];
+        double fraction = equalities.Aggregate(1.0, static (product, each) => product * each);
+
+        // The columns of a composite key are not independent: a table cannot have more key combinations than rows.
+        if (equalities.Length > 1)
+        {
+            double combinations = Math.Min(TableRows(Keys.Own), TableRows(Keys.Outer));
+            fraction = Math.Max(fraction, Math.Min(equalities.Min(), 1 / combinations));
+        }
+
+        return fraction * selectivity.Of(Keys.Rest);
+
+        double TableRows(BoundExpression[] keys) => keys.Max(key => selectivity.Describe(key)?.TableRows ?? CostModel.RowsMax);
+    }
+
+    public IEnumerable<ScopeTable> Tables => _relation.Item?.Tables ?? [];
+}

@@ -1,0 +1,67 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner.Joins;
+
+/// <summary>A base table in the FROM clause, or the target of a data-modifying statement.</summary>
+internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
+{
+    private ScopeTable[] _tables = [names];
+
+    public Table Table { get; } = table;
+
+    public ScopeTable Names { get; } = names;
+
+    public override IReadOnlyList<ScopeTable> Tables => _tables;
+
+    /// <summary>See <see cref="TableScanNode.KeySlot"/>.</summary>
+    public int KeySlot { get; private set; } = -1;
+
+    public int ValueSlot { get; private set; } = -1;
+
+    /// <summary>Adds hidden slots for each row's storage key and stored value, which are needed to lock or modify the row.</summary>
+    public void KeepEntries(RowLayout layout)
+    {
+        if (KeySlot >= 0)
+            return;
+        ScopeColumn key = new(layout, "key", SqlTypes.Bytea, TypeModifier.None);
+        ScopeColumn value = new(layout, "value", SqlTypes.Bytea, TypeModifier.None);
+        (KeySlot, ValueSlot) = (key.Slot, value.Slot);
+        _tables = [Names, new ScopeTable("", [key, value])];
+    }
+
+    /// <summary>Reads the primary key columns, without checking the user's column privileges.</summary>
+    public IEnumerable<SlotValue> ReadKey() =>
+        Table.PrimaryKey.Columns.Select(key => Names.Columns[Table.IndexOfColumn(key.ColumnId)].Read(table: null, isStored: true));
+
+    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
+        new AccessPlanner(plan, this).Choose(conditions, goal.Order);
+
+    /// <summary>
+    /// Estimates the row count as at least 10, because a table that was nearly empty a moment ago is probably being filled.
+    /// </summary>
+    public double CountRows(PlanContext plan) => Math.Max(plan.Estimates.Of(Table).Rows, 10);
+
+    /// <summary>
+    /// Returns whether an expression can be evaluated once before the scan: it reads no column of this table and is not volatile.
+    /// </summary>
+    public bool IsFree(BoundExpression expression) => !SlotFinder.Any(expression, Owns) && !VolatilityCheck.IsVolatile(expression);
+
+    public Column? FindColumn(int slot) => Table.Columns.ElementAtOrDefault(Names.FindSlot(slot));
+
+    public override ColumnEstimate? Describe(PlanContext plan, int slot)
+    {
+        if (FindColumn(slot) is not { } column)
+            return null;
+        double rows = CountRows(plan);
+        ColumnStatistics? statistics = plan.Estimates.Of(Table).Find(column);
+        double distinct = Table.Indexes.Any(index => index is { IsKey: true, Columns: [var only] } && only.ColumnId == column.Id) ? rows
+            : statistics is { Distinct: not 0 } ? statistics.CountDistinct(rows) : ColumnEstimate.DistinctDefault;
+        return new ColumnEstimate(Math.Clamp(distinct, 1, rows), rows, statistics);
+    }
+}

@@ -1,0 +1,96 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Planner.Routines;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner;
+
+/// <summary>The state shared by all binders and planners while one statement is planned.</summary>
+internal sealed class PlanContext : BindContext
+{
+    public PlanContext(CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
+        : base(catalog, evaluation, parameters)
+    {
+        Subqueries = new SubqueryBinder(this);
+        Queries = new QueryPlanner(this);
+    }
+
+    public SubqueryBinder Subqueries { get; }
+
+    public QueryPlanner Queries { get; }
+
+    public Estimates Estimates => field ??= new Estimates(Evaluation.Server?.SessionAs<IPlannerSession>().Statistics);
+
+    public long WorkBytes => field > 0 ? field : field = Evaluation.Server?.SessionAs<IPlannerSession>().Memory.WorkBytes ?? long.MaxValue;
+
+    /// <summary>The data-modifying CTEs, which run whether or not their rows are read.</summary>
+    public List<PlanNode> Changes { get; } = [];
+
+    /// <summary>Whether an INSERT takes its rows from the <c>literal_rows</c> fast path.</summary>
+    public bool HasLiteralRows { get; set; }
+
+    /// <summary>
+    /// Whether the statement reads a table between its writes to that table. Such reads must use a frozen view without the statement's own
+    /// writes.
+    /// </summary>
+    public bool ReadsWhileWriting { get; set; }
+
+    /// <summary>The query of the cursor being declared, or null for other statements.</summary>
+    public Query? CursorQuery { get; init; }
+
+    /// <summary>
+    /// The table whose primary key is appended to the columns of <see cref="CursorQuery"/> for WHERE CURRENT OF. Null if the cursor's rows
+    /// are not those of a single table.
+    /// </summary>
+    public Table? CursorTable { get; set; }
+
+    /// <summary>The id of the materialized view that the statement fills.</summary>
+    public long RefreshedView { get; init; }
+
+    /// <summary>
+    /// The name of an unpopulated materialized view that the statement reads. Planning such a statement is allowed, but running it is an
+    /// error.
+    /// </summary>
+    public string? UnpopulatedView { get; set; }
+
+    // The target is always in Relations once, so a second entry is a read. A view may read the target too.
+    private bool MayReadTarget =>
+        Relations.Count(read => Targets.Contains(read.Id)) > 1
+            || Relations.Exists(read => Catalog.TryGetView(read.Schema, read.Name, out _));
+
+    /// <summary>
+    /// Notes that the scope's subqueries and function calls run between the statement's writes, and must not see those writes.
+    /// </summary>
+    public void HideWritesFrom(Scope scope) => ReadsWhileWriting |= scope.Subqueries.Exists(
+        query => query.Arguments is null ? MayReadTarget : query.Query.Node is RoutineCallNode { IsVolatile: false });
+
+    public override PlanContext CreateInner(EvaluationContext? evaluation = null, ParameterTable? parameters = null) =>
+        new(Catalog, evaluation ?? Evaluation, parameters ?? new ParameterTable([], names: null))
+        {
+            FunctionBodies = FunctionBodies,
+            CalledRoutines = CalledRoutines,
+            DomainChecks = DomainChecks,
+        };
+
+    public override BoundExpression? TryBindSubquery(Expression expression, Scope scope) =>
+        Subqueries.TryBind(expression, scope, Expressions);
+
+    public override BoundExpression[] BindRowSubquery(Query query, Scope scope) => Subqueries.BindRow(query, scope);
+
+    public override BoundExpression? TryBindRoutine(FunctionCall call, Scope scope) => new RoutineBinder(this).TryBind(call, scope) switch
+    {
+        { Instance.Routine.ReturnsSet: true } routine => TableFunctionBinder.BindInSelect(routine, call, scope),
+        var routine => routine?.Value,
+    };
+
+    public override BoundExpression BindSetCall(FunctionCall call, Scope scope) => new TableFunctionBinder(this).BindInSelect(call, scope);
+
+    public override BoundExpression? TryBindWaitingCall(FunctionCall call, BoundExpression[] arguments, Scope scope) =>
+        SequenceCall.IsSequenceFunction(call.Name.Name) ? SequenceCall.Bind(this, call, arguments, scope)
+        : SessionCall.IsMeant(call.Name.Name) ? SessionCall.Bind(this, call, arguments, scope) : null;
+}

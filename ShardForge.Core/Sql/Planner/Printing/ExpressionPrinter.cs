@@ -1,0 +1,177 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner.Printing;
+
+/// <summary>
+/// Deparses an expression as <c>pg_get_expr</c> does, because tools compare that text. Literals get their types. Every operation gets
+/// parentheses, or in pretty mode only those that need them.
+/// </summary>
+/// <remarks><code>
+/// balance &gt;= 0        (balance &gt;= (0)::numeric)        pretty: balance &gt;= 0::numeric
+/// </code></remarks>
+internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, EvaluationContext context)
+{
+    /// <summary>The calls that were bound as steps before the expression.</summary>
+    public IReadOnlyList<Subquery> Steps { get; init; } = [];
+
+    /// <summary>Prints an expression. If it has an unsupported part, the equivalent stored text is returned instead.</summary>
+    public string Print(BoundExpression expression, string stored)
+    {
+        try
+        {
+            return Print(expression);
+        }
+        catch (SqlException error) when (error.SqlState == SqlState.FeatureNotSupported)
+        {
+            return $"({stored})";
+        }
+    }
+
+    private string Print(BoundExpression expression) => StackGuard.Descend(expression) switch
+    {
+        ConstantValue constant => PrintConstant(constant),
+        SlotValue slot when Steps.FirstOrDefault(each => each.Slot == slot.Slot) is { } step => step.Query.Node is SequenceNode
+            ? $"{step.Query.Columns[0].Name}({PrintAll(step.Arguments!)})" : throw SqlException.NotSupported("The text of this call"),
+        SlotValue when names.Columns.Count == 0 => "VALUE",
+        DomainValue value => value.DeclaredType.Parent is null
+            ? Print(value.Operands[0]) : PrintCast(value.Operands[0], value.DeclaredType.NameIn(context)),
+        RoutineValue call => $"{SearchPaths.Qualify(call.Routine.Schema, call.Routine.Name, context)}({PrintAll(call.Arguments)})",
+        FunctionValue { Function.Schema: { } schema } call =>
+            $"{SearchPaths.Qualify(schema, call.Function.Name, context)}({PrintAll(call.Operands)})",
+        FieldValue part => $"({Print(part.Operands[0])}).{Identifiers.Quote(part.Name)}",
+        RowValue row => $"ROW({PrintAll(row.Operands)})",
+        SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
+        ContextValue value => PrintContext(value),
+        CastValue cast => PrintCast(cast.Operand, NameOf(cast.Type, cast.Modifier)),
+        FunctionValue call when SymbolOf(call) is { } symbol => PrintOperator(symbol, call.Operands),
+        FunctionValue { Function.Name: "extract", Operands: [ConstantValue part, var time] } =>
+            $"EXTRACT({part.Value.Text} FROM {Print(time)})",
+        FunctionValue call => $"{Identifiers.Quote(call.Function.Name)}({PrintAll(call.Operands)})",
+        LogicValue { IsAnd: false } choice when ListOf(choice) is { } list => list,
+        LogicValue logic =>
+            Bracket(string.Join(logic.IsAnd ? " AND " : " OR ", logic.Operands.Select(each => PrintCondition(each, logic)))),
+        NotValue not => Bracket($"NOT {PrintCondition(not.Operands[0], not)}"),
+        NullTestValue test => Bracket($"{PrintOperand(test.Operands[0])} IS {(test.IsNegated ? "NOT " : "")}NULL"),
+        BooleanTestValue test => Bracket($"{PrintOperand(test.Operands[0])} {test.Words}"),
+        DistinctTestValue test when (test.Operands[2] is FunctionValue equality ? equality.Operands : test.Operands) is var sides =>
+            Bracket($"{PrintOperand(sides[0])} IS {(test.IsNegated ? "NOT " : "")}DISTINCT FROM {PrintOperand(sides[1])}"),
+        NullIfValue { Operands: [_, FunctionValue equality] } => $"NULLIF({PrintAll(equality.Operands)})",
+        ArrayElementValue { Operands: [var array, ..] } element => (array is SlotValue ? Print(array) : $"({Print(array)})")
+            + string.Concat(element.Operands.Skip(1).Select(subscript => $"[{Print(subscript)}]")),
+        ArrayComparisonValue any => Bracket(
+            $"{PrintOperand(any.Operands[0])} {any.Comparison.Name} {(any.IsAll ? "ALL" : "ANY")} ({Print(any.Operands[1])})"),
+        CoalesceValue coalesce => $"COALESCE({PrintAll(coalesce.Operands)})",
+        ExtremeValue extreme => $"{(extreme.IsGreatest ? "GREATEST" : "LEAST")}({PrintAll(extreme.Operands)})",
+        ArrayValue array => $"ARRAY[{PrintAll(array.Operands)}]",
+        CaseValue @case => PrintCase(@case.Operands),
+        _ => throw SqlException.NotSupported($"The text of {expression.GetType().Name}"),
+    };
+
+    private string PrintAll(IEnumerable<BoundExpression> values) => string.Join(", ", values.Select(Print));
+
+    private string Bracket(string text) => isPretty ? text : $"({text})";
+
+    private static string? SymbolOf(BoundExpression expression) =>
+        expression is FunctionValue { Function.Name: var name } && !char.IsLetter(name[0]) && name[0] != '_' ? name : null;
+
+    /// <summary>Whether an expression needs no parentheses next to any operator.</summary>
+    private static bool IsClosed(BoundExpression expression) => StackGuard.Descend(expression) switch
+    {
+        DomainValue { DeclaredType.Parent: null } => IsClosed(expression.Operands[0]),
+        LogicValue or NotValue or NullTestValue or BooleanTestValue or DistinctTestValue or ArrayComparisonValue => false,
+        _ => SymbolOf(expression) is null,
+    };
+
+    /// <summary>Prints an operand. Only pretty mode adds parentheses here, because in plain mode each operation prints its own.</summary>
+    private string PrintOperand(BoundExpression operand, bool isClear = false) =>
+        isPretty && !isClear && !IsClosed(operand) ? $"({Print(operand)})" : Print(operand);
+
+    private string PrintCast(BoundExpression operand, string type) =>
+        $"{(isPretty ? PrintOperand(operand) : $"({Print(operand)})")}::{type}";
+
+    private string PrintCondition(BoundExpression operand, BoundExpression around) => PrintOperand(operand, isClear: operand switch
+    {
+        LogicValue { IsAnd: false } choice => around is LogicValue { IsAnd: false } && ListOf(choice) is null,
+        LogicValue or NotValue => around is LogicValue,
+        _ => operand is not ArrayComparisonValue,
+    });
+
+    private string PrintOperator(string symbol, IReadOnlyList<BoundExpression> operands) => Bracket(operands is [var left, var right]
+        ? $"{PrintOperand(left, isClear: StrengthOf(left) >= StrengthOf(symbol))} {symbol} "
+            + PrintOperand(right, isClear: StrengthOf(right) > StrengthOf(symbol))
+        : $"{symbol} {PrintOperand(operands[0])}");
+
+    /// <summary>
+    /// Returns the precedence of an arithmetic operator. All others get null, which is neither higher nor lower than any.
+    /// </summary>
+    private static int? StrengthOf(string? symbol) => symbol switch { "+" or "-" => 1, "*" or "/" or "%" => 2, _ => null };
+
+    private static int? StrengthOf(BoundExpression operand) => operand.Operands.Count == 2 ? StrengthOf(SymbolOf(operand)) : null;
+
+    /// <summary>
+    /// Returns a type's name. Plain <c>character</c> and <c>bit</c> are avoided, because they would be parsed as having length 1.
+    /// </summary>
+    private string NameOf(SqlType type, int modifier) =>
+        modifier < 0 && (type.Element ?? type) is var single && (single == SqlTypes.Char || single == SqlTypes.Bit)
+            ? (single == SqlTypes.Bit ? "\"bit\"" : single.Name) + (single == type ? "" : "[]")
+            : type.Oid < Oids.FirstUserOid ? TypeModifier.Format(type, modifier) : type.NameIn(context);
+
+    /// <summary>
+    /// Prints an IN list such as <c>a in (1, 2)</c>, which is bound as an OR of equalities. Returns null for any other OR.
+    /// </summary>
+    private string? ListOf(LogicValue choice)
+    {
+        if (choice.Operands.Count < 2 || choice.Operands[0] is not FunctionValue { Function.Name: "=", Operands: [var value, _] })
+            return null;
+        List<BoundExpression> values = [];
+        foreach (BoundExpression operand in choice.Operands)
+        {
+            if (operand is not FunctionValue { Function.Name: "=", Operands: [var left, ConstantValue right] } || !left.Matches(value))
+                return null;
+            values.Add(right);
+        }
+
+        return Bracket($"{PrintOperand(value)} = ANY (ARRAY[{PrintAll(values)}])");
+    }
+
+    private string PrintConstant(ConstantValue constant)
+    {
+        string type = NameOf(constant.Type, TypeModifier.None);
+        if (constant.Value.IsNull)
+            return $"NULL::{type}";
+        string text = constant.Type.Format.Format(constant.Value, context);
+        if (constant.Type == SqlTypes.Boolean)
+            return constant.Value.Boolean ? "true" : "false";
+        bool isPlain = text.Length > 0 && char.IsAsciiDigit(text[^1]) && !text.StartsWith('-');
+        if (constant.Type == SqlTypes.Int4 && isPlain)
+            return text;
+        if (constant.Type == SqlTypes.Numeric && isPlain)
+            return text.Contains('.', StringComparison.Ordinal) ? text : isPretty ? $"{text}::numeric" : $"({text})::numeric";
+        return $"'{text.Replace("'", "''", StringComparison.Ordinal)}'::{type}";
+    }
+
+    private static string PrintContext(ContextValue value) => value.Name switch
+    {
+        "now" => "CURRENT_TIMESTAMP",
+        "timestamp" => "LOCALTIMESTAMP",
+        "date" => "CURRENT_DATE",
+        "time" => "LOCALTIME",
+        "timetz" => "CURRENT_TIME",
+        "User" => "USER",
+        var name => $"{name[..^4]}_{name[^4..]}".ToUpperInvariant(),
+    };
+
+    private string PrintCase(IReadOnlyList<BoundExpression> branches)
+    {
+        IEnumerable<string> conditions = Enumerable.Range(0, branches.Count / 2)
+            .Select(i => $"\n    WHEN {Print(branches[2 * i])} THEN {Print(branches[(2 * i) + 1])}");
+        return $"\nCASE{string.Concat(conditions)}\n    ELSE {Print(branches[^1])}\nEND";
+    }
+}

@@ -1,0 +1,48 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner.Printing;
+
+/// <summary>Binds a table's stored default or condition, and prints it with explicit types.</summary>
+internal static class StoredExpression
+{
+    public static string Write(string text, Table? table, CatalogImage catalog, bool isPretty, EvaluationContext context)
+    {
+        // Literals such as 'users'::regclass need the catalog. No other session state may affect the result.
+        EvaluationContext neutral = EvaluationContext.Default with { Host = context.As(Role.Administrator).Host };
+        PlanContext plan = new(catalog, neutral, new ParameterTable([], names: null));
+        ScopeTable names = new(table?.Name ?? "", table is null ? [] : [.. table.Columns.Select(column =>
+            new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })]);
+        Scope scope = new(outer: null);
+        scope.Tables.Add(names);
+        BoundExpression value = plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
+        return new ExpressionPrinter(names, isPretty, context) { Steps = scope.Subqueries }.Print(value, text);
+    }
+
+    /// <summary>Writes an expression in the key of an index. Anything but a function call stands in parentheses there.</summary>
+    public static string WriteIndexKey(Table table, string expression, bool isPretty, EvaluationContext context)
+    {
+        string text = WriteOfIndex(table, expression, isPretty, context);
+        return SqlParser.ParseExpression(expression) is FunctionCall or CoalesceExpression or NullIfExpression or ExtremeExpression
+            ? text : $"({text})";
+    }
+
+    public static string WriteOfIndex(Table table, string expression, bool isPretty, EvaluationContext context)
+    {
+        try
+        {
+            return Write(expression, table, table.Catalog ?? CatalogImage.Empty, isPretty, context);
+        }
+        catch (SqlException error) when (error.SqlState == SqlState.FeatureNotSupported)
+        {
+            // The stored text is equivalent, and reporting a duplicate key must not fail because of formatting.
+            return expression;
+        }
+    }
+}

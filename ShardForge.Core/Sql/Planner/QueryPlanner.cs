@@ -1,0 +1,230 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.CommonTables;
+using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Planner.Sources;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Planner;
+
+/// <summary>Plans a query: first WITH, then the body (SELECT, VALUES or a set operation), and then its ORDER BY and LIMIT.</summary>
+internal sealed class QueryPlanner(PlanContext plan)
+{
+    private readonly SelectPlanner _select = new(plan);
+
+    /// <summary>Plans a query. <paramref name="outer"/> is the scope of the enclosing query, or null at the top level.</summary>
+    /// <remarks>
+    /// If <paramref name="keepsLiterals"/> is true, a string literal in the select list stays untyped, so that it can take the type of the
+    /// column that it is stored in. Otherwise it becomes text.
+    /// </remarks>
+    public QueryPlan Plan(Query query, Scope? outer, bool keepsLiterals = false)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(plan.Evaluation.GetCancellation());
+        StackGuard.Check();
+
+        // CTEs get a scope of their own, which the whole query can see.
+        Scope around = new(outer);
+        int sideEffects = plan.SideEffects;
+        if (query.With is { } with)
+            BindCommonTables(with, around);
+        QueryPlan planned = query.Body is SelectBody select
+            ? _select.Plan(select, query, around, keepsLiterals)
+            : AddOrderAndLimit(PlanBody(query.Body, around), query, around);
+        planned.Source?.HasWith |= query.With is not null;
+        return planned with { IsCorrelated = planned.IsCorrelated || around.IsCorrelated, HasSideEffects = plan.SideEffects > sideEffects };
+    }
+
+    public void BindCommonTables(WithClause with, Scope scope) => new CommonTableBinder(plan, scope).Bind(with);
+
+    public QueryPlan PlanBody(QueryBody body, Scope around) => body switch
+    {
+        SelectBody select => _select.Plan(select, new Query(select.Position, select), around, keepsLiterals: true),
+        ValuesBody values => PlanValues(values, around),
+        NestedQuery nested => Plan(nested.Query, around, keepsLiterals: true),
+        SetOperation operation => PlanSetOperation(operation, around),
+        _ => throw SqlException.NotSupported(body.GetType().Name, body.Position),
+    };
+
+    private QueryPlan PlanValues(ValuesBody values, Scope around)
+    {
+        Scope scope = new(around);
+        BoundExpression[][] rows = new BoundExpression[values.Rows.Count][];
+        Subquery[][] inner = new Subquery[rows.Length][];
+        for (int i = 0; i < rows.Length; i++)
+        {
+            IReadOnlyList<Expression> row = values.Rows[i];
+            rows[i] = RowBinder.HasStar(row) ? new RowBinder(plan).BindList(row, scope) : plan.Expressions.BindAll(row, scope);
+            if (rows[i].Length != rows[0].Length)
+                throw new SqlException(SqlState.SyntaxError, "VALUES lists must all be the same length", row[0].Position);
+            inner[i] = [.. scope.Subqueries];
+            scope.Subqueries.Clear();
+        }
+
+        SizeLimits.CheckEntries(rows[0].Length, "target lists", values.Position);
+        OutputColumn[] columns = new OutputColumn[rows[0].Length];
+        int[] slots = new int[rows[0].Length];
+        for (int i = 0; i < rows[0].Length; i++)
+        {
+            SqlType type = CommonType.Require("VALUES", Array.ConvertAll(rows, row => row[i].Type),
+                (values.Rows[0].ElementAtOrDefault(i) ?? values.Rows[0][0]).Position);
+            foreach (BoundExpression[] row in rows)
+                row[i] = plan.Types.CastImplicitly(row[i], type);
+            slots[i] = plan.Layout.Allocate();
+            int modifier = rows.Select(row => row[i].Modifier).Distinct().Count() == 1 ? rows[0][i].Modifier : TypeModifier.None;
+            columns[i] = new OutputColumn($"column{i + 1}", new SlotValue(type, modifier, slots[i]));
+        }
+
+        PlanNode node = Array.TrueForAll(inner, static queries => queries.Length == 0)
+            ? new ValuesNode(rows, slots)
+            : new AppendNode([.. rows.Select((row, i) => new ProjectNode(new SubqueryNode(new SingleRowNode(), inner[i]), row, slots))]);
+        return new QueryPlan(node.Expect(rows.Length, rows.Length), columns, scope.IsCorrelated);
+    }
+
+    // ---- UNION, INTERSECT and EXCEPT
+
+    private QueryPlan PlanSetOperation(SetOperation operation, Scope around)
+    {
+        StackGuard.Check();
+
+        // A recursive CTE reference is forbidden where one row can cancel another.
+        string? forbidden = plan.NoRecursionIn;
+        if (operation.Kind == SetOperationKind.Intersect && operation.IsAll)
+            plan.NoRecursionIn = "INTERSECT";
+        else if (operation.Kind == SetOperationKind.Except && operation.IsAll)
+            plan.NoRecursionIn = "EXCEPT";
+        QueryPlan left = PlanBody(operation.Left, around);
+        if (operation.Kind == SetOperationKind.Except)
+            plan.NoRecursionIn = "EXCEPT";
+        QueryPlan right = PlanBody(operation.Right, around);
+        plan.NoRecursionIn = forbidden;
+        return Combine(operation, left, right);
+    }
+
+    public static void CheckCounts(SetOperation operation, QueryPlan left, QueryPlan right)
+    {
+        if (left.Columns.Count != right.Columns.Count)
+        {
+            throw new SqlException(SqlState.SyntaxError,
+                $"each {operation.Kind.ToString().ToUpperInvariant()} query must have the same number of columns",
+                operation.Right.Position);
+        }
+    }
+
+    public QueryPlan Combine(SetOperation operation, QueryPlan left, QueryPlan right)
+    {
+        CheckCounts(operation, left, right);
+        string word = operation.Kind.ToString().ToUpperInvariant();
+        int[] slots = new int[left.Columns.Count];
+        BoundExpression[] lefts = new BoundExpression[slots.Length];
+        BoundExpression[] rights = new BoundExpression[slots.Length];
+        OutputColumn[] columns = new OutputColumn[slots.Length];
+        for (int i = 0; i < slots.Length; i++)
+        {
+            BoundExpression first = left.Columns[i].Value;
+            BoundExpression second = right.Columns[i].Value;
+            SqlType type = CommonType.Require(word, [first.Type, second.Type], operation.Right.Position);
+            lefts[i] = plan.Types.CastImplicitly(first, type);
+            rights[i] = plan.Types.CastImplicitly(second, type);
+            slots[i] = plan.Layout.Allocate();
+            int modifier = lefts[i].Modifier == rights[i].Modifier ? lefts[i].Modifier : TypeModifier.None;
+            columns[i] = new OutputColumn(left.Columns[i].Name, new SlotValue(type, modifier, slots[i]));
+        }
+
+        SetSource source = new(plan, operation, WithValues(left, lefts), WithValues(right, rights),
+            [.. columns.Select(static column => (SlotValue)column.Value)])
+        {
+            HasSameTypes = new[] { left, right }.All(side => side.Columns.Zip(columns).All(
+                static pair => pair.First.Value.Type == pair.Second.Value.Type || pair.First.Value.Type == SqlTypes.Unknown)),
+        };
+        return new QueryPlan(source, columns, left.IsCorrelated || right.IsCorrelated);
+
+        static QueryPlan WithValues(QueryPlan side, BoundExpression[] values) =>
+            side with { Columns = [.. side.Columns.Select((column, i) => column with { Value = values[i] })] };
+    }
+
+    /// <summary>
+    /// Adds ORDER BY and LIMIT to a set operation or VALUES, which can be ordered only by output column names and numbers.
+    /// </summary>
+    public QueryPlan AddOrderAndLimit(QueryPlan query, Query syntax, Scope around)
+    {
+        if (syntax.Locks.Count > 0)
+        {
+            throw new SqlException(SqlState.FeatureNotSupported, "FOR UPDATE is not allowed with UNION/INTERSECT/EXCEPT",
+                syntax.Locks[0].Position);
+        }
+
+        List<SortKey> keys = [];
+        foreach (SortItem item in syntax.OrderBy)
+        {
+            BoundExpression value = OutputNames.Find(item.Value, query.Columns, "ORDER BY")
+                ?? throw new SqlException(SqlState.FeatureNotSupported, "invalid UNION/INTERSECT/EXCEPT ORDER BY clause", item.Position)
+                {
+                    Detail = "Only result column names can be used, not expressions or functions.",
+                };
+            keys.Add(SortKeyBinder.Bind(item, value));
+        }
+
+        RowLimit? limit = BindLimit(syntax, around);
+        RowGoal goal = limit is null || keys.Count == 0 ? RowGoal.All : new RowGoal(keys, limit.Rows);
+        Access sorted = keys.Count == 0 ? query.Access
+            : query.Narrow(plan, [], goal, static _ => null).Access is { IsOrdered: true } first ? first
+            : query.Access.Then(new SortNode(query.Node, keys));
+        return query with { Node = (limit?.Apply(sorted, keys) ?? sorted).Node };
+    }
+
+    public RowLimit? BindLimit(Query syntax, Scope around)
+    {
+        if (syntax.Limit is null && syntax.Offset is null)
+            return null;
+        Scope scope = new(around);
+        return new RowLimit(BindCount(syntax.Limit, scope), BindCount(syntax.Offset, scope), syntax.WithTies, scope.Subqueries);
+    }
+
+    private BoundExpression? BindCount(Expression? count, Scope scope)
+    {
+        if (count is null)
+            return null;
+        BoundExpression bound = plan.Expressions.Bind(count, scope);
+        return plan.Types.Convert(bound, SqlTypes.Int8, TypeModifier.None, CastContext.Assignment, count.Position)
+            ?? throw new SqlException(SqlState.DatatypeMismatch, $"argument of LIMIT must be type bigint, not type {bound.Type}",
+                count.Position);
+    }
+}
+
+/// <summary>Resolves an output column number or a bare output column name in ORDER BY, GROUP BY or DISTINCT ON.</summary>
+internal static class OutputNames
+{
+    /// <summary>Returns the output column's expression, or null if the item is neither a column number nor an output name.</summary>
+    public static BoundExpression? Find(Expression item, IReadOnlyList<OutputColumn> columns, string clause)
+    {
+        if (item is NumberLiteral number)
+        {
+            if (!int.TryParse(number.Text, System.Globalization.CultureInfo.InvariantCulture, out int place))
+                throw new SqlException(SqlState.SyntaxError, $"non-integer constant in {clause}", item.Position);
+            return place >= 1 && place <= columns.Count
+                ? columns[place - 1].Value
+                : throw new SqlException(SqlState.InvalidColumnReference, $"{clause} position {place} is not in select list",
+                    item.Position);
+        }
+
+        if (item is StringLiteral or NullLiteral or BooleanLiteral)
+            throw new SqlException(SqlState.SyntaxError, $"non-integer constant in {clause}", item.Position);
+        if (item is not ColumnReference { Parts: [var name] })
+            return null;
+        OutputColumn[] found = [.. columns.Where(column => column.Name == name)];
+        for (int i = 1; i < found.Length; i++)
+        {
+            if (!found[i].Value.Matches(found[0].Value))
+                throw new SqlException(SqlState.AmbiguousColumn, $"{clause} \"{name}\" is ambiguous", item.Position);
+        }
+
+        return found.Length == 0 ? null : found[0].Value;
+    }
+}

@@ -1,0 +1,138 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Planner.Routines;
+
+/// <summary>A bound call. If the routine returns a set, <paramref name="Value"/> is an array of all its rows.</summary>
+internal sealed record BoundRoutine(BoundExpression Value, RoutineInstance? Instance = null);
+
+/// <summary>Binds calls of user-defined functions and procedures.</summary>
+/// <remarks>
+/// A body that is a single expression is inlined, and evaluated like a built-in function. Any other body may wait for the store, so it runs
+/// like a subquery: in a plan step before the expression that needs its value.
+/// </remarks>
+internal sealed class RoutineBinder(PlanContext plan)
+{
+    /// <returns>The bound call, or null if it resolves to a built-in function that the caller must bind.</returns>
+    /// <remarks><paramref name="columns"/> is the column definition list for a function that returns <c>record</c>.</remarks>
+    public BoundRoutine? TryBind(FunctionCall call, Scope scope, SqlType? columns = null)
+    {
+        IReadOnlyList<Routine> routines = plan.FindRoutines(call.Name);
+        if (routines.Count == 0 && !call.IsProcedure)
+            return null;
+        if (call.IsStar || call.IsDistinct || call.Filter is not null || call.Over is not null
+            || call.OrderBy.Count + call.WithinGroup.Count > 0)
+            return null;
+        NamedArguments.Check(call);
+        int firstInner = scope.Subqueries.Count;
+        BoundExpression[] arguments = [.. call.Arguments.Select(argument => plan.Expressions.Bind(argument.Value, scope))];
+        (RoutineInstance Instance, BoundExpression[] Inputs)? found = new RoutineResolver(plan, call, arguments)
+            .Resolve(routines, scope, out ResolvedFunction builtIn);
+        if (call.IsProcedure != (found?.Instance.Routine.IsProcedure ?? false))
+            throw new SqlException(SqlState.WrongObjectType, $"{builtIn.Function} is {(call.IsProcedure ? "not " : "")}a procedure",
+                call.Position);
+        if (found is not ({ Routine: var routine } instance, var inputs))
+        {
+            if (builtIn.Function is { Kind: FunctionKind.Scalar, Volatility: not Volatility.Volatile } && !call.IsVariadic
+                && call.Arguments.All(static each => each.Name is null))
+                return new BoundRoutine(plan.Expressions.Call(builtIn, arguments, call.Position));
+            scope.Subqueries.RemoveRange(firstInner, scope.Subqueries.Count - firstInner);
+            return null;
+        }
+
+        Authorization.Check(plan, routine, call.IsStored);
+        plan.CalledRoutines.Add(routine);
+        plan.Objects.Add(new UsedObject(routine.Oid, routine.Schema, routine.Name, call.Name.Position));
+        if (columns is not null)
+        {
+            instance = instance.Result is { IsRow: true, Fields: null } ? instance with { Result = columns }
+                : throw new SqlException(SqlState.SyntaxError,
+                    "a column definition list is only allowed for functions returning \"record\"", call.Position);
+        }
+
+        return new BoundRoutine(TryBindInPlace(instance, inputs) ?? BindAsStep(instance, inputs, scope), instance);
+    }
+
+    private FunctionValue? TryBindInPlace(RoutineInstance instance, BoundExpression[] inputs)
+    {
+        Routine routine = instance.Routine;
+        BoundExpression? value = routine.Extension is null ? GetExpression(instance) : null;
+        if (value is null && routine.Extension is null)
+            return null;
+        FunctionBody body = value is not null ? Compute
+            : ExtensionFunctions.All[routine.Extension!].Functions.First(each =>
+                each.Name == routine.Name && each.Arguments.SequenceEqual(instance.Inputs)).Bind(instance.Inputs);
+
+        // VOLATILE is only the default, so an inlined body without volatile parts is treated as STABLE.
+        bool isStable = routine.Volatility == Volatility.Volatile && value is not null && !VolatilityCheck.IsVolatile(value);
+        SqlFunction function = new()
+        {
+            Name = routine.Name,
+            Schema = routine.Schema,
+            Arguments = instance.Inputs,
+            Result = instance.Result,
+            IsStrict = routine.IsStrict,
+            Volatility = isStable ? Volatility.Stable : routine.Volatility,
+            Bind = _ => body,
+        };
+        return new FunctionValue(new ResolvedFunction(function, instance.Inputs, instance.Result), inputs);
+
+        SqlValue Compute(ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
+        {
+            StackGuard.Check();
+            return value.Evaluate([.. arguments], EvaluationRun.Of(RoutinePlan.Enter(routine, context)));
+        }
+    }
+
+    private BoundExpression? GetExpression(RoutineInstance instance)
+    {
+        // The entry is null while the body is being bound, so a recursive call is not inlined.
+        string key = RoutinePlan.KeyOf(instance, plan.Evaluation);
+        if (!plan.FunctionBodies.TryAdd(key, null))
+            return plan.FunctionBodies[key];
+        bool isPlain = instance is { Routine: { IsProcedure: false, ReturnsSet: false, IsSecurityDefiner: false }, Result.IsPseudo: false };
+        return plan.FunctionBodies[key] = isPlain ? BindExpression(instance) : null;
+    }
+
+    private BoundExpression? BindExpression(RoutineInstance instance)
+    {
+        try
+        {
+            if (SqlParser.Parse(instance.Routine.Body) is not [{ Statement: Query { With: null, Limit: null, Offset: null } query }]
+                || query.Body is not SelectBody { Items: [var item], From: [], Where: null, Having: null, GroupBy: [], Into: null })
+                return null;
+            PlanContext inner = plan.CreateInner(RoutinePlan.Enter(instance.Routine, plan.Evaluation),
+                RoutinePlan.CreateParameters(instance, areInRow: true));
+            Scope scope = new(outer: null);
+            BoundExpression value =
+                inner.Types.Assign(inner.Expressions.BindValue(item.Value, scope), instance.Result, TypeModifier.None, 0);
+            return scope.Subqueries.Count == 0 && !inner.Types.HasReadClock ? value : null;
+        }
+        catch (SqlException)
+        {
+            // The body cannot be inlined, for example because it has an aggregate. If it is invalid, the call reports the error.
+            return null;
+        }
+    }
+
+    private BoundExpression BindAsStep(RoutineInstance instance, BoundExpression[] inputs, Scope scope)
+    {
+        plan.CallsVolatileRoutine |= instance.Routine.Volatility == Volatility.Volatile;
+        SqlType type = instance.Routine.ReturnsSet ? instance.Result.Base.Array : instance.Result;
+        int slot = plan.Layout.Allocate();
+        RoutineCallNode node = new(instance, inputs, slot);
+        bool isCorrelated = instance.Routine.Volatility == Volatility.Volatile
+            || inputs.Any(static input => SlotFinder.Any(input, static _ => true) || VolatilityCheck.IsVolatile(input));
+        QueryPlan query = new(node, [new OutputColumn(instance.Routine.Name, new SlotValue(type, TypeModifier.None, slot))], isCorrelated);
+        int result = plan.Layout.Allocate();
+        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = [.. inputs] });
+        return new RoutineValue(instance.Routine, inputs, new SlotValue(type, TypeModifier.None, result));
+    }
+}

@@ -1,0 +1,109 @@
+using System.Collections.Concurrent;
+using System.Runtime.CompilerServices;
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Planner.Routines;
+
+/// <summary>
+/// The planned body of a routine. <paramref name="Result"/> computes the return value from a row of the last statement, and is null for
+/// <c>void</c>.
+/// </summary>
+internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, BoundExpression? Result)
+{
+    private const int PlansMax = 1_024;
+
+    private static readonly ConditionalWeakTable<CatalogImage, ConcurrentDictionary<string, RoutinePlan>> s_plans = [];
+
+    /// <summary>Returns the context for the body, with the routine's SECURITY DEFINER user and search path applied.</summary>
+    public static EvaluationContext Enter(Routine routine, EvaluationContext context)
+    {
+        if (routine.IsSecurityDefiner && context.Server?.Catalog.Security is { } security)
+            context = context.AsOwner(security.GetOwner(routine.Oid));
+        return routine.SearchPath is { } path ? context.WithPath(path) : context;
+    }
+
+    /// <summary>Returns the cache key, which is equal for calls that can share a plan.</summary>
+    public static string KeyOf(RoutineInstance instance, EvaluationContext context) => string.Join('\0',
+        [instance.Routine.Id, context.Server?.User.Oid, context.TimeZone.Name, context.DateOrder, context.IntervalStyle,
+            context.DisabledFastPaths, context.TemporarySchema, .. instance.Inputs.Append(instance.Result).Select(ShapeOf),
+            .. context.SearchPath]);
+
+    private static string ShapeOf(SqlType type) => StackGuard.Descend(type.Element ?? type) is { IsUserDefined: false, Fields: { } fields }
+        ? $"{type.Oid}({string.Join(',', fields.Select(static field => $"{field.Name} {ShapeOf(field.Type)} {field.Modifier}"))})"
+        : $"{type.Oid}";
+
+    public static RoutinePlan Get(RoutineInstance instance, CatalogImage catalog, EvaluationContext context)
+    {
+        ConcurrentDictionary<string, RoutinePlan> plans = s_plans.GetOrCreateValue(catalog);
+        string key = KeyOf(instance, context);
+        if (plans.TryGetValue(key, out RoutinePlan? plan))
+            return plan;
+        plan = Create(instance, catalog, context);
+        if (plans.Count >= PlansMax)
+            plans.Clear();
+        return plan.Statements.All(static statement => statement.IsReusable) ? plans[key] = plan : plan;
+    }
+
+    public static ParameterTable CreateParameters(RoutineInstance instance, bool areInRow = false)
+    {
+        VariableNames names = new() { Qualifier = instance.Routine.Name, AreInRow = areInRow };
+        foreach ((int index, RoutineParameter parameter) in instance.Routine.Parameters.Where(static each => each.IsInput).Index())
+            names[parameter.Name] = index + 1;
+        return new ParameterTable(instance.Inputs, names);
+    }
+
+    public static Statement[] Parse(Routine routine) => [.. SqlParser.Parse(routine.Body).Select(static parsed =>
+        parsed.Statement is Query or Insert or Update or Delete or Merge ? parsed.Statement
+        : throw SqlException.NotSupported("A statement that neither reads nor changes rows, in a function or procedure,"))];
+
+    /// <exception cref="SqlException">42P13: the last statement's result does not match the declared return type.</exception>
+    public static RoutinePlan Create(RoutineInstance instance, CatalogImage catalog, EvaluationContext context)
+    {
+        StatementPlan[] statements = Array.ConvertAll(Parse(instance.Routine),
+            statement => StatementPlan.Create(statement, catalog, context, CreateParameters(instance)));
+        if (instance.Result == SqlTypes.Void)
+            return new RoutinePlan(statements, Result: null);
+        if (statements is not [.., { Rows.Columns: { Count: > 0 } columns }])
+            throw Mismatch(instance.Result, "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.");
+        TypeBinder types = new PlanContext(catalog, context, CreateParameters(instance)).Types;
+        return new RoutinePlan(statements, BindResult(instance, columns, types));
+    }
+
+    private static BoundExpression BindResult(RoutineInstance instance, IReadOnlyList<OutputColumn> columns, TypeBinder types)
+    {
+        SqlType result = instance.Result;
+        BoundExpression[] values =
+            [.. columns.Select(static (column, i) => new SlotValue(column.Value.DeclaredType, column.Value.Modifier, i))];
+        if (!result.Base.IsRow
+            || (values is [{ Type.IsRow: true }] && !instance.Routine.IsProcedure && result.Base.Fields is not [{ Type.IsRow: true }]))
+        {
+            if (values.Length != 1)
+                throw Mismatch(result, "Final statement must return exactly one column.");
+            return result == SqlTypes.Record ? types.ToShape(values[0], result)
+                : Convert(values[0], new TypeField("", result)) ?? throw Mismatch(result, $"Actual return type is {values[0].Type}.");
+        }
+
+        if (result.Base.Fields is not { } fields)
+            return RowValue.Named(values, [.. columns.Select(static column => column.Name)]);
+        if (fields.Count != values.Length)
+            throw Mismatch(result, $"Final statement returns too {(values.Length < fields.Count ? "few" : "many")} columns.");
+        RowValue row = new([.. fields.Select((field, i) => Convert(values[i], field)
+            ?? throw Mismatch(result, $"Final statement returns {values[i].Type} instead of {field.Type} at column {i + 1}."))],
+                result.Base);
+        return types.Assign(row, result, TypeModifier.None, 0);
+
+        BoundExpression? Convert(BoundExpression value, TypeField field) =>
+            types.Convert(value, field.Type, field.Modifier, CastContext.Assignment, 0);
+    }
+
+    private static SqlException Mismatch(SqlType result, string detail) =>
+        new(SqlState.InvalidFunctionDefinition, $"return type mismatch in function declared to return {result}") { Detail = detail };
+}

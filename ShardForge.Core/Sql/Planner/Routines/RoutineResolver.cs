@@ -1,0 +1,127 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Planner.Routines;
+
+/// <summary>
+/// A routine with its types resolved for one call. For a set-returning routine, <paramref name="Result"/> is the type of one row.
+/// </summary>
+internal sealed record RoutineInstance(Routine Routine, IReadOnlyList<SqlType> Inputs, SqlType Result)
+{
+    /// <summary>
+    /// Resolves polymorphic types such as <c>anyelement</c> from the <paramref name="actual"/> types of the input arguments.
+    /// </summary>
+    public static RoutineInstance Create(Routine routine, CatalogImage catalog, IReadOnlyList<SqlType> actual)
+    {
+        SqlType[] declared = [.. routine.InputTypes.Select(catalog.Types.Get)];
+        TypeField[] outputs = [.. routine.Parameters.Where(static each => each.IsOutput)
+            .Select((each, i) => new TypeField(each.Name.Length > 0 ? each.Name : $"column{i + 1}", Resolve(each.Type)))];
+        bool isRow = outputs.Length > (routine.IsProcedure ? 0 : 1);
+        return new RoutineInstance(routine, [.. routine.InputTypes.Select(Resolve)], isRow
+            ? SqlTypes.RecordOf(outputs) : Resolve(routine.Result));
+
+        SqlType Resolve(uint type) => PolymorphicTypes.Resolve(declared, actual, catalog.Types.Get(type), out SqlType result) is null
+            ? throw new SqlException(SqlState.DatatypeMismatch, "arguments declared \"anyelement\" are not all alike")
+            : result;
+    }
+}
+
+/// <summary>Resolves an overloaded call among routines and built-in functions, and arranges its arguments in parameter order.</summary>
+internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, BoundExpression[] arguments)
+{
+    /// <summary>
+    /// A routine that could take the call. <paramref name="Places"/> maps each argument to its parameter, and <paramref name="IsSpread"/>
+    /// is true if the last arguments form a VARIADIC array.
+    /// </summary>
+    private sealed record Candidate(Routine Routine, SqlFunction Signature, int[] Places, bool IsSpread);
+
+    /// <returns>The routine and its inputs, or null if the call resolves to the built-in function <paramref name="resolved"/>.</returns>
+    public (RoutineInstance Instance, BoundExpression[] Inputs)? Resolve(IReadOnlyList<Routine> routines, Scope scope,
+        out ResolvedFunction resolved)
+    {
+        IReadOnlyList<SqlFunction> builtIn = call.Name.Schema is null ? FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name) : [];
+        SqlType[] types = Array.ConvertAll(arguments, static argument => argument.Type);
+        List<Candidate> candidates = call.IsStored && OverloadResolver.CanResolve(builtIn, types) ? []
+            : [.. routines.GroupBy(static routine => routine.Schema)
+                .SelectMany(schema => schema.Select(Arrange).OfType<Candidate>().OrderBy(static each => each.IsSpread))];
+
+        // Among equal signatures, the first on the search path hides the others.
+        IReadOnlyList<string> path = plan.SchemasOf(call.Name);
+        string[] earlier = path.Contains("pg_catalog") ? [.. path.TakeWhile(static schema => schema != "pg_catalog")] : [];
+        List<SqlFunction> visible = [];
+        Show(candidates.Where(candidate => earlier.Contains(candidate.Routine.Schema)));
+        visible.AddRange([.. builtIn.Where(IsNotHidden)]);
+        Show(candidates);
+
+        ResolvedFunction best = resolved = OverloadResolver.ResolveFunction(visible, call.Name.ToString(), types, call.Position);
+        if (candidates.Find(candidate => candidate.Signature == best.Function) is not { } chosen)
+            return null;
+        if (candidates.Exists(other => other != chosen && other.Routine.Schema == chosen.Routine.Schema && other.IsSpread == chosen.IsSpread
+            && other.Signature.Arguments.SequenceEqual(chosen.Signature.Arguments)))
+            throw new SqlException(SqlState.AmbiguousFunction, $"function {call.Name}({string.Join<SqlType>(", ", types)}) is not unique",
+                call.Position);
+        BoundExpression[] inputs = [.. BindInputs(chosen, best, scope)];
+        RoutineInstance instance =
+            RoutineInstance.Create(chosen.Routine, plan.Catalog, Array.ConvertAll(inputs, static input => input.Type));
+        return (instance, [.. inputs.Select((input, i) => plan.Types.Assign(input, instance.Inputs[i], TypeModifier.None, call.Position))]);
+
+        bool IsNotHidden(SqlFunction function) => !visible.Exists(other => other.Arguments.SequenceEqual(function.Arguments));
+
+        void Show(IEnumerable<Candidate> some)
+        {
+            foreach (Candidate candidate in some.Where(candidate => IsNotHidden(candidate.Signature)))
+                visible.Add(candidate.Signature);
+        }
+    }
+
+    /// <summary>Returns the parameters that a call supplies. For a procedure these include the output parameters.</summary>
+    private static RoutineParameter[] GivenBy(Routine routine) =>
+        [.. routine.Parameters.Where(each => each.IsInput || routine.IsProcedure)];
+
+    private Candidate? Arrange(Routine routine)
+    {
+        RoutineParameter[] parameters = GivenBy(routine);
+        int last = parameters.Length - 1;
+        bool isSpread = parameters is [.., { Mode: ParameterMode.Variadic }] && !call.IsVariadic && arguments.Length > last;
+        int[] places = [.. call.Arguments.Select((argument, i) =>
+            argument.Name is { } name ? Array.FindIndex(parameters, each => each.Name == name) : isSpread ? Math.Min(i, last) : i)];
+        if (places.Any(place => place < 0 || place > last)
+            || parameters.Where((each, i) => each.Default is null && !places.Contains(i)).Any())
+            return null;
+        if (isSpread ? call.Arguments.Any(static argument => argument.Name is not null) : places.Distinct().Count() < places.Length)
+            return null;
+        SqlFunction signature = new()
+        {
+            Name = routine.Name,
+            Arguments = Array.ConvertAll(places, TypeAt),
+            Result = SqlTypes.Void,
+            Bind = static _ => throw new InvalidOperationException("The signature only takes part in overload resolution."),
+        };
+        return new Candidate(routine, signature, places, isSpread);
+
+        SqlType TypeAt(int place) =>
+            plan.Catalog.Types.Get(parameters[place].Type).Base is var type && isSpread && place == last
+                ? PolymorphicTypes.ElementOf(type) : type;
+    }
+
+    private IEnumerable<BoundExpression> BindInputs(Candidate chosen, ResolvedFunction resolved, Scope scope)
+    {
+        BoundExpression[] open = [.. arguments.Where((_, i) => PolymorphicTypes.IsExact(chosen.Signature.Arguments[i]))];
+        if (open.Length > 0 && Array.TrueForAll(open, static argument => argument.Type == SqlTypes.Unknown))
+            throw new SqlException(SqlState.DatatypeMismatch, "could not determine polymorphic type because input has type unknown");
+        foreach ((int place, RoutineParameter parameter) in GivenBy(chosen.Routine).Index().Where(static each => each.Item.IsInput))
+        {
+            BoundExpression[] given = [.. Enumerable.Range(0, arguments.Length).Where(i => chosen.Places[i] == place)
+                .Select(i => plan.Types.CastImplicitly(arguments[i], resolved.Arguments[i], call.Arguments[i].Position))];
+            yield return given.Length == 0
+                ? plan.BindStoredText(() => plan.Expressions.Bind(SqlParser.ParseExpression(parameter.Default!), scope))
+                : chosen.IsSpread && parameter.Mode == ParameterMode.Variadic ? new ArrayValue(given[0].Type.Array, given)
+                : given[0];
+        }
+    }
+}

@@ -1,0 +1,207 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Planner.Groups;
+using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Planner.Sources;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Planner;
+
+/// <summary>Binds and plans one SELECT, together with its ORDER BY and LIMIT.</summary>
+/// <remarks><code>
+/// binding order:  FROM → WHERE → select list → GROUP BY → HAVING → ORDER BY
+/// operators:      see SelectSource
+/// </code>
+/// All names are bound before any operator is planned, so that scans read only the referenced columns and an index can supply the order.
+/// </remarks>
+internal sealed class SelectPlanner(PlanContext plan)
+{
+    /// <summary>Plans a SELECT. For <paramref name="keepsLiterals"/>, see <see cref="QueryPlanner.Plan"/>.</summary>
+    public QueryPlan Plan(SelectBody select, Query syntax, Scope around, bool keepsLiterals)
+    {
+        if (select.Into is not null)
+            throw SqlException.NotSupported("SELECT INTO", select.Into.Position);
+        Scope scope = new(around);
+        List<BoundExpression> conditions = [];
+        int sideEffects = plan.SideEffects;
+        List<JoinItem> items = new FromBinder(plan) { Locks = syntax.Locks }.Bind(select.From, scope, conditions);
+        if (select.Where is not null)
+            conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(select.Where, scope, "WHERE")));
+        plan.Subqueries.OfConditions.MoveFrom(scope);
+
+        SelectOutput output = BindOutput(select, syntax, scope, keepsLiterals);
+        SizeLimits.CheckEntries(output.Columns.Count, "target lists", select.Position);
+        if (output.IsGrouped)
+        {
+            GroupCheck.CheckRecursion(items, select);
+            new GroupCheck(plan, output.Groups, items, scope).Check(output.Values, output.GroupedFunctions.Arguments);
+        }
+
+        bool isDistinct = select.IsDistinct || output.DistinctOn.Count > 0;
+        if (isDistinct)
+            CheckDistinct(select, output.Columns, output.Order, output.DistinctOn, syntax);
+        if (ReferenceEquals(syntax, plan.CursorQuery) && output.Streams && !isDistinct && items is [TableItem only])
+        {
+            plan.CursorTable = only.Table;
+            output.Columns.AddRange(only.ReadKey().Select(static value => new OutputColumn("", value)));
+        }
+
+        bool isVolatile = plan.SideEffects > sideEffects;
+        LockedRows locks = LockedRows.Bind(syntax.Locks, items, plan,
+            output.IsGrouped || isDistinct || output.Windows.Calls.Count > 0 || !output.Functions.IsEmpty);
+        foreach (ObjectName name in plan.Names is null ? [] : syntax.Locks.SelectMany(static clause => clause.Tables))
+        {
+            if (scope.FindTable([name.Name]) is { } locked)
+                plan.Names!.Columns.Add(new UsedColumn(name.Position, Qualifiers: 1, locked, Column: null));
+        }
+
+        Subquery[] shownQueries = [.. scope.Subqueries];
+        scope.Subqueries.Clear();
+        DerivedItem.DropUnread(plan, items);
+        Unnesting.Apply(plan, scope, items, conditions);
+        SelectSource source = new(plan, items, conditions, output, shownQueries)
+        {
+            IsDistinct = isDistinct,
+            Locks = locks,
+            Limit = plan.Queries.BindLimit(syntax, around),
+            IsVolatile = isVolatile,
+            OuterUses = scope.OuterUses,
+        };
+        return new QueryPlan(source, output.Columns, scope.IsCorrelated);
+    }
+
+    private SelectOutput BindOutput(SelectBody select, Query syntax, Scope scope, bool keepsLiterals)
+    {
+        if (select.Windows.CountBy(static window => window.Name).FirstOrDefault(static each => each.Value > 1).Key is { } twice)
+            throw new SqlException(SqlState.WindowingError, $"window \"{twice}\" is already defined", select.Position);
+        Begin();
+        List<OutputColumn> columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);
+        GroupList? groups = new GroupBinder(plan, scope, columns).Bind(select);
+        if (scope.AsksForGrouping || groups?.Sets is not null)
+        {
+            // Bind the select list again, so that expressions which match GROUP BY read the grouping set's slots. Output columns that GROUP
+            // BY referenced keep their first binding.
+            scope.Groups = groups ??= new GroupList();
+            List<OutputColumn> first = columns;
+            SetCallList functions = scope.SetFunctions!;
+            scope.Subqueries.RemoveAll(query => !groups.Values.Any(group => SlotFinder.Any(group, slot => slot == query.Slot)));
+            Begin();
+            scope.SetFunctions = functions;
+            columns = BindItems(select.Items, scope, keepsLiterals);
+            for (int i = 0; i < columns.Count; i++)
+            {
+                if (!groups.Values.Any(group => group.Matches(first[i].Value)))
+                    continue;
+                BoundExpression unused = columns[i].Value;
+                columns[i] = first[i] with { Value = groups.Replace(first[i].Value) };
+                scope.Subqueries.RemoveAll(query => unused != columns[i].Value && SlotFinder.Any(unused, slot => slot == query.Slot));
+            }
+        }
+
+        AggregateList aggregates = scope.Aggregates!;
+        WindowList windows = scope.Windows!;
+        SetCallList sets = scope.SetFunctions!;
+        (scope.Windows, scope.SetFunctions) = (null, null);
+        BoundExpression? having = select.Having is null ? null : plan.Expressions.BindCondition(select.Having, scope, "HAVING");
+        (scope.Windows, scope.SetFunctions) = (windows, sets);
+        List<SortKey> order = BindOrder(syntax.OrderBy, scope, columns);
+        List<BoundExpression> distinctOn = select.DistinctOn.ToList()
+            .ConvertAll(value => BindKey(value, scope, columns, "SELECT DISTINCT ON"));
+        (SetCallList early, SetCallList late) = sets.SplitAt(groups?.Values ?? []);
+        return new SelectOutput(columns, groups, having, order, distinctOn, aggregates, windows, late) { GroupedFunctions = early };
+
+        void Begin() => (scope.Aggregates, scope.Windows, scope.SetFunctions) =
+            (new AggregateList(), new WindowList(select.Windows), new SetCallList(plan.Layout));
+    }
+
+    // ---- the select list
+
+    public List<OutputColumn> BindItems(IReadOnlyList<SelectItem> items, Scope scope, bool keepsLiterals = false)
+    {
+        List<OutputColumn> columns = [];
+        foreach (SelectItem item in items)
+        {
+            if (item is { Value: ColumnReference, Alias: null })
+                plan.Names?.OutputNames.Add(item.Value.Position);
+            if (item.Value is AllColumns all && (all.Qualifier.Count == 0 || scope.FindTable(all.Qualifier) is not null))
+                columns.AddRange(Expand(all, scope));
+            else if (item.Value is AllColumns or AllFields)
+                columns.AddRange(new RowBinder(plan).BindAllFields(Bind(item.Value), item.Position));
+            else
+                columns.Add(new OutputColumn(ColumnNames.Of(item), Bind(item.Value)));
+        }
+
+        return columns;
+
+        BoundExpression Bind(Expression value) =>
+            keepsLiterals && (value is StringLiteral or NullLiteral)
+                ? plan.Expressions.Bind(value, scope) : plan.Expressions.BindValue(value, scope);
+    }
+
+    private IEnumerable<OutputColumn> Expand(AllColumns all, Scope scope)
+    {
+        (ScopeTable Table, ScopeColumn Column)[] columns;
+        if (all.Qualifier.Count > 0)
+        {
+            ScopeTable table = scope.FindTable(all.Qualifier)
+                ?? throw new SqlException(SqlState.UndefinedTable, $"missing FROM-clause entry for table \"{all.Qualifier[^1]}\"",
+                    all.Position);
+            plan.Names?.Columns.Add(new UsedColumn(all.Position, all.Qualifier.Count, table, Column: null));
+            columns = [.. table.Columns.Where(static column => !column.IsHidden).Select(column => (table, column))];
+        }
+        else
+        {
+            columns = scope.Tables.Count > 0
+                ? [.. scope.ShownColumns.Select(column => (scope.Tables.Find(table => table.Columns.Contains(column))!, column))]
+                : throw new SqlException(SqlState.SyntaxError, "SELECT * with no tables specified is not valid", all.Position);
+        }
+
+        plan.Names?.Stars[all.Position] = columns;
+        return columns.Select(static each => new OutputColumn(each.Column.Name, each.Column.Read(each.Table.Name)));
+    }
+
+    // ---- order
+
+    private List<SortKey> BindOrder(IReadOnlyList<SortItem> items, Scope scope, List<OutputColumn> columns) =>
+        items.ToList().ConvertAll(item => SortKeyBinder.Bind(item, BindKey(item.Value, scope, columns, "ORDER BY")));
+
+    /// <summary>
+    /// Binds an ORDER BY or DISTINCT ON item. A bare name means an output column if there is one, and an input column otherwise.
+    /// </summary>
+    private BoundExpression BindKey(Expression value, Scope scope, List<OutputColumn> columns, string clause) =>
+        OutputNames.Find(value, columns, clause) ?? plan.Expressions.BindValue(value, scope);
+
+    private static void CheckDistinct(
+        SelectBody select, List<OutputColumn> columns, List<SortKey> order, List<BoundExpression> distinctOn, Query syntax)
+    {
+        for (int i = 0; i < order.Count; i++)
+        {
+            if (distinctOn.Count > 0)
+            {
+                if (i < distinctOn.Count && !distinctOn.Exists(value => value == order[i].Value || value.Matches(order[i].Value)))
+                {
+                    throw new SqlException(SqlState.InvalidColumnReference,
+                        "SELECT DISTINCT ON expressions must match initial ORDER BY expressions", select.DistinctOn[0].Position);
+                }
+            }
+            else if (!columns.Exists(column => column.Value == order[i].Value || column.Value.Matches(order[i].Value)))
+            {
+                throw new SqlException(SqlState.InvalidColumnReference,
+                    "for SELECT DISTINCT, ORDER BY expressions must appear in select list", syntax.OrderBy[i].Value.Position);
+            }
+        }
+
+        foreach (BoundExpression value in distinctOn.Count > 0 ? distinctOn : columns.Select(static column => column.Value))
+        {
+            if (!value.Type.Format.HasOrder)
+            {
+                throw new SqlException(SqlState.UndefinedFunction, $"could not identify an equality operator for type {value.Type}",
+                    select.Position);
+            }
+        }
+    }
+}

@@ -1,0 +1,36 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Planner;
+
+/// <summary>
+/// Binds functions that may wait, such as advisory locks and <c>pg_sleep</c>. They run as plan steps before their expression, as subqueries
+/// do.
+/// </summary>
+internal static class SessionCall
+{
+    public static bool IsMeant(string name) =>
+        name.StartsWith("pg_advisory_", StringComparison.Ordinal) || name.StartsWith("pg_try_advisory_", StringComparison.Ordinal)
+            || name is "pg_sleep" or "pg_cancel_backend" or "pg_terminate_backend" or "pg_blocking_pids"
+                or "pg_isolation_test_session_is_blocked";
+
+    public static SlotValue Bind(PlanContext plan, FunctionCall call, BoundExpression[] arguments, Scope scope)
+    {
+        ResolvedFunction function = OverloadResolver.ResolveFunction(
+            FunctionCatalog.BuiltIn, call.Name.Name, Array.ConvertAll(arguments, static argument => argument.Type), call.Position);
+        BoundExpression[] cast = [.. arguments.Select(
+            (argument, i) => plan.Types.CastImplicitly(argument, function.Arguments[i], call.Position))];
+        int slot = plan.Layout.Allocate();
+        SlotValue value = new(function.Result, TypeModifier.None, slot);
+        QueryPlan query = new(
+            new SessionCallNode(call.Name.Name, cast, slot), [new OutputColumn(call.Name.Name, value)], IsCorrelated: true);
+        int result = plan.Layout.Allocate();
+        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = cast });
+        return new SlotValue(function.Result, TypeModifier.None, result);
+    }
+}

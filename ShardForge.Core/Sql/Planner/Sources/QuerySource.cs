@@ -1,0 +1,40 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Planner.Joins;
+
+namespace ShardForge.Sql.Planner.Sources;
+
+/// <summary>A bound query that can be planned again with pushed-down conditions or a row goal.</summary>
+internal abstract class QuerySource
+{
+    public abstract Access Whole { get; }
+
+    public bool HasWith { get; set; }
+
+    /// <summary>
+    /// Whether PostgreSQL would pull this subquery up, replacing its columns with their expressions. Valid once the whole statement is
+    /// bound.
+    /// </summary>
+    public virtual bool IsPlain => false;
+
+    /// <summary>Whether the query <see cref="IsPlain"/> and is only a filtered scan of one table.</summary>
+    public virtual bool FiltersOneTable => false;
+
+    /// <summary>Returns whether PostgreSQL's planner would prove that the query has no rows.</summary>
+    public virtual bool IsKnownEmpty(ConstantChoices constants) => false;
+
+    /// <summary>Returns whether a condition on the query's columns can be pushed down without changing the result.</summary>
+    public abstract bool Accepts(BoundExpression expression);
+
+    /// <summary>
+    /// Plans the query with additional conditions and a row goal. Returns null if filtering <see cref="Whole"/> is the better plan.
+    /// </summary>
+    public abstract Access? Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal);
+
+    /// <summary>Returns the same query with a different select list.</summary>
+    /// <returns>The new query, or null if it would not eliminate any subquery.</returns>
+    public virtual QuerySource? Showing(List<OutputColumn> columns) => null;
+
+    public virtual ColumnEstimate? Describe(BoundExpression column) => null;
+}

@@ -1,0 +1,57 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Joins;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner.Sources;
+
+/// <summary>A bound LIMIT and OFFSET. <paramref name="Queries"/> are the subqueries in their expressions.</summary>
+internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset, bool WithTies, IReadOnlyList<Subquery> Queries)
+{
+    // The assumed value of a count that is not a constant: a typical page size.
+    private const double CountDefault = 50;
+
+    public static RowLimit One { get; } = new(new ConstantValue(SqlTypes.Int8, SqlValue.From(1L)), Offset: null, WithTies: false, []);
+
+    /// <summary>A limit of one row in any order, for an existence test.</summary>
+    public static RowLimit Any { get; } = One with { IgnoresOrder = true };
+
+    private bool IgnoresOrder { get; init; }
+
+    /// <summary>The estimated number of input rows read, including the offset.</summary>
+    public double Rows => (Estimate(Limit) ?? double.PositiveInfinity) + (Estimate(Offset) ?? 0);
+
+    /// <summary>Whether there is a non-volatile limit without WITH TIES, which lower operators may therefore evaluate too.</summary>
+    public bool IsFixed =>
+        !WithTies && Limit is not null && !VolatilityCheck.IsVolatile(Limit) && (Offset is null || !VolatilityCheck.IsVolatile(Offset));
+
+    private static double? Estimate(BoundExpression? count) => count switch
+    {
+        null or ConstantValue { Value.IsNull: true } => null,
+        ConstantValue constant => Math.Max(constant.Value.Integer, 0),
+        _ => CountDefault,
+    };
+
+    public Access Apply(Access input, IReadOnlyList<SortKey> order)
+    {
+        LimitNode node = new(IsFixed ? Tell(input.Node) : input.Node, Limit, Offset, WithTies ? order : []);
+        Access limited = input.Then(node, rows: Math.Min(input.Rows, Rows));
+        return Queries.Count == 0 ? limited : limited.After(new SubqueryNode(new SingleRowNode(), Queries));
+    }
+
+    /// <summary>Pushes the limit down into operators that can do less work when they know how many rows are needed.</summary>
+    private PlanNode Tell(PlanNode node) => StackGuard.Descend(node) switch
+    {
+        TableScanNode scan => scan.WithLimit(Limit, Offset) ?? node,
+        LockRowsNode locking => locking.WithLimit(Limit, Offset),
+        SortNode sort => sort.WithLimit(Limit, Offset),
+        AdaptiveLookupNode lookup => lookup.WithDirect(Tell(lookup.Inputs[0]), IgnoresOrder),
+        _ => node,
+    };
+}

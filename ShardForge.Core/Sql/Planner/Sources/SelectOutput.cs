@@ -1,0 +1,47 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+
+namespace ShardForge.Sql.Planner.Sources;
+
+/// <summary>The bound clauses of a SELECT that apply after FROM and WHERE.</summary>
+internal sealed record SelectOutput(List<OutputColumn> Columns, GroupList? Groups, BoundExpression? Having, List<SortKey> Order,
+    List<BoundExpression> DistinctOn, AggregateList Aggregates, WindowList Windows, SetCallList Functions)
+{
+    /// <summary>The set-returning functions that run before grouping, as in <c>select unnest(tags), count(*) ... group by 1</c>.</summary>
+    public required SetCallList GroupedFunctions { get; init; }
+
+    public bool IsGrouped => Groups is not null || Having is not null || Aggregates.Calls.Count > 0;
+
+    /// <summary>
+    /// Whether each input row immediately produces one output row: there is no grouping, window function or set-returning function.
+    /// </summary>
+    public bool Streams => !IsGrouped && Windows.Calls.Count == 0 && Functions.IsEmpty;
+
+    /// <summary>The expressions that must have a single value for each group if the query is grouped.</summary>
+    public IEnumerable<BoundExpression> Values =>
+        [.. Columns.Select(static column => column.Value), .. Order.Select(static key => key.Value), .. DistinctOn,
+            .. Having is null ? [] : new[] { Having }, .. Windows.Values, .. Functions.Arguments, .. Aggregates.DirectArguments];
+
+    /// <summary>Stores volatile output columns in slots, so that ORDER BY, DISTINCT and every consumer see the same value.</summary>
+    public List<(BoundExpression Value, int Slot)> PinVolatileColumns(RowLayout layout)
+    {
+        List<(BoundExpression, int)> pinned = [];
+        for (int i = 0; i < Columns.Count; i++)
+        {
+            BoundExpression value = Columns[i].Value;
+            if (!VolatilityCheck.IsVolatile(value))
+                continue;
+            SlotValue place = new(value.DeclaredType, value.Modifier, layout.Allocate());
+            pinned.Add((value, place.Slot));
+            Columns[i] = Columns[i] with { Value = place };
+            for (int k = 0; k < Order.Count; k++)
+                Order[k] = Order[k].Value == value ? Order[k] with { Value = place } : Order[k];
+            for (int k = 0; k < DistinctOn.Count; k++)
+                DistinctOn[k] = DistinctOn[k] == value ? place : DistinctOn[k];
+        }
+
+        return pinned;
+    }
+}

@@ -1,0 +1,241 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Planner.Joins;
+
+namespace ShardForge.Sql.Planner.Sources;
+
+/// <summary>Builds the operator tree of a bound SELECT.</summary>
+/// <remarks><code>
+/// join → group → having → windows → set functions → sort → distinct → lock → limit
+/// </code>
+/// Each subquery in <paramref name="queries"/> runs just before the first operator that needs its value. A subquery that is only in the
+/// select list therefore runs only for the rows within the limit.
+/// </remarks>
+internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions,
+    SelectOutput output, IReadOnlyList<Subquery> queries) : QuerySource
+{
+    private readonly SetCallList _groupedFunctions = output.GroupedFunctions;
+    private readonly List<(BoundExpression Value, int Slot)> _pinned = output.PinVolatileColumns(plan.Layout);
+    private readonly Selectivity _selectivity = new(plan, items);
+
+    public bool IsDistinct { get; init; }
+
+    public LockedRows? Locks { get; init; }
+
+    public RowLimit? Limit { get; init; }
+
+    public bool IsVolatile { get; init; }
+
+    /// <summary>The number of references to outer queries.</summary>
+    public int OuterUses { get; init; }
+
+    public override bool IsPlain => output is { Streams: true, Order: [] } && !IsDistinct && Limit is null && !HasWith;
+
+    public override Access Whole => field ??= Narrow([], RowGoal.All);
+
+    private IEnumerable<BoundExpression> Shown => output.Columns.Select(static column => column.Value);
+
+    /// <summary>
+    /// Whether set-returning functions run after DISTINCT ON. They do unless DISTINCT ON or the sort may need their results.
+    /// </summary>
+    private bool GivesRowsLast => output is { DistinctOn: [_, ..], Order: [_, ..] }
+        && !SlotFinder.All(output.Order.Select(static key => key.Value).Concat(output.DistinctOn)).Any(slot => output.Functions.Owns(slot)
+            || queries.Any(query => query.Slot == slot) || _pinned.Exists(each => each.Slot == slot));
+
+    public override QuerySource? Showing(List<OutputColumn> columns)
+    {
+        SubquerySet all = new(queries);
+        return IsVolatile || (IsDistinct && output.DistinctOn.Count == 0) || _pinned.Count > 0 || !_groupedFunctions.IsEmpty
+            || all.NeededBy(columns.Select(static column => column.Value)).Count == all.NeededBy(Shown).Count
+            ? null
+            : new SelectSource(plan, items, conditions, output with { Columns = columns }, queries)
+            {
+                IsDistinct = IsDistinct,
+                Locks = Locks,
+                Limit = Limit,
+                OuterUses = OuterUses,
+                HasWith = HasWith,
+            };
+    }
+
+    public override bool FiltersOneTable => IsPlain && items is [TableItem] && conditions.Count > 0;
+
+    // PostgreSQL notices a constant false condition only if it is a table's single condition or a join condition.
+    public override bool IsKnownEmpty(ConstantChoices constants) => output is { Streams: true, Order: [] } && !IsDistinct && Limit is null
+        && (items.Any(item => item.IsKnownEmpty(constants))
+            || (items is not ([] or [DerivedItem { FiltersOneTable: true }]) && conditions.Any(constants.NeverHolds)));
+
+    public override ColumnEstimate? Describe(BoundExpression column) => _selectivity.Describe(column);
+
+    public override bool Accepts(BoundExpression expression) => Limit is null && !IsVolatile
+        && (!output.IsGrouped || output.Groups is { Sets: null }) && !SlotFinder.Any(expression, IsComputed)
+        && output.Windows.Calls.TrueForAll(call => IsMadeOf(expression, call.PartitionBy))
+        && (output.DistinctOn.Count == 0 || IsMadeOf(expression, output.DistinctOn));
+
+    private bool IsComputed(int slot) => output.Aggregates.Calls.Any(call => call.Slot == slot) || queries.Any(query => query.Slot == slot)
+        || output.Windows.Calls.Exists(call => call.Slot == slot) || output.Functions.Owns(slot) || _groupedFunctions.Owns(slot)
+        || _pinned.Exists(each => each.Slot == slot);
+
+    private bool IsOwned(int slot) => items.Any(item => item.Owns(slot));
+
+    private bool IsMadeOf(BoundExpression value, IReadOnlyList<BoundExpression> parts) => parts.Any(value.Matches)
+        || (value is SlotValue slot ? !IsOwned(slot.Slot) : value.Operands.All(operand => IsMadeOf(operand, parts)));
+
+    /// <summary>
+    /// Removes the equalities that correlate the query with the outer query, and returns them separately. Returns null if any other
+    /// correlation remains.
+    /// </summary>
+    public (SelectSource Query, List<Comparison> Ties)? Decorrelate(IReadOnlyList<SlotValue> references)
+    {
+        if (!output.Streams || Limit is not null || output.DistinctOn.Count > 0 || _pinned.Count > 0)
+            return null;
+        List<BoundExpression> rest = [];
+        List<Comparison> ties = [];
+        foreach (BoundExpression condition in conditions)
+        {
+            if (Comparison.Of(condition, IsOwned) is { IsHashable: true } tie && !SlotFinder.Any(tie.Column, slot => !IsOwned(slot))
+                && SlotFinder.Leaves(tie.Value).ToArray() is [_, ..] read && read.All(references.Contains))
+                ties.Add(tie);
+            else
+                rest.Add(condition);
+        }
+
+        return references.Except(ties.SelectMany(static tie => SlotFinder.Leaves(tie.Value))).Any()
+            || rest.SelectMany(SlotFinder.Leaves).Intersect(references).Any()
+            ? null : (new SelectSource(plan, items, rest, output, queries), ties);
+    }
+
+    public override Access Narrow(IReadOnlyList<BoundExpression> pushed, RowGoal goal)
+    {
+        IReadOnlyList<SortKey> order = output.Order.Count > 0 ? output.Order : goal.Order;
+        RowGoal wanted = !output.Streams || order.Any(static key => VolatilityCheck.IsVolatile(key.Value)) ? RowGoal.All
+            : IsDistinct ? new RowGoal(order) : new RowGoal(order, Limit?.Rows ?? goal.Rows);
+        BoundExpression[] all = [.. conditions, .. pushed];
+        Access access = JoinPlanner.Plan(plan, items, all, wanted);
+        access = TryFirstRows(all, access, order, Limit?.Rows ?? goal.Rows) ?? access;
+        SubquerySet pending = new(queries);
+        if (output.IsGrouped)
+            access = Group(TryExtremes(all, access) ?? access, pending);
+        if (output.Having is { } having)
+            access = access.Compute(pending.Take([having])).Filter(Conjunction.Split(having), Selectivity.Unknown);
+        access = access.Compute(pending.Take(output.Windows.Values.Concat(output.Windows.Calls
+            .SelectMany(static call => new[] { call.Filter, call.Frame.StartOffset, call.Frame.EndOffset }).OfType<BoundExpression>())));
+        access = access.Then(output.Windows.Apply(access.Node), output.Windows.Calls.Count * CostModel.Sort(access.Rows, access.Rows));
+        if (!GivesRowsLast)
+            access = access.Then(output.Functions.Apply(access.Node, pending));
+        Access finished = Finish(access, all, pending, isReadWhole: Limit is null && goal.IsAll);
+        return finished with { IsOrdered = access.IsOrdered && output.Order.Count == 0 };
+    }
+
+    private Access Finish(Access access, BoundExpression[] all, SubquerySet pending, bool isReadWhole)
+    {
+        List<BoundExpression> distinct = !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Shown];
+        BoundExpression[] keys = [.. output.Order.Select(static key => key.Value), .. distinct];
+        bool pinsEarly = _pinned.Exists(each => SlotFinder.All(keys).Contains(each.Slot));
+        access = (pinsEarly ? Pin(access, pending) : access).Compute(pending.Take(keys));
+
+        // Plain DISTINCT runs before the sort, which leaves less to sort. DISTINCT ON depends on the order, so it runs after.
+        if (IsDistinct && output.DistinctOn.Count == 0)
+            access = Deduplicate(access, distinct, isReadWhole);
+        if (output.Order.Count > 0 && !access.IsOrdered)
+            access = access.Then(new SortNode(access.Node, output.Order), CostModel.Sort(access.Rows, Limit?.Rows ?? access.Rows));
+        else if (output.Order.Count > 0)
+            PlanVerifier.Verify(plan.Layout, access, output.Order);
+        if (output.DistinctOn.Count > 0)
+            access = Deduplicate(access, distinct, isReadWhole);
+        if (GivesRowsLast)
+            access = access.Then(output.Functions.Apply(access.Node, pending));
+        if (Locks is { IsEmpty: false })
+        {
+            access = access.Then(Locks.Apply(access.Node, plan, items, all, [.. queries.Where(query => pending.Find(query.Slot) is null)],
+                isRowByRow: plan.CursorQuery is not null || (Limit is null && !isReadWhole)));
+        }
+
+        access = Limit?.Apply(access, output.Order) ?? access;
+        access = access.Compute(pending.TakeRest(Shown.Concat(_pinned.Select(static each => each.Value))));
+        return pinsEarly ? access : Pin(access, pending);
+    }
+
+    private Access Deduplicate(Access access, List<BoundExpression> values, bool isReadWhole) =>
+        access.Then(new DistinctNode(access.Node, values) { IsReadWhole = isReadWhole }, access.Rows * CostModel.HashProbe,
+            _selectivity.CountGroups(values, access.Rows));
+
+    private Access Pin(Access access, SubquerySet pending)
+    {
+        if (_pinned.Count == 0)
+            return access;
+        List<BoundExpression> values = _pinned.ConvertAll(static each => each.Value);
+        access = access.Compute(pending.Take(values));
+        return access.Then(new ProjectNode(access.Node, values, [.. _pinned.Select(static each => each.Slot)]));
+    }
+
+    private Access Group(Access access, SubquerySet pending)
+    {
+        IReadOnlyList<BoundExpression> values = output.Groups?.Values ?? [];
+        access = access.Then(_groupedFunctions.Apply(access.Node, pending)).Compute(pending.Take(values));
+        PlanNode input = output.Aggregates.ApplyInner(access.Node);
+        PlanNode node = output.Groups is { Sets: not null } sets
+            ? new GroupingSetsNode(input, sets, output.Aggregates.Calls)
+            : access.IsOrdered ? new OrderedAggregateNode(input, values, output.Aggregates.Calls)
+            : new AggregateNode(input, output.Groups?.Values, output.Aggregates.Calls);
+        return access.Then(node, access.Rows * CostModel.HashProbe, _selectivity.CountGroups(values, access.Rows));
+    }
+
+    private Access? TryFirstRows(BoundExpression[] all, Access whole, IReadOnlyList<SortKey> order, double wanted)
+    {
+        if (whole.IsOrdered || order.Count == 0 || IsVolatile || output.Windows.Calls.Count > 0 || !output.Functions.IsEmpty
+            || !_groupedFunctions.IsEmpty)
+        {
+            return null;
+        }
+
+        FirstRows first = new(plan, items, all, whole);
+        if (output.IsGrouped)
+        {
+            // The rows of each group must be adjacent, so every sort key must be a grouping expression.
+            if (output.Groups is not { Sets: null, Values: var values } || IsDistinct || !order.All(key => values.Any(key.Value.Matches)))
+                return null;
+            IEnumerable<BoundExpression> others = values.Where(value => !order.Any(key => key.Value.Matches(value)));
+            return first.OfGroups([.. order, .. others.Select(SortKey.Ascending)], values, wanted);
+        }
+
+        // With a locking clause a candidate row may be skipped later, so the limit cannot be applied early.
+        return IsDistinct ? first.OfGroups(order, output.DistinctOn.Count > 0 ? output.DistinctOn : Shown, wanted)
+            : Limit is { IsFixed: true } && Locks?.IsEmpty != false && output.Order.Count > 0 ? first.Candidates(order, Limit) : null;
+    }
+
+    /// <summary>
+    /// Plans a query whose aggregates are all min or max as index scans that each read one row. Returns null if that is not possible or not
+    /// cheaper.
+    /// </summary>
+    private Access? TryExtremes(BoundExpression[] all, Access whole)
+    {
+        if (items is not [TableItem table] || output.Groups is not null || output.Aggregates.Calls.Count == 0 || IsVolatile)
+            return null;
+        List<Access> ends = [];
+        foreach (AggregateCall call in output.Aggregates.Calls)
+        {
+            if (call is not { Function.Name: "min" or "max", Filter: null, Arguments: [var value] })
+                return null;
+            bool isMax = call.Function.Name == "max";
+            BoundExpression[] wanted = value is SlotValue slot && table.FindColumn(slot.Slot) is { IsNotNull: true }
+                ? all : [.. all, new NullTestValue(value, isNegated: true)];
+            Access? end = new[] { isMax, !isMax }
+                .Select(isNullsFirst => JoinPlanner.Plan(plan, items, wanted, new RowGoal([new SortKey(value, isMax, isNullsFirst)], 1)))
+                .FirstOrDefault(static access => access.IsOrdered);
+            if (end is null)
+                return null;
+            ends.Add(RowLimit.One.Apply(end, []));
+        }
+
+        double cost = ends.Sum(static end => end.Cost);
+        return cost > whole.Cost * ends.Count ? null
+            : new Access(new AppendNode(ends.ConvertAll(static end => end.Node)), ends.Count, cost);
+    }
+}

@@ -1,0 +1,133 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.CommonTables;
+using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner;
+
+/// <summary>A planned statement. The plan is valid for one catalog version, and can be executed concurrently.</summary>
+/// <remarks>
+/// <paramref name="Tag"/> is the command tag for clients, such as <c>SELECT</c> or <c>INSERT</c>. <paramref name="Width"/> is the number of
+/// slots in a row. <paramref name="ParameterTypes"/> has the given or inferred type of each parameter.
+/// </remarks>
+internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlType[] ParameterTypes, CatalogImage Catalog)
+    : IRunnablePlan
+{
+    public bool IsChange => Tag != "SELECT";
+
+    PlanNode IRunnablePlan.Node => Rows.Node;
+
+    /// <summary>The result columns as described to clients, cached on first use.</summary>
+    public ResultColumn[]? Description { get; set; }
+
+    /// <summary>The type modifiers of the result columns as reported to clients; see <see cref="ConstantChoices"/>.</summary>
+    public IReadOnlyList<int> Modifiers { get; private init; } = [];
+
+    /// <summary>The error from folding a constant in the result columns, if any. The statement raises it as soon as it runs.</summary>
+    public SqlException? ConstantError { get; private init; }
+
+    /// <summary>Whether the statement itself modifies or locks rows.</summary>
+    public bool Writes { get; private init; }
+
+    /// <summary>Whether the statement calls a volatile user-defined routine, and so may write even if it is a query.</summary>
+    public bool CallsVolatileRoutine { get; private init; }
+
+    /// <summary>
+    /// Whether the statement's reads must be shielded from the writes of the statement and of the functions that it calls.
+    /// </summary>
+    public bool ReadsWhileWriting { get; private init; }
+
+    /// <summary>The fast paths that executions of this plan may take. <see cref="FastPathPlanner"/> has chosen them.</summary>
+    public FastPaths FastPaths { get; private set; }
+
+    /// <summary>See <see cref="BindContext.TableLocks"/>. Only a statement that <see cref="Writes"/> takes these locks.</summary>
+    public TableLock[] TableLocks { get; private init; } = [];
+
+    public Estimates Estimates { get; private init; } = new(cache: null);
+
+    /// <summary>Whether the plan may be cached for later executions.</summary>
+    public bool IsReusable { get; private init; }
+
+    /// <summary>See <see cref="BindContext.Targets"/>.</summary>
+    public IReadOnlyList<long> Targets { get; private init; } = [];
+
+    /// <summary>Plans a query or a data-modifying statement. Other statements have no plan.</summary>
+    public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation,
+        ParameterTable parameters) =>
+        CreateToRun(statement, new PlanContext(catalog, evaluation, parameters));
+
+    public static StatementPlan CreateToRun(Statement statement, PlanContext plan)
+    {
+        StatementPlan planned = Create(statement, plan);
+        return plan.UnpopulatedView is { } name ? throw NotPopulated(name) : planned;
+    }
+
+    public static StatementPlan Create(Statement statement, PlanContext plan)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(plan.Evaluation.GetCancellation());
+        (string tag, QueryPlan query) = statement switch
+        {
+            Query select => (select.IsCall ? "CALL" : "SELECT", plan.Queries.Plan(select, outer: null)),
+            Insert insert => ("INSERT", new InsertPlanner(plan).Plan(insert)),
+            Update update => ("UPDATE", new ChangePlanner(plan).PlanUpdate(update)),
+            Delete delete => ("DELETE", new ChangePlanner(plan).PlanDelete(delete)),
+            Merge merge => ("MERGE", new MergePlanner(plan, merge).Plan()),
+            _ => throw SqlException.NotSupported(statement.GetType().Name, statement.Position),
+        };
+
+        if (plan.Changes.Count > 0)
+            query = query with { Node = new ChangesNode(query.Node, plan.Changes) };
+        if (statement is Query && ReadPlaces.Of(query) is { } read)
+            plan.Layout.KeepOnly(read);
+        PlanVerifier.VerifyStatement(plan.Layout, query, plan.Parameters.Variables?.AreInRow == true ? plan.Parameters.Types.Count : 0);
+
+        // A parameter whose type could not be inferred is text.
+        SqlType[] types = [.. plan.Parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];
+        ConstantChoices constants = new(plan.Layout.Count, types.Length);
+        foreach (OutputColumn column in query.Columns)
+            constants.ModifierOf(column.Value);
+
+        // Folding through subqueries affects only type modifiers. Its errors are ignored, because a wrong guess about PostgreSQL's planner
+        // must not fail a statement.
+        ConstantChoices inside = new(plan.Layout.Count, types.Length) { LooksInside = true };
+        int[] modifiers = query.FindModifiers(inside);
+        StatementPlan planned = new(tag, query, plan.Layout.Count, types, plan.Catalog)
+        {
+            Modifiers = modifiers,
+            ConstantError = constants.Error,
+            Targets = plan.Targets,
+            IsReusable = !plan.Types.HasReadClock && constants.Error is null,
+            Writes = statement is not Query reading || !reading.OnlyReads() || plan.LocksRows,
+            CallsVolatileRoutine = plan.CallsVolatileRoutine,
+            ReadsWhileWriting = plan.ReadsWhileWriting || plan.Changes.Count > 0 || plan.CallsVolatileRoutine,
+            TableLocks = [.. plan.TableLocks],
+            Estimates = plan.Estimates,
+        };
+        planned.FastPaths = FastPathPlanner.Choose(planned, plan);
+        return planned;
+    }
+
+    /// <summary>Creates the plan of COPY FROM, whose rows come from the client.</summary>
+    public static StatementPlan OfCopy(QueryPlan rows, PlanContext plan) => new("INSERT", rows, plan.Layout.Count, [], plan.Catalog)
+    {
+        Targets = plan.Targets,
+        Writes = true,
+        CallsVolatileRoutine = plan.CallsVolatileRoutine,
+        ReadsWhileWriting = plan.CallsVolatileRoutine,
+        TableLocks = [.. plan.TableLocks],
+    };
+
+    public static SqlException NotPopulated(string name) =>
+        new(SqlState.NotInRequiredState, $"materialized view \"{name}\" has not been populated")
+        {
+            Hint = "Use the REFRESH MATERIALIZED VIEW command.",
+        };
+}

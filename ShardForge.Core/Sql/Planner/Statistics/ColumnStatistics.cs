@@ -1,0 +1,95 @@
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner.Statistics;
+
+/// <summary>The distribution of one column's values, with the same meanings as in <c>pg_stats</c>.</summary>
+/// <remarks>
+/// <paramref name="Distinct"/> is the number of distinct values, or a fraction of the rows if it is negative, or 0 if it is unknown.
+/// </remarks>
+internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int Width, double Distinct)
+{
+    private const int ValuesMax = 100;
+    private const int ValueBytesMax = 512;
+
+    public SqlValue[] CommonValues { get; init; } = [];
+
+    public double[] CommonFractions { get; init; } = [];
+
+    /// <summary>The histogram bounds, which divide the values that are not among the most common into equally populated buckets.</summary>
+    public SqlValue[] Bounds { get; init; } = [];
+
+    /// <summary>The fraction of rows that are neither NULL nor one of the most common values.</summary>
+    public double OtherFraction => Math.Max(1 - NullFraction - CommonFractions.Sum(), 0);
+
+    public double CountDistinct(double rows) => Distinct < 0 ? -Distinct * rows : Distinct;
+
+    /// <summary>Computes statistics from a uniform sample of a table that has <paramref name="rows"/> rows.</summary>
+    public static ColumnStatistics Compute(SqlType type, IReadOnlyList<SqlValue> sample, double rows, CancellationToken cancellationToken)
+    {
+        SqlValue[] values = [.. sample.Where(static value => !value.IsNull)];
+        ColumnStatistics plain = new(type, 1 - ((double)values.Length / sample.Count), WidthOf(type, values), Distinct: 0);
+        if (values.Length == 0 || !IsComparable(type))
+            return plain;
+        List<SqlValue[]> sorted = [.. values.Select(static value => new[] { value })];
+        new RowSorter([SortKey.OfPlace(type, 0)], [0], cancellationToken).Sort(sorted);
+        List<(SqlValue Value, int Count)> runs = [];
+        foreach (SqlValue value in sorted.Select(static row => row[0]))
+        {
+            if (runs.Count > 0 && type.Format.Compare(runs[^1].Value, value) == 0)
+                runs[^1] = (value, runs[^1].Count + 1);
+            else
+                runs.Add((value, 1));
+        }
+
+        // The estimator Duj1 of Haas and Stokes, "Estimating the number of classes in a finite population" (1998).
+        double singles = runs.Count(static run => run.Count == 1);
+        double distinct = (double)values.Length * runs.Count / (values.Length - singles + (singles * sample.Count / rows));
+
+        // In a sample, a value counts as common only if its frequency is significantly above the average.
+        double average = (double)values.Length / runs.Count;
+        double least = sample.Count >= rows || runs.Count <= ValuesMax ? 2 : average + (4 * Math.Sqrt(average));
+        runs.RemoveAll(static run => run.Value.HeapBytes > ValueBytesMax);
+        int[] common = [.. Enumerable.Range(0, runs.Count).Where(i => runs[i].Count >= least)
+            .OrderByDescending(i => runs[i].Count).Take(ValuesMax)];
+        SqlValue[] others =
+            [.. runs.Where((_, i) => !common.Contains(i)).SelectMany(static run => Enumerable.Repeat(run.Value, run.Count))];
+        int buckets = Math.Min(runs.Count - common.Length - 1, ValuesMax);
+        return plain with
+        {
+            Distinct = distinct > rows / 10 ? -distinct / rows : Math.Round(distinct),
+            CommonValues = [.. common.Select(i => runs[i].Value)],
+            CommonFractions = [.. common.Select(i => (double)runs[i].Count / sample.Count)],
+            Bounds = buckets < 1 ? [] : [.. Enumerable.Range(0, buckets + 1).Select(i => others[i * (others.Length - 1) / buckets])],
+        };
+    }
+
+    /// <summary>
+    /// Estimates statistics from the first rows in key order. Those say nothing about the range of values, so there is no histogram.
+    /// </summary>
+    public static ColumnStatistics Extrapolate(SqlType type, IReadOnlyList<SqlValue> first, double rows)
+    {
+        SqlValue[] values = [.. first.Where(static value => !value.IsNull)];
+        ColumnStatistics plain = new(type, 1 - ((double)values.Length / first.Count), WidthOf(type, values), Distinct: 0);
+        if (values.Length < 2 || !IsComparable(type))
+            return plain;
+
+        // Assume that the distinct count keeps growing with each doubling of the rows as it did with the last doubling.
+        HashSet<int> hashes = [.. values.Take(values.Length / 2).Select(type.Format.Hash)];
+        double half = hashes.Count;
+        hashes.UnionWith(values.Skip(values.Length / 2).Select(type.Format.Hash));
+        double growth = Math.Min(Math.Log2(hashes.Count / half), 1);
+        return plain with { Distinct = hashes.Count * Math.Pow(rows / first.Count, growth * growth) };
+    }
+
+    private static bool IsComparable(SqlType type) => type.Format.HasOrder && type.Element?.Format.HasOrder != false;
+
+    private static int WidthOf(SqlType type, SqlValue[] values) => type.Length > 0 ? type.Length
+        : values.Length == 0 ? 0 : (int)values.Average(static value => value.Reference switch
+        {
+            string text => text.Length + 1,
+            byte[] bytes => bytes.Length + 1,
+            _ => value.HeapBytes / 2,
+        });
+}

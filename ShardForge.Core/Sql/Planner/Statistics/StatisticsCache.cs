@@ -1,0 +1,66 @@
+using System.Collections.Concurrent;
+using ShardForge.Sql.Catalog;
+
+namespace ShardForge.Sql.Planner.Statistics;
+
+/// <summary>A node's cache of the table statistics that the planner uses. Safe for concurrent use.</summary>
+/// <remarks><code>
+/// AnalyzeRunner ─► TableSampler ─► StoredStatistics ─┐
+///                  TableSampler (quick sample) ──────┴► StatisticsCache ─► Estimates (of one plan)
+/// </code>
+/// Planning does no I/O. A plan records the entries that it used. The session then refreshes the entries that are due, and plans again if
+/// one has changed. Statistics only choose between correct plans, so it does not matter which snapshot they come from.
+/// </remarks>
+internal sealed class StatisticsCache
+{
+    private const int TablesMax = 2_048;
+
+    private readonly ConcurrentDictionary<long, Entry> _entries = new();
+
+    public Entry Get(Table table)
+    {
+        if (_entries.TryGetValue(table.StorageId, out Entry? entry))
+            return entry;
+        if (_entries.Count >= TablesMax)
+            _entries.Clear();
+        return _entries.GetOrAdd(table.StorageId, new Entry());
+    }
+
+    internal sealed class Entry
+    {
+        // A small table is cheap to sample and can double quickly, so it is refreshed more often.
+        private const long AgeMicrosecondsMin = 1_000_000, AgeMicrosecondsPerRow = 10_000, AgeMicrosecondsMax = 60_000_000;
+        private const double ToleratedGrowth = 1.3;
+
+        private long _readAt;
+
+        public TableStatistics Current { get; private set; } = TableStatistics.Unknown;
+
+        public bool IsDue(long now) =>
+            Math.Abs(now - Volatile.Read(ref _readAt)) > Math.Clamp(Current.Rows * AgeMicrosecondsPerRow, AgeMicrosecondsMin,
+                AgeMicrosecondsMax);
+
+        public void Set(TableStatistics statistics, long now)
+        {
+            Current = statistics;
+            Volatile.Write(ref _readAt, now);
+        }
+
+        public async Task RefreshAsync(Table table, TableSampler.Scanner scan, long now, CancellationToken cancellationToken)
+        {
+            // Mark the entry as fresh first, so that other sessions keep using the old statistics in the meantime.
+            Volatile.Write(ref _readAt, now);
+            TableStatistics found = await new TableSampler(table, scan, cancellationToken).SampleAsync().ConfigureAwait(false);
+            if (found.Rows >= TableSampler.QuickRowsMax
+                && await StoredStatistics.ReadAsync(table, scan, cancellationToken).ConfigureAwait(false) is { } stored
+                && stored.Rows >= TableSampler.QuickRowsMax)
+                found = stored with { Rows = stored.Rows * found.Rows / stored.SampledRows };
+
+            // Replacing the statistics invalidates every plan that used them, so small changes are ignored.
+            double growth = (found.Rows + 1) / (Current.Rows + 1);
+            if (growth is > ToleratedGrowth or < 1 / ToleratedGrowth || found.AnalyzedAt > Current.AnalyzedAt
+                || ReferenceEquals(Current, TableStatistics.Unknown))
+                Current = found;
+        }
+    }
+}

@@ -1,0 +1,122 @@
+using System.Buffers;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner.Statistics;
+
+/// <summary>The stored results of ANALYZE. Their keys are under the table's prefix, so DROP and TRUNCATE remove them too.</summary>
+/// <remarks><code>
+/// storage id | 0 | 0 | slot           rows, bytes, rows by the quick sample, time
+/// storage id | 0 | column id | slot   type, null fraction, width, distinct, common values, their fractions, bounds
+/// </code>
+/// Each value is a row (<see cref="RowEncoding"/>) with these fields as columns 1, 2 and so on. The common values and bounds are stored as
+/// text.
+/// </remarks>
+internal static class StoredStatistics
+{
+    private const int WholeTable = 0;
+
+    private static readonly SqlType[] s_tableFields = [SqlTypes.Float8, SqlTypes.Int8, SqlTypes.Float8, SqlTypes.Int8];
+
+    private static readonly SqlType[] s_columnFields =
+        [SqlTypes.Oid, SqlTypes.Float8, SqlTypes.Int4, SqlTypes.Float8, SqlTypes.Text.Array, SqlTypes.Float8.Array, SqlTypes.Text.Array];
+
+    public static byte[] KeyOf(Table table, int columnId = WholeTable)
+    {
+        ArrayBufferWriter<byte> key = PrefixOf(table);
+        Slot slot = Slot.OfPartitionKey(key.WrittenSpan);
+        KeyEncoding.AppendInteger(key, columnId);
+        return NamespaceKey.Create(KeyNamespace.Tables, key.WrittenSpan, slot);
+    }
+
+    private static ArrayBufferWriter<byte> PrefixOf(Table table)
+    {
+        ArrayBufferWriter<byte> prefix = new(32);
+        TableKey.AppendPrefix(prefix, table.StorageId, indexId: 0);
+        return prefix;
+    }
+
+    public static void Write(IRowStore store, Table table, TableStatistics statistics, IEnumerable<Column> columns)
+    {
+        store.Put(KeyOf(table), Encode(s_tableFields, SqlValue.From(statistics.Rows), SqlValue.From(statistics.Bytes),
+            SqlValue.From(statistics.SampledRows), SqlValue.From(statistics.AnalyzedAt)));
+        foreach (Column column in columns)
+        {
+            if (statistics.Find(column) is not { } found)
+                continue;
+            store.Put(KeyOf(table, column.Id), Encode(s_columnFields, SqlValue.From((long)column.Type.Oid),
+                SqlValue.From(found.NullFraction), SqlValue.From(found.Width), SqlValue.From(found.Distinct),
+                ToTexts(column.Type, found.CommonValues),
+                SqlValue.From(SqlArray.Of(SqlTypes.Float8, Array.ConvertAll(found.CommonFractions, SqlValue.From))),
+                ToTexts(column.Type, found.Bounds)));
+        }
+    }
+
+    /// <summary>Reads a table's statistics, or returns null if the table has never been analyzed.</summary>
+    public static async Task<TableStatistics?> ReadAsync(Table table, TableSampler.Scanner scan, CancellationToken cancellationToken)
+    {
+        byte[] prefix = PrefixOf(table).WrittenSpan.ToArray();
+        Slot slot = Slot.OfPartitionKey(prefix);
+        PlacedRange range = new(NamespaceKey.Prefix(KeyNamespace.Tables, prefix), new SlotRange(slot.Value, slot.Value));
+        Dictionary<int, ColumnStatistics> columns = [];
+        TableStatistics? statistics = null;
+        await foreach ((byte[] key, byte[] value) in scan(range, new ScanOptions(), cancellationToken).ConfigureAwait(false))
+        {
+            ReadOnlySpan<byte> rest = NamespaceKey.BytesOf(key)[prefix.Length..];
+            long id = KeyEncoding.ReadInteger(ref rest);
+            if (id == WholeTable)
+                statistics = ReadTable(Decode(s_tableFields, value), columns);
+            else if (table.Columns.FirstOrDefault(each => each.Id == id) is { } column && ReadColumn(column.Type, value) is { } found)
+                columns[column.Id] = found;
+        }
+
+        return statistics;
+    }
+
+    private static TableStatistics ReadTable(SqlValue[] fields, Dictionary<int, ColumnStatistics> columns) =>
+        new(fields[0].Float, columns) { Bytes = fields[1].Integer, SampledRows = fields[2].Float, AnalyzedAt = fields[3].Integer };
+
+    /// <summary>
+    /// Decodes a column's statistics. Returns null if its type has changed, or if a stored value is no longer valid, as with a renamed enum
+    /// label.
+    /// </summary>
+    private static ColumnStatistics? ReadColumn(SqlType type, byte[] value)
+    {
+        SqlValue[] fields = Decode(s_columnFields, value);
+        try
+        {
+            return fields[0].Integer != type.Oid ? null
+                : new ColumnStatistics(type, fields[1].Float, (int)fields[2].Integer, fields[3].Float)
+                {
+                    CommonValues = FromTexts(type, fields[4]),
+                    CommonFractions = Array.ConvertAll(fields[5].Array.Elements, static fraction => fraction.Float),
+                    Bounds = FromTexts(type, fields[6]),
+                };
+        }
+        catch (SqlException)
+        {
+            return null;
+        }
+    }
+
+    public static SqlValue ToTexts(SqlType type, SqlValue[] values) => SqlValue.From(SqlArray.Of(
+        SqlTypes.Text, Array.ConvertAll(values, value => SqlValue.From(type.Format.Format(value, EvaluationContext.Default)))));
+
+    private static SqlValue[] FromTexts(SqlType type, SqlValue texts) =>
+        Array.ConvertAll(texts.Array.Elements, text => type.Format.Parse(text.Text, EvaluationContext.Default));
+
+    private static byte[] Encode(SqlType[] types, params SqlValue[] fields) =>
+        RowEncoding.Encode(transaction: 0, [.. Enumerable.Range(1, types.Length)], types, fields);
+
+    private static SqlValue[] Decode(SqlType[] types, byte[] value)
+    {
+        RowReader reader = new(value);
+        SqlValue[] fields = new SqlValue[types.Length];
+        for (int i = 0; i < fields.Length; i++)
+            reader.Read(i + 1, types[i], out fields[i]);
+        return fields;
+    }
+}

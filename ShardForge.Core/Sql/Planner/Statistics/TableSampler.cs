@@ -1,0 +1,141 @@
+using System.Numerics;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
+
+namespace ShardForge.Sql.Planner.Statistics;
+
+/// <summary>Reads a table's rows to compute statistics: all rows for ANALYZE, or a quick sample of limited size for the planner.</summary>
+internal sealed class TableSampler(Table table, TableSampler.Scanner scan, CancellationToken cancellationToken)
+{
+    /// <summary>The most rows that a quick sample reads. The sample of a smaller table is exact.</summary>
+    public const int QuickRowsMax = 2_048;
+
+    private const int QuickBytesMax = 2 * 1024 * 1024;
+    private const int SampleRowsMax = 30_000;
+    private const int SampleBytesMax = 16 * 1024 * 1024;
+    private const double GrowthMax = 100_000;
+
+    private readonly PlacedRange _rows =
+        new(NamespaceKey.Prefix(KeyNamespace.Tables, table.Storage.LayoutOf(table.PrimaryKey).Prefix), SlotRange.All);
+
+    public delegate IAsyncEnumerable<KeyValuePair<byte[], byte[]>> Scanner(
+        PlacedRange range, ScanOptions options, CancellationToken cancellationToken);
+
+    /// <summary>Counts all rows, and computes column statistics from a reservoir sample (Vitter's algorithm R).</summary>
+    public async Task<TableStatistics> AnalyzeAsync(Random random)
+    {
+        List<KeyValuePair<byte[], byte[]>> sample = [];
+        (long count, long bytes, long sampleBytes, int capacity) = (0, 0, 0, SampleRowsMax);
+        await foreach (KeyValuePair<byte[], byte[]> entry in scan(_rows, new ScanOptions(), cancellationToken).ConfigureAwait(false))
+        {
+            count++;
+            bytes += SizeOf(entry);
+            if (sample.Count == capacity && random.NextDouble() * count >= capacity)
+                continue;
+            if (sample.Count == capacity)
+                Evict();
+            sample.Add(entry);
+            sampleBytes += SizeOf(entry);
+            for (; sampleBytes > SampleBytesMax && sample.Count > 1; capacity = sample.Count)
+                Evict();
+        }
+
+        TableStatistics found = Describe(sample, count, isUniform: true);
+        return found with { Bytes = bytes, SampledRows = count < QuickRowsMax ? count : (await SampleAsync().ConfigureAwait(false)).Rows };
+
+        void Evict()
+        {
+            int place = (int)(random.NextDouble() * sample.Count);
+            sampleBytes -= SizeOf(sample[place]);
+            sample[place] = sample[^1];
+            sample.RemoveAt(sample.Count - 1);
+        }
+    }
+
+    /// <summary>
+    /// Takes a quick sample: reads the first rows and the last row, and estimates the row count by assuming evenly dense keys.
+    /// </summary>
+    public async Task<TableStatistics> SampleAsync()
+    {
+        List<KeyValuePair<byte[], byte[]>> first = await ReadAsync(new ScanOptions { Limit = QuickRowsMax }).ConfigureAwait(false);
+        if ((first.Count < QuickRowsMax && first.Sum(SizeOf) < QuickBytesMax)
+            || await ReadAsync(new ScanOptions { Limit = 1, Reverse = true }).ConfigureAwait(false) is not [var last, ..])
+            return Describe(first, first.Count, isUniform: true);
+        double growth = Math.Clamp(EstimateGrowth(Decode(first[0]), Decode(first[^1]), Decode(last)), 1, GrowthMax);
+        return Describe(first, Math.Round(first.Count * growth), isUniform: false);
+    }
+
+    private async Task<List<KeyValuePair<byte[], byte[]>>> ReadAsync(ScanOptions options)
+    {
+        List<KeyValuePair<byte[], byte[]>> entries = [];
+        long bytes = 0;
+        await foreach (KeyValuePair<byte[], byte[]> entry in scan(_rows, options, cancellationToken).ConfigureAwait(false))
+        {
+            entries.Add(entry);
+            bytes += SizeOf(entry);
+            if (entries.Count == options.Limit || bytes >= QuickBytesMax)
+                break;
+        }
+
+        return entries;
+    }
+
+    /// <summary>
+    /// Estimates how many times the key range from <paramref name="low"/> to <paramref name="reached"/> fits into the whole table.
+    /// </summary>
+    private double EstimateGrowth(SqlValue[] low, SqlValue[] reached, SqlValue[] high)
+    {
+        // The factor for keys that are not evenly dense, such as names or the hidden keys of several transactions.
+        const double Guess = 32;
+        double growth = 1;
+        foreach (int ordinal in table.Storage.LayoutOf(table.PrimaryKey).Ordinals)
+        {
+            Column column = table.Columns[ordinal];
+            if (column.Type.Format.Compare(low[ordinal], high[ordinal]) == 0)
+                continue;
+            if (Distance(column.Type, low[ordinal], high[ordinal]) is not { } whole)
+                return growth * Guess;
+            double covered = Distance(column.Type, low[ordinal], reached[ordinal]) ?? 0;
+            if (covered > 0)
+                return growth * (whole / covered > GrowthMax ? Guess : whole / covered);
+
+            // The sample ends within this column's first value, so the next column tells how much of that value it covers.
+            growth *= whole < GrowthMax ? whole + 1 : Guess;
+        }
+
+        return growth;
+    }
+
+    private static double? Distance(SqlType type, SqlValue from, SqlValue to) => from.Reference is Guid uuid
+        ? (double)BigInteger.Abs(NumberOf(to.Uuid) - NumberOf(uuid))
+        : type.Format is IntegerFormat or DateFormat or MicrosecondsFormat ? Math.Abs((double)((Int128)to.Integer - from.Integer)) : null;
+
+    private static BigInteger NumberOf(Guid uuid) => new(uuid.ToByteArray(bigEndian: true), isUnsigned: true, isBigEndian: true);
+
+    private static long SizeOf(KeyValuePair<byte[], byte[]> entry) => entry.Key.Length + entry.Value.Length;
+
+    private SqlValue[] Decode(KeyValuePair<byte[], byte[]> entry)
+    {
+        cancellationToken.ThrowIfCancellationRequested();
+        return table.Storage.Read(entry.Key, entry.Value);
+    }
+
+    private TableStatistics Describe(List<KeyValuePair<byte[], byte[]>> sample, double count, bool isUniform)
+    {
+        List<SqlValue[]> rows = sample.ConvertAll(Decode);
+        Dictionary<int, ColumnStatistics> columns = [];
+        foreach ((int ordinal, Column column) in table.Columns.Index())
+        {
+            if (column.IsHidden || rows.Count == 0)
+                continue;
+            List<SqlValue> values = rows.ConvertAll(row => row[ordinal]);
+            columns[column.Id] = isUniform
+                ? ColumnStatistics.Compute(column.Type, values, count, cancellationToken)
+                : ColumnStatistics.Extrapolate(column.Type, values, count);
+        }
+
+        return new TableStatistics(count, columns);
+    }
+}

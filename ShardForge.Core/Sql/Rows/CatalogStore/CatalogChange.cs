@@ -1,0 +1,342 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.CatalogStore;
+
+/// <summary>Writes catalog changes within a transaction, so that DDL commits or rolls back together with the transaction's rows.</summary>
+/// <remarks>
+/// Every change gives the catalog a new version (R43), and records the objects that it touched so that they can be locked.
+/// </remarks>
+internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
+{
+    private readonly Dictionary<long, Table?> _tables = [];
+    private readonly Dictionary<long, Sequence?> _sequences = [];
+    private long _nextId = catalog.NextId;
+
+    /// <summary>The role that owns new objects, or null for the administrator.</summary>
+    public Role? Owner { get; init; }
+
+    /// <summary>Schema-qualifies the types and functions in an expression's text.</summary>
+    public Func<string, string> Qualify { get; init; } = static text => text;
+
+    /// <summary>
+    /// Rewrites an expression's date, time and object name literals so that every session interprets them as this session does.
+    /// </summary>
+    public Func<string, IEnumerable<Column>, SqlType?, string> FixLiterals { get; init; } = static (text, _, _) => text;
+
+    public bool IsFinished { get; private set; }
+
+    /// <summary>The current definitions of the tables that this change created or altered.</summary>
+    public IEnumerable<Table> Tables => _tables.Values.OfType<Table>();
+
+    /// <summary>All tables, with this change applied.</summary>
+    public IEnumerable<Table> AllTables => catalog.Tables.Where(each => !_tables.ContainsKey(each.Id)).Concat(Tables);
+
+    public IEnumerable<Sequence> AllSequences =>
+        catalog.Sequences.Where(each => !_sequences.ContainsKey(each.Id)).Concat(_sequences.Values.OfType<Sequence>());
+
+    /// <summary>The sequences that need a new state, by id. Null stands before the start of the sequence.</summary>
+    public Dictionary<long, SequenceState?> NewStates { get; } = [];
+
+    /// <summary>The ids of sequence states that become obsolete at the commit.</summary>
+    public List<long> OldStates { get; } = [];
+
+    public Sequence GetSequence(long id) => _sequences.GetValueOrDefault(id) ?? catalog.GetSequence(id);
+
+    /// <summary>Allocates an id for a new object. The catalog records the allocation when <see cref="Finish"/> is called.</summary>
+    public long TakeId()
+    {
+        long id = DrawId?.Invoke(_nextId) ?? _nextId;
+        _nextId = id + 1;
+        return id;
+    }
+
+    /// <summary>
+    /// Returns an id that is at least its argument and that no other transaction has. Null if no other transaction can be allocating ids.
+    /// </summary>
+    public Func<long, long>? DrawId { get; init; }
+
+    /// <summary>The tables that were created or altered, by id. A dropped table maps to null.</summary>
+    public IReadOnlyDictionary<long, Table?> ChangedTables => _tables;
+
+    /// <summary>The ids of the views and sequences that were changed, created or dropped.</summary>
+    public HashSet<long> ChangedRelations { get; } = [];
+
+    /// <summary>The ids of the relations that new or changed definitions read, or name in a string.</summary>
+    public HashSet<long> UsedRelations { get; } = [];
+
+    /// <summary>The names of the routines that new or changed definitions call.</summary>
+    public HashSet<(string Schema, string Name)> CalledNames { get; } = [];
+
+    /// <summary>The names that get one more routine, which could take the calls of another one.</summary>
+    public HashSet<(string Schema, string Name)> OverloadedNames { get; } = [];
+
+    /// <summary>
+    /// The new names of objects, and the names of changed types and functions. For a schema or a role, the schema part is empty.
+    /// </summary>
+    public HashSet<(string Schema, string Name)> NewNames { get; } = [];
+
+    private void NoteName(string schema, string name)
+    {
+        if (!catalog.IsTaken(schema, name))
+            NewNames.Add((schema, name));
+    }
+
+    /// <summary>
+    /// Creates, alters or drops a table. <paramref name="old"/> is null for a new table, and <paramref name="table"/> is null for a drop.
+    /// </summary>
+    public void Replace(Table? old, Table? table)
+    {
+        if (table is { Oid: 0 })
+            Adopt(ObjectKind.Table, table.Id, table.Schema);
+        if (table is null)
+            Forget(Oids.Of(old!.Id));
+        else
+            table = WithOids(WithFixedLiterals(WithSchemas(Check(table))));
+        foreach (int column in old is null || table is null
+            ? [] : old.Columns.Select(static each => each.Id).Except(table.Columns.Select(static each => each.Id)))
+            SetAccess(Oids.Of(old!.Id), column, grants: null);
+        if (catalog.FindMaterialized((table ?? old!).Id) is { } view && (view.Schema, view.Name) != (table?.Schema, table?.Name))
+            store.Put(CatalogRows.Of(view).Key, table is null
+                ? null : CatalogRows.Of(view with { Schema = table.Schema, Name = table.Name }).Value);
+        Dictionary<byte[], byte[]?> rows = new(ByteOrder.Instance);
+        foreach (StoredEntry entry in old is null ? [] : CatalogRows.Of(old))
+            rows[entry.Key] = null;
+        foreach (StoredEntry entry in table is null ? [] : CatalogRows.Of(table))
+            rows[entry.Key] = entry.Value;
+        foreach ((byte[] key, byte[]? value) in rows)
+            store.Put(key, value);
+        _tables[(table ?? old!).Id] = table;
+        foreach (string name in table?.Indexes.Where(static index => !index.IsHidden)
+            .Select(static index => index.Name).Prepend(table.Name) ?? [])
+        {
+            NoteName(table!.Schema, name);
+        }
+    }
+
+    private Table Check(Table table)
+    {
+        RequireNoType(table.Schema, table.Name);
+        foreach (Column column in table.Columns)
+            RequireStorable(column.Name, column.DeclaredType);
+        if (table.ForeignKeys.Any(key =>
+            key.ReferencedTable != table.Id && IsTemporary(GetCurrent(key.ReferencedTable)) != IsTemporary(table)))
+            throw new SqlException(SqlState.InvalidTableDefinition, "a foreign key cannot join a temporary table with a permanent one");
+        return table;
+
+        static bool IsTemporary(Table each) => SchemaNames.IsTemporary(each.Schema);
+    }
+
+    /// <summary>Throws if a type has the name, because every table or view also defines a row type.</summary>
+    private void RequireNoType(string schema, string name)
+    {
+        if (catalog.Defined.Types.Find(schema, name) is not null)
+            throw new SqlException(SqlState.DuplicateObject, $"type \"{name}\" already exists");
+    }
+
+    public void RequireStorable(string column, SqlType type)
+    {
+        if ((type.Element ?? type).IsPseudo || type == SqlTypes.Unknown)
+            throw new SqlException(SqlState.InvalidTableDefinition, $"column \"{column}\" has pseudo-type {type}");
+        if (catalog.Defined.Types.Find(type.Oid) is null)
+            throw SqlException.NotSupported("The row type of a table as the type of a column, a field or a domain");
+    }
+
+    private Table WithSchemas(Table table) => !catalog.Defined.All.Any() ? table : table with
+    {
+        Columns = [.. table.Columns.Select(column => column with
+        {
+            Default = column.Default is null ? null : Qualify(column.Default),
+            Generated = column.Generated is null ? null : Qualify(column.Generated),
+        })],
+        Checks = [.. table.Checks.Select(check => check with { Condition = Qualify(check.Condition) })],
+        Indexes = [.. table.Indexes.Select(index => index.Expressions.All(text => Qualify(text) == text)
+            ? index : index.WithExpressions(Qualify))],
+    };
+
+    // Index expressions are not handled here. Their literals are fixed when the index is defined, before its entries are computed.
+    private Table WithFixedLiterals(Table table) => table with
+    {
+        Columns = [.. table.Columns.Select(column => column with
+        {
+            Default = column.Default is null ? null : FixLiterals(column.Default, [], column.Type),
+            Generated = column.Generated is null ? null : FixLiterals(column.Generated, table.Columns, column.Type),
+        })],
+        Checks = [.. table.Checks.Select(check => check with { Condition = FixLiterals(check.Condition, table.Columns, null) })],
+    };
+
+    /// <summary>Assigns OIDs to new indexes and constraints. Existing objects keep theirs, even when the table is truncated.</summary>
+    private Table WithOids(Table table) => table with
+    {
+        Oid = table.Oid != 0 ? table.Oid : table.Id,
+        Indexes = [.. table.Indexes.Select(index => index.Oid != 0 ? index : index with { Oid = TakeId() })],
+        Checks = [.. table.Checks.Select(check => check.Oid != 0 ? check : check with { Oid = TakeId() })],
+        ForeignKeys = [.. table.ForeignKeys.Select(key => key.Oid != 0 ? key : key with { Oid = TakeId() })],
+    };
+
+    /// <summary>Returns a table's definition with this change applied. The table must exist.</summary>
+    public Table GetCurrent(long id) => _tables.TryGetValue(id, out Table? table) ? table! : catalog.GetTable(id);
+
+    /// <summary>Returns the foreign keys that reference a table, with this change applied.</summary>
+    public IReadOnlyList<Reference> GetReferences(long table) =>
+    [
+        .. AllTables.SelectMany(static each => each.ForeignKeys, static (each, key) => new Reference(each, key))
+            .Where(reference => reference.Key.ReferencedTable == table),
+    ];
+
+    public void Put(View view)
+    {
+        if (view.Id >= catalog.NextId)
+            Adopt(ObjectKind.View, view.Id, view.Schema);
+        RequireNoType(view.Schema, view.Name);
+        NoteName(view.Schema, view.Name);
+        ChangedRelations.Add(view.Id);
+        UsedRelations.UnionWith(view.Sources);
+        Put(CatalogRows.Of(view));
+    }
+
+    public void Delete(View view)
+    {
+        store.Put(CatalogRows.Of(view).Key, null);
+        Forget(Oids.Of(view.Id));
+        ChangedRelations.Add(view.Id);
+    }
+
+    public void Put(SchemaObject defined)
+    {
+        // Build the type now, so that an invalid definition fails here and not when the catalog is next read.
+        if (defined is UserType type)
+            catalog.Defined.Types.With(type);
+        if (defined.Id >= catalog.NextId)
+            Adopt(NamedObject.Of(defined).Kind, defined.Id, defined.Schema);
+        NewNames.Add((defined.Schema, defined.Name));
+        Put(ObjectTables.RowOf(defined));
+    }
+
+    public void Delete(SchemaObject defined)
+    {
+        store.Put(ObjectTables.RowOf(defined).Key, null);
+        Forget(defined.Oid);
+    }
+
+    public void Put(Sequence sequence)
+    {
+        if (sequence.Id >= catalog.NextId)
+            Adopt(ObjectKind.Sequence, sequence.Id, sequence.Schema, sequence.OwnerTable);
+        if (sequence.StateId >= catalog.NextId)
+            NewStates.TryAdd(sequence.Id, null);
+        _sequences[sequence.Id] = sequence;
+        NoteName(sequence.Schema, sequence.Name);
+        ChangedRelations.Add(sequence.Id);
+        Put(CatalogRows.Of(sequence));
+    }
+
+    /// <summary>Gives the sequence a new state, which a rollback discards. Null stands before the sequence's start.</summary>
+    public void Restart(Sequence sequence, SequenceState? state = null)
+    {
+        OldStates.Add(sequence.StateId);
+        NewStates[sequence.Id] = state;
+    }
+
+    /// <summary>Drops a sequence and its state.</summary>
+    public void Delete(Sequence sequence)
+    {
+        store.Put(CatalogRows.Of(sequence).Key, null);
+        Forget(Oids.Of(sequence.Id));
+        _sequences[sequence.Id] = null;
+        ChangedRelations.Add(sequence.Id);
+        NewStates.Remove(sequence.Id);
+        OldStates.Add(sequence.StateId);
+    }
+
+    public void PutSchema(string name, Role? owner = null)
+    {
+        long oid = TakeId();
+        NewNames.Add(("", name));
+        Adopt(new NamedObject(ObjectKind.Schema, Oids.Of(oid), null, name), (owner ?? Owner ?? Role.Administrator).Oid);
+        Put(CatalogRows.OfSchema(name, oid));
+    }
+
+    public void RenameSchema(string old, string name)
+    {
+        FreeSchemaName(old);
+        Put(CatalogRows.OfSchema(name, catalog.GetSchemaOid(old)));
+    }
+
+    private void FreeSchemaName(string name) =>
+        Put(CatalogRows.OfSchema(name, CatalogImage.DroppedOid), isKept: name == CatalogImage.PublicSchema);
+
+    public void DeleteSchema(string name)
+    {
+        FreeSchemaName(name);
+        if (SchemaNames.IsTemporary(name))
+            store.Put(ObjectTables.RowOfTemporarySchema(name, Guid.Empty).Key, null);
+        Forget(catalog.Objects.FindSchema(name)!.Oid);
+    }
+
+    // ---- owners and privileges
+
+    private void Adopt(ObjectKind kind, long id, string schema, long table = 0) =>
+        Adopt(new NamedObject(kind, Oids.Of(id), schema, ""),
+        table > 0 && table < catalog.NextId ? catalog.Security.OwnerOf(Oids.Of(table)) : (Owner ?? Role.Administrator).Oid);
+
+    /// <summary>Gives a new object its owner and the owner's default privileges.</summary>
+    private void Adopt(NamedObject item, uint owner)
+    {
+        if (owner == Owner?.Oid && catalog.Security.Find(owner) is null)
+            throw new SqlException(SqlState.UndefinedObject, $"role {owner} was concurrently dropped");
+        if (owner != Role.Administrator.Oid)
+            SetOwner(item.Oid, owner);
+        if (catalog.Security.Defaults.Count == 0)
+            return;
+        DefaultAccessKey key = new(owner, Schema: 0, DefaultAccessKey.KindOf(item.Kind));
+        IReadOnlyList<PrivilegeGrant>? general = catalog.Security.Defaults.GetValueOrDefault(key);
+        IReadOnlyList<PrivilegeGrant>? ofSchema = catalog.Objects.FindSchema(item.Schema ?? "") is { } schema
+            ? catalog.Security.Defaults.GetValueOrDefault(key with { Schema = schema.Oid }) : null;
+        if ((general ?? ofSchema) is not null)
+            SetAccess(item.Oid, column: 0,
+                AccessList.Merge((general ?? AccessList.DefaultOf(item, owner)).Concat(ofSchema ?? [])
+                .OrderBy(static grant => grant.Grantee)));
+    }
+
+    public void SetOwner(uint oid, uint owner) =>
+        Put(SecurityTables.Row(SecurityTables.Owners, Cell.Number(oid), Cell.Number(owner)),
+            isKept: owner != SecurityImage.Empty.OwnerOf(oid));
+
+    public void SetAccess(uint oid, int column, IReadOnlyList<PrivilegeGrant>? grants) =>
+        Put(SecurityTables.Row(SecurityTables.Grants, Cell.Number(oid), Cell.Number(column), SecurityTables.Pack(grants ?? [])),
+            isKept: grants is not null && (column == 0 || grants.Count > 0));
+
+    public void SetDefaultAccess(DefaultAccessKey key, IReadOnlyList<PrivilegeGrant>? grants) =>
+        Put(SecurityTables.Row(SecurityTables.Defaults, Cell.Number(key.Owner), Cell.Number(key.Schema), Cell.Number(key.Letter),
+            SecurityTables.Pack(grants ?? [])), isKept: grants is not null);
+
+    /// <summary>Deletes the owner, privileges and comments of a dropped object.</summary>
+    public void Forget(uint oid)
+    {
+        if (catalog.Security.OwnerOf(oid) != Role.Administrator.Oid)
+            SetOwner(oid, SecurityImage.Empty.OwnerOf(oid));
+        foreach ((_, int column) in catalog.Security.Grants.Keys.Where(key => key.Oid == oid))
+            SetAccess(oid, column, grants: null);
+        foreach (DefaultAccessKey key in catalog.Security.Defaults.Keys.Where(key => key.Schema == oid))
+            SetDefaultAccess(key, grants: null);
+
+        // Also delete the comments left over from columns, indexes and constraints that were dropped earlier.
+        foreach (CommentKey key in catalog.Defined.Comments.Keys.Where(key => key.Oid == oid
+            || key.NumberIn(catalog) is null))
+            Put(ObjectTables.RowOf(key, text: null), isKept: false);
+    }
+
+    /// <summary>Completes the change by writing a new catalog version.</summary>
+    public void Finish()
+    {
+        Put(CatalogRows.OfVersion(store.NextRowId(), _nextId));
+        IsFinished = true;
+    }
+
+    private void Put(StoredEntry entry, bool isKept = true) => store.Put(entry.Key, isKept ? entry.Value : null);
+}

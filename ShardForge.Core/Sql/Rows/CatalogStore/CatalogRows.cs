@@ -1,0 +1,91 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.CatalogStore;
+
+/// <summary>Converts catalog objects to rows of the <see cref="SystemTables"/>.</summary>
+internal static class CatalogRows
+{
+    public static byte[] VersionKey { get; } = OfVersion(Guid.Empty, 0).Key;
+
+    public static IEnumerable<StoredEntry> Of(Table table)
+    {
+        SqlValue id = SqlValue.From(table.Id);
+        yield return Row(SystemTables.Tables, id, Text(table.Schema), Text(table.Name), SqlValue.From((long)table.NextPartId),
+            table.Epoch is { } epoch ? SqlValue.From(epoch) : SqlValue.Null, SqlValue.From(table.Oid),
+            SqlValue.From(table.StorageId), Texts(table.Options));
+        for (int i = 0; i < table.Columns.Count; i++)
+        {
+            Column column = table.Columns[i];
+            yield return Row(
+                SystemTables.Columns, id, SqlValue.From((long)column.Id), SqlValue.From((long)i), Text(column.Name),
+                    SqlValue.From((long)column.DeclaredType.Oid),
+                SqlValue.From((long)column.Modifier), SqlValue.From(column.IsNotNull), SqlValue.From(column.IsHidden),
+                    SqlValue.From((long)column.Identity),
+                Text(column.Default), Text(column.Missing), column.SequenceId is { } sequence ? SqlValue.From(sequence) : SqlValue.Null,
+                Text(column.Generated));
+        }
+
+        foreach (TableIndex index in table.Indexes)
+        {
+            yield return Row(
+                SystemTables.Indexes, id, SqlValue.From((long)index.Id), Text(index.Name), SqlValue.From(index.IsUnique),
+                    SqlValue.From(index.IsConstraint),
+                SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. index.Columns.SelectMany(ToNumbers)])), SqlValue.From(index.Oid),
+                    SqlValue.From(index.StorageId), Texts(index.Columns.Select(static column => column.Expression)),
+                Texts(index.Columns.Select(static column => column.OperatorClass)), Numbers(index.Included), Text(index.Condition),
+                Numbers(index.PlacedBy), SqlValue.From((long)index.Timing), SqlValue.From(index.IsNullsNotDistinct),
+                SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion));
+        }
+
+        foreach (CheckRule check in table.Checks)
+        {
+            yield return Row(SystemTables.Constraints, id, SqlValue.From((long)check.Id), Text(check.Name), Text(check.Condition),
+                SqlValue.From(check.Oid), SqlValue.From(check.IsValidated));
+        }
+
+        foreach (ForeignKey key in table.ForeignKeys)
+        {
+            yield return Row(SystemTables.References, id, SqlValue.From((long)key.Id), Text(key.Name), Numbers(key.Columns),
+                SqlValue.From(key.ReferencedTable), Numbers(key.ReferencedColumns), SqlValue.From(key.IsMatchFull),
+                SqlValue.From((long)key.OnUpdate), SqlValue.From((long)key.OnDelete), Numbers(key.OnDeleteColumns),
+                SqlValue.From((long)key.Timing), SqlValue.From(key.IsValidated),
+                SqlValue.From(key.Oid));
+        }
+    }
+
+    private static SqlValue Numbers(IReadOnlyList<int> numbers) =>
+        SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. numbers.Select(static number => SqlValue.From((long)number))]));
+
+    /// <summary>Encodes an index column as its column id, followed by flags: 1 for descending and 2 for NULLS FIRST.</summary>
+    private static IEnumerable<SqlValue> ToNumbers(IndexColumn column) =>
+        [SqlValue.From((long)column.ColumnId), SqlValue.From((column.IsDescending ? 1L : 0) + (column.IsNullsFirst ? 2 : 0))];
+
+    public static byte[] KeyOfSequence(long id) => SystemTables.Sequences.Storage.KeyOf([SqlValue.From(id)]);
+
+    public static StoredEntry Of(Sequence sequence) => Row(
+        SystemTables.Sequences, SqlValue.From(sequence.Id), Text(sequence.Schema), Text(sequence.Name), SqlValue.From(sequence.Start),
+        SqlValue.From(sequence.Increment), SqlValue.From(sequence.Min), SqlValue.From(sequence.Max), SqlValue.From(sequence.IsCycle),
+        SqlValue.From(sequence.OwnerTable), SqlValue.From(sequence.StateId), SqlValue.From((long)sequence.OwnerColumn),
+        SqlValue.From((long)sequence.Type.Oid), SqlValue.From(sequence.Cache));
+
+    public static StoredEntry Of(View view) => Row(SystemTables.Views, view.ToRow());
+
+    private static SqlValue Texts(IEnumerable<string?> texts) =>
+        SqlValue.From(SqlArray.Of(SqlTypes.Text, [.. texts.Select(Text)]));
+
+    public static StoredEntry OfSchema(string name, long oid) => Row(SystemTables.Schemas, Text(name), SqlValue.From(oid));
+
+    public static bool AreEqual(Table left, Table right) => ReferenceEquals(left, right)
+        || Of(left).SelectMany(static row => row.Key.Concat(row.Value!))
+            .SequenceEqual(Of(right).SelectMany(static row => row.Key.Concat(row.Value!)));
+
+    public static StoredEntry OfVersion(Guid version, long nextId) =>
+        Row(SystemTables.Version, SqlValue.From(0L), SqlValue.From(version), SqlValue.From(nextId));
+
+    private static SqlValue Text(string? text) => text is null ? SqlValue.Null : SqlValue.From(text);
+
+    private static StoredEntry Row(Table table, params SqlValue[] values) =>
+        new(table.Storage.KeyOf(values), table.Storage.ValueOf(values, transaction: 0));
+}

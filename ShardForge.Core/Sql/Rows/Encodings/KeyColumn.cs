@@ -1,0 +1,12 @@
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.Encodings;
+
+/// <summary>The type and sort order of one key column.</summary>
+/// <remarks><paramref name="IsNullsFirst"/> refers to the physical key order, whether the column is ascending or descending.</remarks>
+internal readonly record struct KeyColumn(SqlType Type, bool IsDescending, bool IsNullsFirst)
+{
+    public static KeyColumn Ascending(SqlType type) => new(type, IsDescending: false, IsNullsFirst: false);
+
+    public static KeyColumn Descending(SqlType type) => new(type, IsDescending: true, IsNullsFirst: true);
+}

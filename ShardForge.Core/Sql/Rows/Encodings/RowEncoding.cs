@@ -1,0 +1,159 @@
+using System.Buffers;
+using System.Buffers.Binary;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.Encodings;
+
+/// <summary>The stored format of a row's non-key columns.</summary>
+/// <remarks><code>
+/// format 1 | xmin 4 | number of values | number of NULLs | ids of values | ids of NULLs | end offsets of values | values
+/// 'Ann' in column 2, 12.50 in column 3, written by transaction 123:
+/// 01 | 7B 00 00 00 | 02 | 00 | 02 03 | | 03 06 | 41 6E 6E 02 04 E2
+///   format      01, 11 or 21: numbers, ids and offsets take 1, 2 or 4 bytes, little-endian
+///   xmin        the low 32 bits of the transaction's id
+///   ids         column ids, each list in ascending order; an id is never reused for another column
+/// </code>
+/// A column in neither list was added after the row was written, and has the default that was recorded at that time. This is why NULLs are
+/// listed explicitly, and why ADD COLUMN rewrites no rows. For the values, see <see cref="StoredValue"/>.
+/// </remarks>
+internal static class RowEncoding
+{
+    internal const int HeaderBytes = 5;
+
+    private const byte Version = 0x01;
+    private const int StackColumnsMax = 128, KeptBytesMax = 64 * 1024;
+
+    [ThreadStatic]
+    private static ArrayBufferWriter<byte>? s_body;
+
+    /// <summary>Encodes a row. <paramref name="columnIds"/> must be in ascending order.</summary>
+    public static byte[] Encode(uint transaction, ReadOnlySpan<int> columnIds, ReadOnlySpan<SqlType> types, ReadOnlySpan<SqlValue> values)
+    {
+        ArrayBufferWriter<byte> body = s_body ?? new();
+        s_body = null;
+        body.ResetWrittenCount();
+        Span<int> ends = values.Length <= StackColumnsMax ? stackalloc int[values.Length] : new int[values.Length];
+        int count = 0;
+        for (int i = 0; i < values.Length; i++)
+        {
+            if (values[i].IsNull)
+                continue;
+            StoredValue.Write(body, types[i], values[i]);
+            ends[count++] = body.WrittenCount;
+        }
+
+        int largest = Math.Max(body.WrittenCount, columnIds.IsEmpty ? 0 : columnIds[^1]);
+        int width = largest <= byte.MaxValue ? 1 : largest <= ushort.MaxValue ? 2 : 4;
+        byte[] row = new byte[HeaderBytes + (width * (2 + values.Length + count)) + body.WrittenCount];
+        row[0] = (byte)(Version | (width / 2 << 4));
+        BinaryPrimitives.WriteUInt32LittleEndian(row.AsSpan(1), transaction);
+        int idsAt = HeaderBytes;
+        Put(row, ref idsAt, width, count);
+        Put(row, ref idsAt, width, values.Length - count);
+        int at = idsAt + (width * count);
+        for (int i = 0; i < values.Length; i++)
+            Put(row, ref values[i].IsNull ? ref at : ref idsAt, width, columnIds[i]);
+        foreach (int end in ends[..count])
+            Put(row, ref at, width, end);
+        Invariant.Check(at + body.WrittenCount == row.Length);
+        body.WrittenSpan.CopyTo(row.AsSpan(at));
+        s_body = body.Capacity <= KeptBytesMax ? body : null;
+        return row;
+    }
+
+    private static void Put(Span<byte> row, ref int at, int width, int number)
+    {
+        for (int i = 0; i < width; i++, number >>= 8)
+            row[at++] = (byte)number;
+    }
+
+    /// <summary>Returns the size in bytes of a format's counts, ids and offsets, or 0 if this build does not know the format.</summary>
+    internal static int WidthOf(byte format) => format switch { 0x01 => 1, 0x11 => 2, 0x21 => 4, _ => 0 };
+}
+
+/// <summary>The result of looking a column up with <see cref="RowReader"/>.</summary>
+internal enum StoredColumn
+{
+    Value,
+    Null,
+
+    /// <summary>The column was added after the row was written, so the default recorded with the column applies.</summary>
+    Missing,
+}
+
+/// <summary>Reads individual columns of a stored row without decoding the others.</summary>
+internal readonly ref struct RowReader
+{
+    private readonly ReadOnlySpan<byte> _row;
+    private readonly int _width;
+    private readonly int _valueCount;
+    private readonly int _nullCount;
+
+    /// <exception cref="CorruptionException">The bytes are not a valid row.</exception>
+    public RowReader(ReadOnlySpan<byte> row)
+    {
+        _row = row;
+        _width = row.Length < RowEncoding.HeaderBytes + 2 ? 0 : RowEncoding.WidthOf(row[0]);
+        if (_width == 0 || row.Length < RowEncoding.HeaderBytes + (2 * _width))
+            throw Damaged();
+        _valueCount = Number(0);
+        _nullCount = Number(1);
+        if (_valueCount < 0 || _nullCount < 0 || ValuesAt > row.Length
+            || (_valueCount > 0 && ValuesAt + Number(EndsAt + _valueCount - 1) > row.Length))
+            throw Damaged();
+    }
+
+    /// <summary>The low 32 bits of the id of the transaction that wrote the row (<c>xmin</c>).</summary>
+    public uint Transaction => BinaryPrimitives.ReadUInt32LittleEndian(_row[1..]);
+
+    private int EndsAt => 2 + _valueCount + _nullCount;
+
+    private long ValuesAt => RowEncoding.HeaderBytes + ((long)_width * (EndsAt + (long)_valueCount));
+
+    public StoredColumn Read(int columnId, SqlType type, out SqlValue value)
+    {
+        value = SqlValue.Null;
+        int index = Find(columnId, 2, _valueCount);
+        if (index < 0)
+            return Find(columnId, 2 + _valueCount, _nullCount) < 0 ? StoredColumn.Missing : StoredColumn.Null;
+        int start = index == 0 ? 0 : Number(EndsAt + index - 1);
+        int end = Number(EndsAt + index);
+        if (start > end || ValuesAt + end > _row.Length)
+            throw Damaged();
+        value = StoredValue.Read(_row.Slice((int)ValuesAt + start, end - start), type);
+        return StoredColumn.Value;
+    }
+
+    private int Find(int columnId, int first, int count)
+    {
+        int low = 0;
+        int high = count - 1;
+        while (low <= high)
+        {
+            int middle = (low + high) / 2;
+            int found = Number(first + middle);
+            if (found == columnId)
+                return middle;
+            if (found < columnId)
+                low = middle + 1;
+            else
+                high = middle - 1;
+        }
+
+        return -1;
+    }
+
+    /// <summary>Reads the count, id or offset at a zero-based index after the header.</summary>
+    private int Number(int index)
+    {
+        ReadOnlySpan<byte> bytes = _row[(RowEncoding.HeaderBytes + (index * _width))..];
+        return _width switch
+        {
+            1 => bytes[0],
+            2 => BinaryPrimitives.ReadUInt16LittleEndian(bytes),
+            _ => BinaryPrimitives.ReadInt32LittleEndian(bytes),
+        };
+    }
+
+    private static CorruptionException Damaged() => new("a row of a table", 0, "its length does not match its header.");
+}

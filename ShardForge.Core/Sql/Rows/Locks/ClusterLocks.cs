@@ -1,0 +1,100 @@
+using System.Text.Json;
+using ShardForge.Metadata;
+using ShardForge.Network;
+using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Rows.Locks;
+
+/// <summary>
+/// Broadcasts strong table locks to all nodes, and collects the wait-for graph from them. There is one per node. Thread-safe.
+/// </summary>
+/// <remarks>An unreachable node counts as having no locks. If it does have writers, their commits fail the epoch check (R47).</remarks>
+internal sealed class ClusterLocks : IPeerRequestHandler
+{
+    private readonly TransactionContext _context;
+    private readonly PeerBroadcast _peers;
+    private readonly OlderNodeGates _older;
+
+    public ClusterLocks(TransactionContext context, PeerBroadcast peers, AdvisoryLocks advisory)
+    {
+        (_context, _peers, Advisory) = (context, peers, advisory);
+        _older = new OlderNodeGates(Local, peers);
+        peers.Register(PeerService.TableLocks, this);
+        peers.Register(PeerService.TableGates, _older);
+    }
+
+    public AdvisoryLocks Advisory { get; }
+
+    public NodeTableLocks Local { get; } = new();
+
+    /// <returns>Whether the requested lock has no conflict on any node.</returns>
+    public async Task<bool> TellAsync(StrongLockMessage message)
+    {
+        ValueTask<bool> here = Local.AnswerAsync(message);
+        Task<byte[]?[]> others = AskOthersAsync(new LockRequest(message));
+        bool isFreeAtOlder = _context.Features.AreKnown(FeatureLevels.Locks) || await _older.TellAsync(message).ConfigureAwait(false);
+        byte[]?[] answers = await others.ConfigureAwait(false);
+        return await here.ConfigureAwait(false) && isFreeAtOlder && !Array.Exists(answers, static answer => answer is [0]);
+    }
+
+    /// <summary>
+    /// Collects the locks and waits of all sessions of the cluster. Every wait that lasts throughout the call is included.
+    /// </summary>
+    public async Task<WaitForGraph> CollectAsync(CancellationToken cancellationToken)
+    {
+        Task<byte[]?[]> others = AskOthersAsync(new LockRequest(Message: null));
+        Task<LockReport> here = ReportAsync();
+        List<AdvisoryLockEntry> advisory = await Advisory.ListAsync(cancellationToken).ConfigureAwait(false);
+        List<LockReport> reports = [await here.WaitAsync(cancellationToken).ConfigureAwait(false)];
+        foreach (byte[]? answer in await others.WaitAsync(cancellationToken).ConfigureAwait(false))
+        {
+            if (answer is [_, ..])
+                reports.Add(JsonSerializer.Deserialize(answer, LockJson.Default.LockReport)!);
+        }
+
+        return new WaitForGraph(reports, advisory);
+    }
+
+    public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
+    {
+        if (request.Peer.Purpose != HandshakePurpose.Link)
+            return PeerReply.Empty;
+        LockRequest asked = JsonSerializer.Deserialize(request.Payload.Span, LockJson.Default.LockRequest)!;
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        return PeerReply.Copy(asked.Message is { } message ? [await Local.AnswerAsync(message).ConfigureAwait(false) ? (byte)1 : (byte)0]
+            : JsonSerializer.SerializeToUtf8Bytes(await ReportAsync().ConfigureAwait(false), LockJson.Default.LockReport));
+    }
+
+    private Task<byte[]?[]> AskOthersAsync(LockRequest request) => _peers.AskAsync(PeerService.TableLocks,
+        JsonSerializer.SerializeToUtf8Bytes(request, LockJson.Default.LockRequest), static node => node >= FeatureLevels.Locks);
+
+    private async Task<LockReport> ReportAsync()
+    {
+        SessionReport?[] sessions = await Task.WhenAll(Local.Sessions.Select(ReportAsync)).ConfigureAwait(false);
+        return new LockReport(_peers.NodeId, [.. sessions.OfType<SessionReport>()], [.. Local.FindEdges()]);
+    }
+
+    private static async Task<SessionReport?> ReportAsync(LockingSession session)
+    {
+        (ClientTransaction? transaction, SessionWait? wait) = (session.Transaction, session.Wait);
+        TableLock[] held;
+        lock (session.Gate)
+            held = [.. session.Held.Select(static each => each.Lock)];
+        if (transaction is null && wait is null && held.Length == 0)
+            return null;
+        OperationId[] blockers = transaction?.WaitsFor is { } holder ? [holder] : [];
+        try
+        {
+            if (wait?.RowKey is { } key && transaction is not null)
+                blockers = await transaction.Rows.FindBlockersAsync(key).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+        {
+            // The shard has no leader, so the session waits for an election and not for another session.
+        }
+
+        return new SessionReport(session.ProcessId, transaction is null ? null : TransactionName.Of(transaction.Id), held, wait?.Report(),
+            Array.ConvertAll(blockers, TransactionName.Of));
+    }
+}

@@ -1,0 +1,346 @@
+using System.Diagnostics;
+
+namespace ShardForge.Sql.Rows.Locks;
+
+/// <summary>
+/// One node's table lock manager: the weak locks of its own sessions, and the strong locks of all sessions (R63). Thread-safe.
+/// </summary>
+/// <remarks>
+/// A weak lock is an entry in its session's own list. It is taken in two steps:
+/// <list type="number">
+/// <item>Under the session's gate, check whether any session holds or wants a strong lock in the table's stripe.</item>
+/// <item>If none does, add the entry. Otherwise go through the node's queue.</item>
+/// </list>
+/// A strong request raises the stripe's count before it reads the sessions' lists under their gates, so at least one side sees the other.
+/// PostgreSQL's fast-path locks work in the same way.
+/// </remarks>
+internal sealed class NodeTableLocks
+{
+    /// <summary>The time after which a strong lock expires if its session's node does not renew it.</summary>
+    public static readonly TimeSpan Life = TimeSpan.FromSeconds(5);
+
+    /// <summary>The interval at which a waiter checks again, and so notices expired locks.</summary>
+    public static readonly TimeSpan Poll = TimeSpan.FromMilliseconds(500);
+
+    private const int StripeCount = 1_024;
+
+    private readonly Lock _gate = new();
+    private readonly HashSet<LockingSession> _sessions = [];
+    private readonly Dictionary<OperationId, StrongHolder> _strong = [];
+    private readonly List<Request> _queue = [];
+    private readonly int[] _strongCounts = new int[StripeCount];
+    private readonly long[] _releasedAt = new long[StripeCount];
+    private TaskCompletionSource? _changed;
+    private long _clock = 1;
+
+    private sealed class StrongHolder(StrongLockMessage message)
+    {
+        public StrongLockMessage Message { get; set; } = message;
+
+        public long HeardAt { get; set; }
+
+        public Request? Request { get; set; }
+    }
+
+    /// <summary>
+    /// An entry in the wait queue: a weak request of this node's session <see cref="Local"/>, or a strong request from any node.
+    /// </summary>
+    internal sealed class Request(OperationId session, int processId, TableLock wanted, int heldModes, long arrivedAt)
+    {
+        public OperationId Session => session;
+
+        public int ProcessId => processId;
+
+        public TableLock Wanted => wanted;
+
+        public int HeldModes => heldModes;
+
+        public long ArrivedAt => arrivedAt;
+
+        public LockingSession? Local { get; init; }
+
+        public ulong Ticket { get; init; }
+
+        public bool OnlyWatches { get; init; }
+
+        /// <summary>Whether the request was moved to the head of the queue to break a deadlock, and now waits only for holders.</summary>
+        public bool IsPromoted { get; set; }
+
+        /// <summary>Whether a weak request now holds its lock, or a strong request has its reservation on this node.</summary>
+        public bool IsGranted { get; set; }
+
+        public bool IsAheadOf(Request other) => Local is null && other.Local is null ? Ticket < other.Ticket : arrivedAt < other.ArrivedAt;
+    }
+
+    /// <summary>A logical clock that advances with each queued request and each release of a strong lock.</summary>
+    public long Clock => Volatile.Read(ref _clock);
+
+    /// <summary>
+    /// Whether a strong lock on the target may have been released after the given <see cref="Clock"/> value. False positives are possible,
+    /// because targets share stripes.
+    /// </summary>
+    public bool WasReleasedAfter(TableLock target, long clock) => Volatile.Read(ref _releasedAt[StripeOf(target)]) > clock;
+
+    private static int StripeOf(TableLock target) => (int)((target.Id + (337 * (int)target.Kind)) & (StripeCount - 1));
+
+    public void Add(LockingSession session)
+    {
+        lock (_gate)
+            _sessions.Add(session);
+    }
+
+    public void Remove(LockingSession session)
+    {
+        lock (_gate)
+            _sessions.Remove(session);
+    }
+
+    public LockingSession[] Sessions
+    {
+        get
+        {
+            lock (_gate)
+                return [.. _sessions];
+        }
+    }
+
+    // ---- weak locks
+
+    /// <summary>Takes a weak lock without queueing or allocating, unless a strong lock is held or wanted in the same stripe.</summary>
+    public bool TryTakeAtOnce(LockingSession session, TableLock wanted)
+    {
+        lock (session.Gate)
+        {
+            if (Volatile.Read(ref _strongCounts[StripeOf(wanted)]) != 0)
+                return false;
+            session.Held.Add((wanted, Clock));
+            return true;
+        }
+    }
+
+    /// <summary>Queues a request for a weak lock. Unless it is granted, the caller must eventually call <see cref="Leave"/>.</summary>
+    public Request Enqueue(LockingSession session, TableLock wanted, int heldModes)
+    {
+        lock (_gate)
+        {
+            Request request = new(session.Id, session.ProcessId, wanted, heldModes, ++_clock) { Local = session };
+            _queue.Add(request);
+            ExpireLocked();
+            TryGrantLocked(request);
+            return request;
+        }
+    }
+
+    /// <returns>Whether the lock is held. If not, the caller asks again.</returns>
+    public async Task<bool> WaitAsync(Request request, CancellationToken cancellationToken)
+    {
+        Task changed;
+        lock (_gate)
+        {
+            ExpireLocked();
+            if (request.IsGranted)
+                return true;
+            changed = ChangedLocked;
+        }
+
+        await changed.WaitAsync(Poll, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        cancellationToken.ThrowIfCancellationRequested();
+        return false;
+    }
+
+    public void Leave(Request request)
+    {
+        lock (_gate)
+        {
+            if (_queue.Remove(request))
+                ServeLocked();
+        }
+    }
+
+    public void Promote(Request request)
+    {
+        lock (_gate)
+        {
+            request.IsPromoted = true;
+            ServeLocked();
+        }
+    }
+
+    /// <summary>Wakes the waiters after a session has removed a weak lock from its list.</summary>
+    public void NoteReleased(TableLock released)
+    {
+        if (Volatile.Read(ref _strongCounts[StripeOf(released)]) == 0)
+            return;
+        lock (_gate)
+            ServeLocked();
+    }
+
+    // ---- strong locks
+
+    /// <summary>Records a session's strong locks, and handles its pending request.</summary>
+    /// <returns>Whether the requested lock has no conflict on this node.</returns>
+    public async ValueTask<bool> AnswerAsync(StrongLockMessage message)
+    {
+        long begun = Stopwatch.GetTimestamp();
+        while (true)
+        {
+            Task changed;
+            lock (_gate)
+            {
+                ExpireLocked();
+                if (ApplyLocked(message) is not { } holder)
+                    return false;
+                if (holder.Request is not { IsGranted: false } request)
+                    return true;
+                bool isFree = !FindBlockersLocked(request).Any();
+                if (isFree || message.Wish!.Step == StrongLockStep.Claim)
+                {
+                    request.IsGranted = isFree && message.Wish!.Step == StrongLockStep.Claim;
+                    return isFree;
+                }
+
+                changed = ChangedLocked;
+            }
+
+            if (Poll - Stopwatch.GetElapsedTime(begun) is not { Ticks: > 0 } left)
+                return false;
+            await changed.WaitAsync(left).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    /// <returns>Null if a newer message has overtaken this one.</returns>
+    private StrongHolder? ApplyLocked(StrongLockMessage message)
+    {
+        if (!_strong.TryGetValue(message.Session, out StrongHolder? holder))
+            _strong.Add(message.Session, holder = new StrongHolder(message with { Version = -1, Held = [], Wish = null }));
+        if (message.Version < holder.Message.Version)
+            return null;
+        holder.HeardAt = Stopwatch.GetTimestamp();
+        if (message.Version > holder.Message.Version)
+            ReplaceLocked(holder, message);
+        return holder;
+    }
+
+    private void ReplaceLocked(StrongHolder holder, StrongLockMessage message)
+    {
+        // The new counts are added before the old ones are subtracted, so that no weak lock slips in between.
+        Count(message, 1);
+        IEnumerable<TableLock> before = holder.Request is { IsGranted: true } reserved
+            ? holder.Message.Held.Append(reserved.Wanted) : holder.Message.Held;
+        foreach (TableLock released in before.Except(message.Held))
+            Volatile.Write(ref _releasedAt[StripeOf(released)], ++_clock);
+        Count(holder.Message, -1);
+        holder.Message = message;
+        if (holder.Request is { } old && old.Ticket != message.Wish?.Ticket)
+        {
+            _queue.Remove(old);
+            holder.Request = null;
+        }
+
+        if (message.Wish is { } wish && holder.Request is null)
+        {
+            _queue.Add(holder.Request = new Request(message.Session, message.ProcessId, wish.Lock, wish.HeldModes, ++_clock)
+            {
+                Ticket = wish.Ticket,
+                OnlyWatches = wish.Step == StrongLockStep.Watch,
+            });
+        }
+
+        holder.Request?.IsGranted = false;
+        holder.Request?.IsPromoted = message.Wish!.IsPromoted;
+        ServeLocked();
+    }
+
+    private void Count(StrongLockMessage message, int change)
+    {
+        foreach (TableLock held in message.Held)
+            Interlocked.Add(ref _strongCounts[StripeOf(held)], change);
+        if (message.Wish is { } wish)
+            Interlocked.Add(ref _strongCounts[StripeOf(wish.Lock)], change);
+    }
+
+    private void ExpireLocked()
+    {
+        foreach ((OperationId id, StrongHolder holder) in _strong)
+        {
+            if (Stopwatch.GetElapsedTime(holder.HeardAt) <= Life)
+                continue;
+            _strong.Remove(id);
+            ReplaceLocked(holder, holder.Message with { Held = [], Wish = null });
+        }
+    }
+
+    // ---- the queue
+
+    private Task ChangedLocked => (_changed ??= new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+
+    private void ServeLocked()
+    {
+        foreach (Request request in _queue.FindAll(static request => request.Local is not null))
+            TryGrantLocked(request);
+
+        // The continuations run on the thread pool, not under this lock.
+        _changed?.SetResult();
+        _changed = null;
+    }
+
+    private void TryGrantLocked(Request request)
+    {
+        if (request.IsGranted || FindBlockersLocked(request).Any())
+            return;
+        _queue.Remove(request);
+        lock (request.Local!.Gate)
+            request.Local.Held.Add((request.Wanted, _clock));
+        request.IsGranted = true;
+    }
+
+    /// <summary>Returns the wait-for edges of this node's queue.</summary>
+    public List<WaitEdge> FindEdges()
+    {
+        lock (_gate)
+        {
+            ExpireLocked();
+            return [.. _queue.Where(static request => !request.IsGranted).SelectMany(FindBlockersLocked)];
+        }
+    }
+
+    private IEnumerable<WaitEdge> FindBlockersLocked(Request request)
+    {
+        foreach (LockingSession session in request.Local is null ? _sessions : [])
+        {
+            if (session.Id != request.Session && HoldsAgainst(session, request))
+                yield return new WaitEdge(request.ProcessId, session.ProcessId);
+        }
+
+        if (request.OnlyWatches)
+            yield break;
+        foreach ((OperationId id, StrongHolder holder) in _strong)
+        {
+            if (id != request.Session && (Array.Exists(holder.Message.Held, request.Wanted.ConflictsWith)
+                || (holder.Request is { IsGranted: true } reserved && reserved.Wanted.ConflictsWith(request.Wanted))))
+            {
+                yield return new WaitEdge(request.ProcessId, holder.Message.ProcessId);
+            }
+        }
+
+        // A session that holds a lock goes ahead of the first waiter that this lock blocks, and of all later waiters.
+        foreach (Request ahead in request.IsPromoted ? [] : _queue
+            .Where(other => other is { IsGranted: false, OnlyWatches: false } && other.Wanted.HasTargetOf(request.Wanted)
+                && other.Session != request.Session && other.IsAheadOf(request))
+            .TakeWhile(other => !other.Wanted.Mode.ConflictsWithAny(request.HeldModes)))
+        {
+            if (ahead.Wanted.ConflictsWith(request.Wanted))
+                yield return new WaitEdge(request.ProcessId, ahead.ProcessId, IsOfQueueOrder: true);
+        }
+    }
+
+    private static bool HoldsAgainst(LockingSession session, Request request)
+    {
+        lock (session.Gate)
+        {
+            // A transaction that has timed out is ignored: it can no longer commit, and its client may never return.
+            return session.Held.Exists(held => held.Lock.Mode.IsWeak() && held.Lock.ConflictsWith(request.Wanted)
+                && (!request.OnlyWatches || held.TakenAt < request.ArrivedAt)) && session.Transaction?.IsOverdue != true;
+        }
+    }
+}

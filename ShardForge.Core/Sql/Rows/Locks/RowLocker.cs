@@ -1,0 +1,189 @@
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Transactions.Locks;
+
+namespace ShardForge.Sql.Rows.Locks;
+
+/// <summary>A key to lock, with its table and the wait policy for when another transaction holds the lock.</summary>
+internal readonly record struct KeyToLock(Table Table, RowLockItem Wish, LockWait Wait = LockWait.Wait);
+
+/// <summary>Takes row locks for the statements of one transaction, in the order in which the keys are given (R52).</summary>
+/// <remarks>
+/// All keys are tried at once, with one request for each shard. If a key is blocked, the keys after it are released before the wait begins.
+/// A waiting statement therefore holds the same locks as in PostgreSQL, which locks one row at a time, and has no deadlocks that PostgreSQL
+/// would not have.
+/// </remarks>
+internal sealed class RowLocker(TransactionStore store)
+{
+    // Most lock waits end within the short first wait, and so avoid the timers and the entry in the wait-for graph.
+    private static readonly TimeSpan s_firstWait = TimeSpan.FromMilliseconds(10), s_laterWait = TimeSpan.FromMilliseconds(500);
+
+    public RowTraces Traces { get; set; }
+
+    private TransactionRowLocks Locks => store.Transaction.Rows;
+
+    /// <summary>Whether the keys of a table are locked, and not only validated at the commit.</summary>
+    public bool LocksRowsOf(Table table) => !store.SkipsLocks && !store.Tables!.IsOwn(table);
+
+    /// <summary>Locks a key of a system table for a write, and reads it.</summary>
+    public async ValueTask<byte[]?> LockSystemKeyAsync(byte[] key, CancellationToken cancellationToken)
+    {
+        RowLockItem wish = new(key, new RowLockLevel(RowLockMode.Update, Writes: true), RowLockKeep.Always);
+        RowLockResult result = Locks.Find(key).Level.Covers(wish.Level) && FindOwn(key) is { } own ? own
+            : await WaitAsync(new KeyToLock(SystemTables.Version, wish), Timestamp.Max, knowsValue: false, cancellationToken)
+                .ConfigureAwait(false);
+        return (FindOwn(key) ?? result).Value;
+    }
+
+    /// <summary>Locks keys and reads their newest values. Keys that the transaction has written are answered from its own writes.</summary>
+    /// <param name="keys">The keys, in the order in which to wait for them.</param>
+    /// <param name="snapshot">The timestamp at which the caller read the keys, or <see cref="Timestamp.Max"/> if it has not read
+    /// them.</param>
+    /// <param name="knowsValues">True to omit values that have not changed since the snapshot.</param>
+    /// <param name="stopsAtDuplicate">True to stop waiting after a key that exists. The remaining keys are reported as postponed.</param>
+    /// <param name="cancellationToken">Cancels a wait.</param>
+    /// <exception cref="SqlException">55P03 for NOWAIT or after <c>lock_timeout</c>; 40P01 for a deadlock.</exception>
+    public async ValueTask<RowLockResult[]> LockAsync(
+        IReadOnlyList<KeyToLock> keys, Timestamp snapshot, bool knowsValues, bool stopsAtDuplicate, CancellationToken cancellationToken)
+    {
+        RowLockResult[] results = new RowLockResult[keys.Count];
+        List<int> open = await AnswerWithoutLocksAsync(keys, results, knowsValues, cancellationToken).ConfigureAwait(false);
+        while (open.Count > 0)
+        {
+            int blocked = open is [var only] && keys[only].Wait == LockWait.Wait ? 0
+                : await TryLockAsync(keys, open, results, snapshot, knowsValues, cancellationToken).ConfigureAwait(false);
+            if (blocked < 0 || (stopsAtDuplicate && Array.Exists(results[..open[blocked]], static result => result.IsPresent)))
+                break;
+            KeyToLock key = keys[open[blocked]];
+            if (key.Wait == LockWait.NoWait)
+                throw new SqlException(SqlState.LockNotAvailable, $"could not obtain lock on row in relation \"{key.Table.Name}\"");
+            RowLockResult result = await WaitAsync(key, snapshot, knowsValues, cancellationToken).ConfigureAwait(false);
+            results[open[blocked]] = FindOwn(key.Wish.Key) ?? result;
+            open.RemoveRange(0, blocked + 1);
+        }
+
+        return results;
+    }
+
+    /// <summary>Reports which keys could be locked without waiting, using one request for each shard. Takes no locks.</summary>
+    public async ValueTask<bool[]> PeekAsync(IReadOnlyList<KeyToLock> keys, CancellationToken cancellationToken) => Array.ConvertAll(
+        await Locks.PeekAsync([.. keys.Select(static key => key.Wish)], cancellationToken).ConfigureAwait(false),
+        static result => !result.IsBlocked);
+
+    /// <summary>Upgrades the locks on rows that the transaction has already locked, as when an update turns out to change a key.</summary>
+    public async ValueTask StrengthenAsync(
+        Table table, IEnumerable<(byte[] Key, RowLockLevel Level)> rows, CancellationToken cancellationToken)
+    {
+        KeyToLock[] weaker = !LocksRowsOf(table) ? [] : [.. rows.Where(row => !Locks.Find(row.Key).Level.Covers(row.Level))
+            .Select(row => new KeyToLock(table, new RowLockItem(row.Key, row.Level, RowLockKeep.Always)))];
+        if (weaker.Length > 0)
+            await LockAsync(weaker, Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>
+    /// Records that a row locked for writing will not be written after all. The row stays locked, but no longer blocks an INSERT of its
+    /// key.
+    /// </summary>
+    public void KeepLockOnly(byte[] key)
+    {
+        if (Locks.Find(key) is { Level.Writes: true } claim && !store.Transaction.Writes.Contains(key))
+            Locks.Restore([(key, claim with { Level = new RowLockLevel(claim.Level.Mode) })]);
+    }
+
+    private RowLockResult? FindOwn(byte[] key) => !store.Transaction.Writes.TryGet(key, out byte[]? own) ? null
+        : new RowLockResult(own is null ? RowLockOutcome.Absent : RowLockOutcome.Present, own);
+
+    /// <summary>Fills in the results that need no lock request, and returns the indexes of the keys that do need one.</summary>
+    private async ValueTask<List<int>> AnswerWithoutLocksAsync(
+        IReadOnlyList<KeyToLock> keys, RowLockResult[] results, bool knowsValues, CancellationToken cancellationToken)
+    {
+        List<int> open = new(keys.Count);
+        List<int>? unread = null;
+        (Table? table, bool locks) = (null, false);
+        for (int i = 0; i < keys.Count; i++)
+        {
+            if (!ReferenceEquals(table, keys[i].Table))
+                (table, locks) = (keys[i].Table, LocksRowsOf(keys[i].Table));
+            RowLockItem wish = keys[i].Wish;
+
+            // No other transaction sees a row that this transaction has inserted, so its lock needs no upgrade.
+            if (FindOwn(wish.Key) is { } own && Locks.Find(wish.Key).Level is var held
+                && (held.Mode == RowLockMode.None || held.Covers(wish.Level)))
+            {
+                results[i] = own;
+                continue;
+            }
+
+            results[i] = new RowLockResult(locks ? RowLockOutcome.Postponed : RowLockOutcome.Present);
+            if (locks)
+                open.Add(i);
+            else if (!knowsValues)
+                (unread ??= new(keys.Count)).Add(i);
+        }
+
+        // These keys are read without a lock. If they are written, the commit validates them against the statement's snapshot.
+        byte[]?[] values = unread is null ? [] : await store
+            .GetManyAsync(unread.ConvertAll(i => (ReadOnlyMemory<byte>)keys[i].Wish.Key), cancellationToken).ConfigureAwait(false);
+        for (int i = 0; i < values.Length; i++)
+            results[unread![i]] = new RowLockResult(values[i] is null ? RowLockOutcome.Absent : RowLockOutcome.Present, values[i]);
+        return open;
+    }
+
+    /// <summary>
+    /// Tries all open keys without waiting. Returns the position in <paramref name="open"/> of the first key that is blocked and not
+    /// skipped, or -1.
+    /// </summary>
+    private async ValueTask<int> TryLockAsync(IReadOnlyList<KeyToLock> keys, List<int> open, RowLockResult[] results, Timestamp snapshot,
+        bool knowsValues, CancellationToken cancellationToken)
+    {
+        RowLockItem[] wishes = new RowLockItem[open.Count];
+        KeyClaim[] before = new KeyClaim[open.Count];
+        for (int i = 0; i < wishes.Length; i++)
+            before[i] = Locks.Find((wishes[i] = keys[open[i]].Wish).Key);
+        RowLockResult[] answers = await Locks.TryLockAsync(wishes, snapshot, knowsValues, cancellationToken).ConfigureAwait(false);
+        for (int i = 0; i < answers.Length; i++)
+        {
+            results[open[i]] = answers[i].IsBlocked ? answers[i] : FindOwn(wishes[i].Key) ?? answers[i];
+            if (!answers[i].IsBlocked || keys[open[i]].Wait == LockWait.SkipLocked)
+                continue;
+            HashSet<byte[]> kept = new(wishes.Take(i).Select(static wish => wish.Key), ByteOrder.Instance);
+            Locks.Restore(wishes.Zip(before).Skip(i + 1).Where(each => !kept.Contains(each.First.Key))
+                .Select(static each => (each.First.Key, each.Second)));
+            results[open[i]] = new RowLockResult(RowLockOutcome.Postponed);
+            return i;
+        }
+
+        return -1;
+    }
+
+    private async ValueTask<RowLockResult> WaitAsync(
+        KeyToLock key, Timestamp snapshot, bool knowsValue, CancellationToken cancellationToken)
+    {
+        RowLockResult result = await Locks.WaitAsync(key.Wish, snapshot, knowsValue, s_firstWait, cancellationToken).ConfigureAwait(false);
+        return result.IsBlocked ? await WaitLongAsync(key, result, knowsValue, cancellationToken).ConfigureAwait(false) : result;
+    }
+
+    private async ValueTask<RowLockResult> WaitLongAsync(
+        KeyToLock key, RowLockResult result, bool knowsValue, CancellationToken cancellationToken)
+    {
+        try
+        {
+            SessionWait wait = new(WaitKind.Row) { Table = new TableLock(key.Table.Id, TableLockMode.None), RowKey = key.Wish.Key };
+            await store.Session!.Waits.RunAsync(wait, async cancellation =>
+            {
+                // A blocked result carries the timestamp of the version that the statement is waiting for.
+                while (result.IsBlocked)
+                    result = await Locks.WaitAsync(key.Wish, result.Written, knowsValue, s_laterWait, cancellation).ConfigureAwait(false);
+            }, cancellationToken).ConfigureAwait(false);
+            return result;
+        }
+        finally
+        {
+            Locks.StopWaiting();
+        }
+    }
+}

@@ -1,0 +1,40 @@
+using System.Collections.Immutable;
+using ShardForge.Replication.RowLocks;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Rows.Locks;
+
+/// <summary>
+/// Writes the <see cref="RowTrace"/>s of one transaction (R61). The struct is immutable, so a savepoint just keeps a copy.
+/// </summary>
+/// <remarks>
+/// A trace leads from the primary key that a row had before the transaction to its final key, however often the row moves in between.
+/// <paramref name="Origins"/> maps the current key of each moved row to its original key.
+/// </remarks>
+internal readonly record struct RowTraces(ImmutableDictionary<byte[], byte[]>? Origins)
+{
+    /// <summary>Call before a row gives up its key. <paramref name="to"/> is the new key, or null if the row is deleted.</summary>
+    public RowTraces Leave(ClientTransaction transaction, byte[] from, byte[]? to)
+    {
+        byte[]? origin = Origins?.GetValueOrDefault(from);
+        if (origin is null && (to is null || transaction.Writes.Contains(RowTrace.KeyOf(from))))
+            return this;
+        Put(transaction, origin ??= from, to);
+        ImmutableDictionary<byte[], byte[]> origins =
+            (Origins ?? ImmutableDictionary.Create<byte[], byte[]>(ByteOrder.Instance)).Remove(from);
+        return new RowTraces(to is null ? origins : origins.SetItem(to, origin));
+    }
+
+    /// <summary>
+    /// Call before a row takes a key. If the transaction deleted another row at that key, the new row replaces the tombstone, so a trace
+    /// must record the delete.
+    /// </summary>
+    public static void Enter(ClientTransaction transaction, byte[] key)
+    {
+        if (transaction.Writes.Contains(key) && !transaction.Writes.Contains(RowTrace.KeyOf(key)))
+            Put(transaction, key, to: null);
+    }
+
+    private static void Put(ClientTransaction transaction, byte[] from, byte[]? to) =>
+        transaction.PutOwned(RowTrace.KeyOf(from), to ?? [], RowTrace.LifeMilliseconds);
+}

@@ -1,0 +1,111 @@
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.Locks;
+
+/// <summary>
+/// A row that a statement has read and wants to lock. <paramref name="Value"/> is null if the statement knows only that the row exists.
+/// </summary>
+internal readonly record struct RowToLock(Table Table, byte[] Key, byte[]? Value, RowLockLevel Level, LockWait Wait = LockWait.Wait);
+
+internal enum RowState
+{
+    /// <summary>The row is locked, and the version that the statement read is still valid.</summary>
+    Unchanged,
+
+    /// <summary>The row is locked, and the statement has to check the newer version.</summary>
+    Changed,
+
+    /// <summary>The row was deleted, was skipped, or has been changed by this statement already.</summary>
+    Gone,
+}
+
+/// <summary>The newest version of a locked row. Its key differs from the key that was read if the primary key was updated.</summary>
+internal readonly record struct LockedRow(RowState State, byte[] Key, byte[]? Value = null, Timestamp Written = default);
+
+/// <summary>Locks rows that a statement has read, and finds out whether each was updated or deleted in the meantime (R45).</summary>
+internal static class RowVersions
+{
+    /// <exception cref="TransactionConflictException">A row has changed since a REPEATABLE READ or SERIALIZABLE snapshot.</exception>
+    /// <exception cref="SqlException">27000: a function called by the statement has modified a row that the statement is about to
+    /// modify.</exception>
+    public static async ValueTask<LockedRow[]> LockAsync(IReadOnlyList<RowToLock> rows, IWriteRun run, Timestamp? since = null)
+    {
+        KeyToLock[] keys = new KeyToLock[rows.Count];
+        for (int i = 0; i < keys.Length; i++)
+            keys[i] = KeyOf(rows[i]);
+        RowLockResult[] results = await run.Transaction.Rows
+            .LockAsync(keys, since ?? run.View.ReadAt, knowsValues: rows is [{ Value: not null }, ..], stopsAtDuplicate: false,
+                run.Cancellation).ConfigureAwait(false);
+        LockedRow[] locked = new LockedRow[keys.Length];
+        for (int i = 0; i < locked.Length; i++)
+        {
+            byte[] key = rows[i].Key;
+            RowLockResult result = results[i];
+            while (result.MovedTo is { } moved && run.Transaction.Snapshot.IsZero)
+            {
+                result = (await run.Transaction.Rows.LockAsync([KeyOf(rows[i] with { Key = key = moved })], result.EndedAt,
+                    knowsValues: false, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false))[0];
+            }
+
+            locked[i] = Judge(rows[i], key, result, run);
+        }
+
+        return locked;
+    }
+
+    public static KeyToLock KeyOf(RowToLock row) => new(row.Table, new RowLockItem(row.Key, row.Level, RowLockKeep.IfPresent), row.Wait);
+
+    public static TransactionConflictException Conflict() =>
+        new("A row has changed since the transaction's snapshot. Nothing was written.");
+
+    /// <summary>Creates the serialization failure for a SERIALIZABLE transaction whose reads were changed by another transaction.</summary>
+    public static SqlException ReadConflict(TransactionConflictException cause) => new(SqlState.SerializationFailure,
+        "could not serialize access due to read/write dependencies among transactions", innerException: cause)
+    {
+        Detail = cause.Message,
+    };
+
+    public static SqlException ChangedByFunction() =>
+        new(SqlState.TriggeredDataChangeViolation,
+            "tuple to be modified was already modified by an operation triggered by the current command");
+
+    /// <summary>
+    /// Returns whether an update leaves every column that a foreign key could reference unchanged, so that KEY SHARE does not block it.
+    /// </summary>
+    public static bool KeepsKeys(Table table, SqlValue[] old, SqlValue[] row) => table.Indexes.All(index => !index.IsKey
+        || table.Storage.LayoutOf(index) is var layout && layout.ColumnsOf(old).AsSpan().SequenceEqual(layout.ColumnsOf(row)));
+
+    private static LockedRow Judge(RowToLock row, byte[] key, RowLockResult result, IWriteRun run)
+    {
+        TransactionStore store = run.Transaction;
+        LockedRow gone = new(RowState.Gone, key), unchanged = new(RowState.Unchanged, key, row.Value, result.Written);
+        if (result.IsBlocked)
+            return gone;
+        if (store.Transaction.Writes.Contains(key))
+        {
+            return result.IsPresent && row.Value is null ? new LockedRow(RowState.Changed, key, result.Value)
+                : result.IsPresent && !run.View.HasWritten(key) && result.Value.AsSpan().SequenceEqual(row.Value) ? unchanged
+                : row.Level.Writes && !run.View.HasWritten(key) && ReferenceEquals(key, row.Key) ? throw ChangedByFunction() : gone;
+        }
+
+        bool isNewer = result.Written > run.View.ReadAt;
+        if (result.IsPresent && row.Value is null)
+            return new LockedRow(RowState.Changed, key, result.Value, result.Written);
+        if (result.IsPresent && isNewer && row.Level.Mode == RowLockMode.KeyShare
+            && KeepsKeys(row.Table, row.Table.Storage.Read(row.Key, row.Value), row.Table.Storage.Read(key, result.Value)))
+        {
+            return unchanged;
+        }
+
+        // A referential action reads the latest rows, but must not modify a row that is newer than the transaction's snapshot.
+        if (!store.Snapshot.IsZero && (isNewer || (row.Level.Writes && result.Written > store.Snapshot)))
+            throw Conflict();
+        return !result.IsPresent ? gone : isNewer ? new LockedRow(RowState.Changed, key, result.Value, result.Written) : unchanged;
+    }
+}

@@ -1,0 +1,239 @@
+using ShardForge.Common;
+using ShardForge.Sql.Syntax;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Rows.Locks;
+
+/// <summary>Takes and releases the table locks of one session (R63). Not thread-safe.</summary>
+/// <remarks>
+/// A strong lock is claimed from all nodes in one round. If any node refuses, the session gives up its reservations, waits in all queues,
+/// and claims again. Two sessions that claim at once may both be refused, and then the earlier ticket wins the next round.
+/// </remarks>
+internal sealed class SessionTableLocks : IDisposable
+{
+    private static readonly TimeSpan s_firstHold = TimeSpan.FromMilliseconds(250), s_timeAside = TimeSpan.FromMilliseconds(100);
+
+    private readonly IRowsSession _session;
+    private readonly ClusterLocks _cluster;
+    private readonly TransactionContext _context;
+    private volatile StrongLockMessage? _told;
+    private long _version;
+    private int _isRenewing;
+
+    public SessionTableLocks(IRowsSession session)
+    {
+        (_session, _cluster, _context) = (session, session.Engine.Locks, session.Engine.Client.Context);
+        Shared = new LockingSession(_context.NextId(), session.ProcessId) { CreatedAt = _context.TimeProvider.GetUtcNow() };
+        _cluster.Local.Add(Shared);
+    }
+
+    public LockingSession Shared { get; }
+
+    /// <summary>Completes when every release so far has reached all reachable nodes.</summary>
+    public Task Released { get; private set; } = Task.CompletedTask;
+
+    /// <summary>The position that a savepoint remembers for <see cref="ReleaseSince"/>.</summary>
+    public int Mark => Shared.Held.Count;
+
+    public bool Holds(TableLock wanted) => (Shared.ModesOn(wanted) & wanted.Mode.Bit()) != 0;
+
+    /// <summary>Returns true if the lock is already held, or is weak and could be taken without queueing.</summary>
+    public bool TryTake(TableLock wanted) => Holds(wanted) || (wanted.Mode.IsWeak() && _cluster.Local.TryTakeAtOnce(Shared, wanted));
+
+    /// <returns>False if the lock is not available immediately, and <paramref name="waits"/> is false.</returns>
+    /// <exception cref="SqlException">55P03 after <c>lock_timeout</c>, or 40P01.</exception>
+    public ValueTask<bool> TakeAsync(TableLock wanted, bool waits, CancellationToken cancellationToken) =>
+        TryTake(wanted) ? new(result: true)
+        : wanted.Mode.IsWeak() ? TakeWeakAsync(wanted, waits, cancellationToken) : TakeStrongAsync(wanted, waits, cancellationToken);
+
+    /// <summary>
+    /// Takes a strong lock without making writers queue behind a long transaction, as CREATE INDEX CONCURRENTLY requires.
+    /// </summary>
+    /// <remarks>
+    /// The session first waits for the current writers without blocking new ones, and then blocks new writers for 250 ms while it tries to
+    /// get the lock. If that is too short, it lets them in again and retries with twice the time.
+    /// </remarks>
+    public async ValueTask TakeBetweenWritersAsync(TableLock wanted, CancellationToken cancellationToken)
+    {
+        for (TimeSpan hold = s_firstHold; !Holds(wanted); hold *= 2)
+        {
+            StrongLockWish watch = await WishAsync(wanted, StrongLockStep.Watch, cancellationToken).ConfigureAwait(false);
+            try
+            {
+                await _session.Waits.RunAsync(new SessionWait(WaitKind.Table) { Table = wanted }, async cancellation =>
+                {
+                    while (!await TellAsync(watch, cancellation).ConfigureAwait(false))
+                        Shared.Transaction?.CheckInTime();
+                }, cancellationToken).ConfigureAwait(false);
+            }
+            finally
+            {
+                Announce();
+            }
+
+            using Deadline moment = new(hold, TimeProvider.System, cancellationToken);
+            try
+            {
+                await TakeStrongAsync(wanted, waits: true, moment.Token).ConfigureAwait(false);
+            }
+            catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+            {
+                _context.ThrowIfDisposed();
+            }
+        }
+    }
+
+    private async ValueTask<bool> TakeWeakAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
+    {
+        NodeTableLocks node = _cluster.Local;
+        int heldModes = ModesToPassWaiters(wanted, waits);
+        NodeTableLocks.Request request = node.Enqueue(Shared, wanted, heldModes);
+        try
+        {
+            if (request.IsGranted || !waits)
+                return request.IsGranted;
+            SessionWait wait = new(WaitKind.Table) { Table = wanted, IsUpgrade = heldModes != 0, Promote = () => Promote(node, request) };
+            await _session.Waits.RunAsync(wait, async cancellation =>
+            {
+                while (!await node.WaitAsync(request, cancellation).ConfigureAwait(false))
+                    Shared.Transaction?.CheckInTime();
+            }, cancellationToken).ConfigureAwait(false);
+            return true;
+        }
+        finally
+        {
+            node.Leave(request);
+        }
+
+        static Task Promote(NodeTableLocks node, NodeTableLocks.Request request)
+        {
+            node.Promote(request);
+            return Task.CompletedTask;
+        }
+    }
+
+    private async ValueTask<bool> TakeStrongAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
+    {
+        StrongLockWish wish = await WishAsync(wanted, StrongLockStep.Claim, cancellationToken).ConfigureAwait(false);
+        wish = wish with { HeldModes = ModesToPassWaiters(wanted, waits) };
+        bool isHeld = false, stepsAside = false;
+        try
+        {
+            isHeld = await TellAsync(wish, cancellationToken).ConfigureAwait(false);
+            if (isHeld || !waits)
+                return isHeld;
+            SessionWait wait = new(WaitKind.Table)
+            {
+                Table = wanted,
+                IsUpgrade = wish.HeldModes != 0,
+                Promote = () => Task.FromResult(wish = wish with { IsPromoted = true }),
+                StepAside = () => Volatile.Write(ref stepsAside, value: true),
+            };
+            await _session.Waits.RunAsync(wait, async cancellation =>
+            {
+                while (!await TellAsync(wish with { Step = StrongLockStep.Wait }, cancellation).ConfigureAwait(false)
+                    || !await TellAsync(wish, cancellation).ConfigureAwait(false))
+                {
+                    Shared.Transaction?.CheckInTime();
+                    if (!Interlocked.Exchange(ref stepsAside, value: false))
+                        continue;
+                    Announce();
+                    await Released.WaitAsync(cancellation).ConfigureAwait(false);
+                    await Task.Delay(s_timeAside, cancellation).ConfigureAwait(false);
+                }
+            }, cancellationToken).ConfigureAwait(false);
+            return isHeld = true;
+        }
+        finally
+        {
+            if (isHeld)
+            {
+                lock (Shared.Gate)
+                    Shared.Held.Add((wanted, 0));
+
+                // The nodes already treat the reservation like a held lock, so they can learn of the grant with the next message.
+                _told = NewMessage(wish: null);
+            }
+            else
+            {
+                Announce();
+            }
+        }
+    }
+
+    private async ValueTask<StrongLockWish> WishAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken) => new(
+        wanted, (await _session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value,
+        Shared.ModesOn(wanted), step);
+
+    // A session passes the waiters that wait for a mode which it holds. With NOWAIT it fails behind them, as in PostgreSQL 16.
+    private int ModesToPassWaiters(TableLock wanted, bool waits) => waits ? Shared.ModesOn(wanted) : 0;
+
+    private StrongLockMessage NewMessage(StrongLockWish? wish) => new(Shared.Id.High, Shared.Id.Low, Shared.ProcessId, ++_version,
+        [.. Shared.Held.Select(static each => each.Lock).Where(static held => !held.Mode.IsWeak())], wish);
+
+    private Task<bool> TellAsync(StrongLockWish wish, CancellationToken cancellationToken)
+    {
+        Task<bool> telling = _cluster.TellAsync(_told = NewMessage(wish));
+        if (Interlocked.Exchange(ref _isRenewing, 1) == 0)
+            _context.Background.Track(RenewAsync());
+        return telling.WaitAsync(cancellationToken);
+    }
+
+    private void Announce()
+    {
+        Task telling = _cluster.TellAsync(_told = NewMessage(wish: null));
+        _context.Background.Track(Released = Released.IsCompleted ? telling : Task.WhenAll(Released, telling));
+    }
+
+    // A waiter's own requests renew its locks, but an unresponsive node can delay those requests, so this loop runs for waiters too.
+    private async Task RenewAsync()
+    {
+        do
+        {
+            while (_told is { Held.Length: > 0 } or { Wish: not null } && !_context.Stopping.IsCancellationRequested)
+            {
+                await Task.Delay(NodeTableLocks.Poll, _context.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                if (_told is ({ Held.Length: > 0 } or { Wish: not null }) and var told && Shared.Transaction?.IsOverdue != true)
+                    _context.Background.Track(_cluster.TellAsync(told));
+            }
+
+            Volatile.Write(ref _isRenewing, 0);
+        }
+        while (_told is { Held.Length: > 0 } or { Wish: not null } && !_context.Stopping.IsCancellationRequested
+            && Interlocked.Exchange(ref _isRenewing, 1) == 0);
+    }
+
+    /// <summary>Releases the locks that were taken after the mark, except those that <paramref name="isKept"/> names.</summary>
+    public void ReleaseSince(int mark, Predicate<TableLock>? isKept = null)
+    {
+        bool hadStrong = false;
+        for (int at = Shared.Held.Count - 1; at >= mark; at--)
+        {
+            TableLock held = Shared.Held[at].Lock;
+            if (isKept?.Invoke(held) == true)
+                continue;
+            lock (Shared.Gate)
+                Shared.Held.RemoveAt(at);
+            hadStrong |= !held.Mode.IsWeak();
+            _cluster.Local.NoteReleased(held);
+        }
+
+        if (hadStrong)
+            Announce();
+    }
+
+    /// <summary>Downgrades a strong lock to SHARE UPDATE EXCLUSIVE, which admits writers and still blocks DDL.</summary>
+    public void LetWritersIn(TableLock held)
+    {
+        int at = Shared.Held.FindIndex(each => each.Lock == held);
+        lock (Shared.Gate)
+            Shared.Held[at] = (held with { Mode = TableLockMode.ShareUpdateExclusive }, 0);
+        Announce();
+    }
+
+    public void Dispose()
+    {
+        ReleaseSince(mark: 0);
+        _cluster.Local.Remove(Shared);
+    }
+}

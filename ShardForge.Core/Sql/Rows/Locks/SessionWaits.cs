@@ -1,0 +1,195 @@
+using ShardForge.Common;
+using ShardForge.Metadata;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Times;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Rows.Locks;
+
+/// <summary>The kind of lock that a session waits for. The numbers are sent between nodes.</summary>
+internal enum WaitKind
+{
+    Row = 0,
+    Table = 1,
+    Advisory = 2,
+}
+
+/// <summary>One wait of a session for a lock.</summary>
+internal sealed class SessionWait(WaitKind kind)
+{
+    /// <summary>The requested table lock, or the table of the requested row.</summary>
+    public TableLock Table { get; init; }
+
+    public byte[]? RowKey { get; init; }
+
+    /// <summary>Whether the session already holds another lock mode on the same table.</summary>
+    public bool IsUpgrade { get; init; }
+
+    /// <summary>Moves the request to the head of its queue.</summary>
+    public Func<Task>? Promote { get; init; }
+
+    /// <summary>Makes a request for a strong lock leave its queues for a moment, so that the sessions behind it can pass.</summary>
+    public Action? StepAside { get; init; }
+
+    /// <summary>The time since the start of this wait after which the request may step aside again.</summary>
+    public TimeSpan StepsAsideAfter { get; set; }
+
+    /// <summary>Whether the last deadlock check found that the wait leads to a node below feature level 4.</summary>
+    public bool LeadsToOlderNode { get; set; }
+
+    /// <summary>The start of the wait in microseconds since 2000-01-01 UTC, the same unit as <see cref="CheckAt"/>.</summary>
+    public long Since { get; set; }
+
+    /// <summary>The start of the wait on the monotonic clock.</summary>
+    public long BegunAt { get; set; }
+
+    public long CheckAt { get; set; }
+
+    public bool HasPassedCheck
+    {
+        get => Volatile.Read(ref field);
+        set => Volatile.Write(ref field, value);
+    }
+
+    public WaitReport Report() => new(kind, Table, Since, CheckAt, HasPassedCheck);
+}
+
+/// <summary>Runs a session's lock waits: publishes each wait, applies <c>lock_timeout</c>, and detects deadlocks (R64).</summary>
+internal sealed class SessionWaits(IRowsSession session)
+{
+    private static readonly TimeSpan s_recheckMin = TimeSpan.FromMilliseconds(20), s_recheckMax = TimeSpan.FromSeconds(1);
+
+    private long _lastSince;
+
+    /// <summary>Runs <paramref name="wait"/>, which ends when the lock is held or its token is cancelled.</summary>
+    /// <exception cref="SqlException">55P03 after <c>lock_timeout</c>, or 40P01 if this session is the deadlock victim.</exception>
+    public async ValueTask RunAsync(SessionWait what, Func<CancellationToken, Task> wait, CancellationToken cancellationToken)
+    {
+        SettingsView settings = session.Settings.View;
+        TimeProvider clock = session.Engine.Client.Context.TimeProvider;
+        what.Since = _lastSince = Math.Max(_lastSince + 1, Timestamps.ToMicroseconds(clock.GetUtcNow()));
+        what.CheckAt = what.Since + (long)settings.DeadlockTimeout.TotalMicroseconds;
+        what.BegunAt = clock.GetTimestamp();
+        LockingSession shared = session.TableLocks.Shared;
+        using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        using Deadline deadline = settings.LockTimeout > TimeSpan.Zero
+            ? new Deadline(settings.LockTimeout, clock, stop.Token) : Deadline.WithoutLimit(stop.Token, CancellationToken.None);
+        shared.Wait = what;
+        Task waiting = wait(deadline.Token);
+        string? deadlock = null;
+        try
+        {
+            deadlock = await WatchAsync(what, waiting, settings.DeadlockTimeout, deadline.Token).ConfigureAwait(false);
+        }
+        finally
+        {
+            if (!waiting.IsCompleted)
+                await stop.CancelAsync().ConfigureAwait(false);
+            await waiting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            shared.Wait = null;
+        }
+
+        try
+        {
+            await waiting.ConfigureAwait(false);
+        }
+        catch (OperationCanceledException error) when (!cancellationToken.IsCancellationRequested)
+        {
+            throw deadlock is not null
+                ? new SqlException(SqlState.Deadlock, "deadlock detected", innerException: error) { Detail = deadlock }
+                : new SqlException(SqlState.LockNotAvailable, "canceling statement due to lock timeout", innerException: error);
+        }
+    }
+
+    /// <returns>The description of a deadlock whose victim is this session, or null when the wait is over.</returns>
+    private async Task<string?> WatchAsync(SessionWait what, Task waiting, TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        // Two holders of a table lock that both wait to upgrade it always deadlock, so PostgreSQL reports that without waiting.
+        if (what.IsUpgrade && await CheckAsync(what, waiting, isEarly: true, cancellationToken).ConfigureAwait(false) is { } pair)
+            return pair;
+
+        // Later checks find cycles that formed without a new wait, for example when a row lock passes to the next waiter.
+        for (TimeSpan pause = timeout; ; pause = TimeSpan.FromTicks(Math.Clamp(2 * pause.Ticks, s_recheckMin.Ticks, s_recheckMax.Ticks)))
+        {
+            await waiting.WaitAsync(pause, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (waiting.IsCompleted)
+                return null;
+            if (await CheckAsync(what, waiting, isEarly: false, cancellationToken).ConfigureAwait(false) is { } cycle)
+                return cycle;
+        }
+    }
+
+    private async Task<string?> CheckAsync(SessionWait what, Task waiting, bool isEarly, CancellationToken cancellationToken)
+    {
+        int self = session.ProcessId;
+        if (await CollectAsync(waiting, cancellationToken).ConfigureAwait(false) is not { } graph)
+            return null;
+        if ((isEarly ? graph.FindUpgradeCycle(self) : graph.FindCycleToEnd(self)) is { } cycle)
+        {
+            // The nodes answered at different times. The cycle is real only if a second graph shows its members in the same waits.
+            WaitForGraph? again = await CollectAsync(waiting, cancellationToken).ConfigureAwait(false);
+            return again?.Confirms(cycle, graph) == true ? graph.Describe(cycle) : null;
+        }
+
+        if (isEarly)
+            return null;
+        if (what.Promote is { } promote && graph.IsCycleOfQueueOrder(self))
+            await promote().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        else if (!graph.IsInCycle(self))
+            what.HasPassedCheck = true;
+        return CheckOlderNodes(what, graph);
+    }
+
+    /// <summary>Breaks the deadlocks that pass through a node below feature level 4, which does not report its waits (R64).</summary>
+    /// <remarks>
+    /// Example: CREATE INDEX waits for a writer of its table. That writer waits for a row of a second transaction, which is queued behind
+    /// CREATE INDEX on an older node. The request steps aside at growing intervals, and the second transaction passes. A cycle through a
+    /// lock that is held does not end in this way, so the wait counts as a deadlock after <c>schema_change_wait</c>.
+    /// </remarks>
+    /// <returns>The description of the presumed deadlock, or null if the wait goes on.</returns>
+    private string? CheckOlderNodes(SessionWait what, WaitForGraph graph)
+    {
+        TransactionContext context = session.Engine.Client.Context;
+        bool isStrong = what.StepAside is not null || graph.Find(session.ProcessId)?.Held.Any(static held => !held.Mode.IsWeak()) == true;
+        bool wasSeenBefore = what.LeadsToOlderNode;
+        what.LeadsToOlderNode = isStrong && !context.Features.AreKnown(FeatureLevels.Locks)
+            && graph.LeadsToUnknownBlocker(session.ProcessId);
+        if (!what.LeadsToOlderNode)
+            return null;
+        TimeSpan waited = context.TimeProvider.GetElapsedTime(what.BegunAt);
+        if (wasSeenBefore && waited > session.Settings.View.SchemaChangeWait)
+        {
+            return $"Process {session.ProcessId} has waited longer than schema_change_wait for a session on a node of an older version, "
+                + "which may be waiting for it.";
+        }
+
+        if (waited >= what.StepsAsideAfter)
+        {
+            what.StepsAsideAfter = waited * 1.5;
+            what.StepAside?.Invoke();
+        }
+
+        return null;
+    }
+
+    /// <returns>Null if the wait has ended first, or the cluster did not answer.</returns>
+    private async Task<WaitForGraph?> CollectAsync(Task waiting, CancellationToken cancellationToken)
+    {
+        Task<WaitForGraph?> collecting = TryCollectAsync(session.Engine.Locks, cancellationToken);
+        await Task.WhenAny(waiting, collecting).ConfigureAwait(false);
+        return waiting.IsCompleted ? null : await collecting.ConfigureAwait(false);
+
+        static async Task<WaitForGraph?> TryCollectAsync(ClusterLocks locks, CancellationToken cancellationToken)
+        {
+            try
+            {
+                return await locks.CollectAsync(cancellationToken).ConfigureAwait(false);
+            }
+            catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+            {
+                return null;
+            }
+        }
+    }
+}

@@ -1,0 +1,42 @@
+using System.Text.Json.Serialization;
+
+namespace ShardForge.Sql.Rows.Locks;
+
+/// <summary>The step of strong lock acquisition that a session asks a node to perform. The numbers are sent between nodes.</summary>
+internal enum StrongLockStep
+{
+    /// <summary>Reserve the lock if nothing conflicts with it. The session holds the lock once every node has reserved it.</summary>
+    Claim = 0,
+
+    /// <summary>Give up any reservation, stay in the queue, and answer when nothing conflicts or after the poll interval.</summary>
+    Wait = 1,
+
+    /// <summary>Answer when the weak locks that were held at the first request are released. This step blocks no other session.</summary>
+    Watch = 2,
+}
+
+/// <summary>
+/// A session's request for a strong lock. <paramref name="Ticket"/> is a timestamp from the oracle, so that all nodes order the requests
+/// alike. <paramref name="HeldModes"/> is a bit mask of the modes that the session holds on the same target.
+/// </summary>
+internal sealed record StrongLockWish(TableLock Lock, ulong Ticket, int HeldModes, StrongLockStep Step, bool IsPromoted = false);
+
+/// <summary>The held and requested strong locks of one session, as broadcast to every node (R63).</summary>
+/// <remarks>
+/// Each message has the full state and an increasing <paramref name="Version"/>, so it may be lost, repeated or reordered.
+/// </remarks>
+internal sealed record StrongLockMessage(ulong SessionHigh, ulong SessionLow, int ProcessId, long Version, TableLock[] Held,
+    StrongLockWish? Wish)
+{
+    [JsonIgnore]
+    public OperationId Session => new(SessionHigh, SessionLow);
+}
+
+/// <summary>A request of <see cref="Network.PeerService.TableLocks"/>. Without a message it asks for the node's <see cref="LockReport"/>.
+/// </summary>
+internal sealed record LockRequest(StrongLockMessage? Message);
+
+[JsonSourceGenerationOptions(DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingDefault)]
+[JsonSerializable(typeof(LockRequest))]
+[JsonSerializable(typeof(LockReport))]
+internal sealed partial class LockJson : JsonSerializerContext;

@@ -1,0 +1,119 @@
+using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.Locks;
+
+/// <summary>The cluster's wait-for graph over row, table and advisory locks, for deadlock detection (R64). It does no I/O.</summary>
+internal sealed class WaitForGraph
+{
+    private readonly Dictionary<int, SessionReport> _sessions = [];
+    private readonly ILookup<int, WaitEdge> _edges;
+
+    public WaitForGraph(IReadOnlyList<LockReport> reports, IReadOnlyList<AdvisoryLockEntry> advisory)
+    {
+        (Reports, Advisory) = (reports, advisory);
+        Dictionary<TransactionName, int> byTransaction = [];
+        foreach (SessionReport session in reports.SelectMany(static report => report.Sessions))
+        {
+            _sessions[session.ProcessId] = session;
+            if (session.Transaction is { } transaction)
+                byTransaction[transaction] = session.ProcessId;
+        }
+
+        // A blocking transaction without a session is ignored: it or its node has ended, so its locks are about to be released.
+        IEnumerable<WaitEdge> rows = _sessions.Values.SelectMany(session => session.Blockers
+            .Where(byTransaction.ContainsKey).Select(blocker => new WaitEdge(session.ProcessId, byTransaction[blocker])));
+        _edges = reports.SelectMany(static report => report.Edges).Concat(rows).Concat(EdgesOf(advisory)).Distinct()
+            .ToLookup(static edge => edge.Waiter);
+    }
+
+    public IReadOnlyList<LockReport> Reports { get; }
+
+    public IReadOnlyList<AdvisoryLockEntry> Advisory { get; }
+
+    public SessionReport? Find(int processId) => _sessions.GetValueOrDefault(processId);
+
+    public int[] BlockersOf(int processId) => [.. _edges[processId].Select(static edge => edge.Blocker).Distinct()];
+
+    private static IEnumerable<WaitEdge> EdgesOf(IReadOnlyList<AdvisoryLockEntry> entries) =>
+        from queue in entries.GroupBy(static entry => entry.Key)
+        from waiter in queue.Index()
+        where !waiter.Item.IsGranted
+        from ahead in queue.Take(waiter.Index)
+        where ahead.ProcessId != waiter.Item.ProcessId && !(ahead.IsShared && waiter.Item.IsShared)
+        select new WaitEdge(waiter.Item.ProcessId, ahead.ProcessId, IsOfQueueOrder: !ahead.IsGranted);
+
+    /// <summary>Finds a deadlock cycle whose victim is this session. The cycle starts with the session.</summary>
+    /// <remarks>
+    /// In PostgreSQL each waiter checks once, after its <c>deadlock_timeout</c>, and the first to find the cycle fails. To pick the same
+    /// victim, members that have not passed a check rank first, in the order of their check times. All members compute the same ranking.
+    /// </remarks>
+    public List<int>? FindCycleToEnd(int self) =>
+        FindPath(self, self, edge => !edge.IsOfQueueOrder && (edge.Blocker == self || RankOf(edge.Blocker).CompareTo(RankOf(self)) > 0));
+
+    /// <summary>
+    /// Finds a lock upgrade deadlock, in which two holders of one table wait for each other. The later waiter is the victim.
+    /// </summary>
+    public List<int>? FindUpgradeCycle(int self) => Find(self)?.Wait is not { } own ? null : _edges[self]
+        .Where(edge => !edge.IsOfQueueOrder && _edges[edge.Blocker].Contains(new WaitEdge(edge.Blocker, self))
+            && Find(edge.Blocker)?.Wait is { Kind: WaitKind.Table } other && other.Table.HasTargetOf(own.Table)
+            && (other.Since, edge.Blocker).CompareTo((own.Since, self)) < 0)
+        .Select(edge => new List<int> { self, edge.Blocker }).FirstOrDefault();
+
+    public bool IsInCycle(int self) => FindPath(self, self, static edge => !edge.IsOfQueueOrder) is not null;
+
+    /// <summary>Whether the session is in a soft deadlock, which is resolved by moving it ahead in its queue.</summary>
+    public bool IsCycleOfQueueOrder(int self) => !IsInCycle(self)
+        && _edges[self].Any(edge => edge.IsOfQueueOrder && FindPath(edge.Blocker, self, static _ => true) is not null);
+
+    /// <summary>Whether the session waits, directly or through others, for a session that no node has reported.</summary>
+    public bool LeadsToUnknownBlocker(int self) => _sessions.Values.Any(last => last.Wait is not null
+        && !_edges[last.ProcessId].Any(edge => _sessions.ContainsKey(edge.Blocker))
+        && (last.ProcessId == self || FindPath(self, last.ProcessId, static _ => true) is not null));
+
+    /// <summary>Whether a cycle of an earlier graph is still there, with each member in the same wait.</summary>
+    public bool Confirms(List<int> cycle, WaitForGraph earlier) => cycle.Index().All(member =>
+        Find(member.Item)?.Wait?.Since == earlier.Find(member.Item)?.Wait?.Since
+        && _edges[member.Item].Contains(new WaitEdge(member.Item, cycle[(member.Index + 1) % cycle.Count])));
+
+    public string Describe(List<int> cycle) => string.Join('\n', cycle.Select((member, i) =>
+        (Member: member, Blocker: cycle[(i + 1) % cycle.Count])).Select(edge =>
+        $"Process {edge.Member} waits for {DescribeWait(edge.Member, edge.Blocker)}; blocked by process {edge.Blocker}."));
+
+    private string DescribeWait(int waiter, int blocker) => Find(waiter)?.Wait switch
+    {
+        { Kind: WaitKind.Table, Table: { Kind: LockTargetKind.Relation } table } =>
+            $"{table.Mode}Lock on relation {Oids.Of(table.Id)}",
+        { Kind: WaitKind.Table, Table: var target } => $"{target.Mode}Lock on an object of the catalog",
+        { Kind: WaitKind.Advisory } => "an advisory lock",
+        _ => $"ShareLock on transaction {Find(blocker)?.Transaction?.Xid}",
+    };
+
+    // A session that waits for a key-value lock does not check this graph, so it ranks last.
+    private (bool, long, int) RankOf(int processId) =>
+        Find(processId)?.Wait is { } wait ? (wait.HasPassedCheck, wait.CheckAt, processId) : (true, long.MaxValue, processId);
+
+    /// <returns>The sessions on a shortest path of at least one edge, without its end.</returns>
+    private List<int>? FindPath(int from, int to, Func<WaitEdge, bool> mayFollow)
+    {
+        Dictionary<int, int> before = new() { [from] = from };
+        for (Queue<int> open = new([from]); open.TryDequeue(out int at);)
+        {
+            foreach (WaitEdge edge in _edges[at].Where(mayFollow))
+            {
+                if (edge.Blocker == to)
+                {
+                    List<int> path = [at];
+                    while (path[0] != from)
+                        path.Insert(0, before[path[0]]);
+                    return path;
+                }
+
+                if (before.TryAdd(edge.Blocker, at))
+                    open.Enqueue(edge.Blocker);
+            }
+        }
+
+        return null;
+    }
+}

@@ -1,0 +1,47 @@
+using ShardForge.Metadata;
+using ShardForge.Network;
+
+namespace ShardForge.Sql.Rows;
+
+/// <summary>Sends best-effort messages and requests to all other reachable nodes.</summary>
+internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<ClusterState> state, CancellationToken stopping)
+{
+    private static readonly TimeSpan s_answerLimit = TimeSpan.FromSeconds(2);
+
+    public string NodeId => nodeId;
+
+    public ClusterState State => state();
+
+    public void Register(PeerService service, IPeerRequestHandler handler) => network.Register(service, handler);
+
+    /// <summary>Sends a message that has no answer and may be lost.</summary>
+    public void Tell(PeerService service, byte[] message)
+    {
+        foreach (string node in State.NodesBut(nodeId).Select(static node => node.NodeId))
+            network.TrySend(node, service, PeerBuffer.Copy(message), PeerPriority.Request);
+    }
+
+    /// <returns>The answers of the connected nodes, with null for each node that did not answer.</returns>
+    public Task<byte[]?[]> AskAsync(PeerService service, byte[] request) => Task.WhenAll(
+        State.NodesBut(nodeId).Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request)));
+
+    /// <summary>Asks the connected nodes whose supported feature level satisfies <paramref name="fitsLevel"/>.</summary>
+    public Task<byte[]?[]> AskAsync(PeerService service, byte[] request, Predicate<int> fitsLevel) => Task.WhenAll(State.NodesBut(nodeId)
+        .Where(node => fitsLevel(node.SupportedFeatureLevel) && network.IsConnected(node.NodeId))
+        .Select(node => AskAsync(node.NodeId, service, request)));
+
+    /// <returns>Null if the node did not answer in time.</returns>
+    public async Task<byte[]?> AskAsync(string node, PeerService service, byte[] request)
+    {
+        try
+        {
+            using PeerBuffer answer =
+                await network.SendAsync(node, service, request, PeerPriority.Request, s_answerLimit, stopping).ConfigureAwait(false);
+            return answer.Span.ToArray();
+        }
+        catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+        {
+            return null;
+        }
+    }
+}

@@ -1,0 +1,30 @@
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Leases;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Sql.Rows.Sequences;
+using ShardForge.Sql.Types.Times;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Rows;
+
+/// <summary>The services that all sessions of a node share for rows: the store, the catalog, locks, leases and sequences.</summary>
+internal class RowServices(StoreClient client, string databaseName, PeerBroadcast broadcast)
+{
+    public StoreClient Client { get; } = client;
+
+    /// <summary>When the engine started, in microseconds since 2000-01-01 UTC.</summary>
+    public long StartedAt { get; } = Timestamps.ToMicroseconds(client.Context.TimeProvider.GetUtcNow());
+
+    public string DatabaseName { get; } = databaseName;
+
+    public CatalogReader Catalogs { get; } = new();
+
+    public ClusterSequences Sequences { get; } = new(client, broadcast);
+
+    public AdvisoryLocks AdvisoryLocks => Locks.Advisory;
+
+    public ClusterLocks Locks { get; } = new(client.Context, broadcast, new AdvisoryLocks(client, broadcast));
+
+    public NodeLeases Leases { get; } = new(client, broadcast.NodeId);
+}

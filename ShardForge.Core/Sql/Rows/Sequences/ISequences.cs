@@ -1,0 +1,21 @@
+using ShardForge.Sql.Catalog;
+
+namespace ShardForge.Sql.Rows.Sequences;
+
+/// <summary>A session's access to sequences. Values that were drawn are never rolled back.</summary>
+internal interface ISequences
+{
+    bool IsInBatch { get; }
+
+    /// <summary>Announces calls of the sequence with that OID, until <see cref="EndBatch"/>. See <c>SequenceBatch</c>.</summary>
+    void Expect(uint sequence, long calls);
+
+    void EndBatch();
+
+    ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken);
+
+    /// <summary>
+    /// Returns the session's last value from a sequence (<c>currval</c>), or from any sequence if the argument is null (<c>lastval</c>).
+    /// </summary>
+    long GetCurrent(Sequence? sequence);
+}

@@ -1,0 +1,245 @@
+using System.Collections.Concurrent;
+using ShardForge.Network;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
+
+namespace ShardForge.Sql.Rows.Sequences;
+
+/// <summary>Hands out sequence numbers from blocks that this node has durably reserved (R75, R76). Thread-safe.</summary>
+/// <remarks>
+/// Node n1 reserves 1 to 32 by writing (32, n1, a new id) into the sequence's row. For each call it reads the row, and returns the next
+/// number from memory if the row is unchanged. That read is local on the row's leader, so calls are sent there. Any other node may serve
+/// too: its reservation changes the row, which invalidates n1's block. It first asks n1 to surrender the block, and continues after the
+/// last number that n1 handed out. If n1 does not answer, it continues at 33.
+/// </remarks>
+internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : IPeerRequestHandler
+{
+    // A block starts with as many numbers as PostgreSQL may lose in a crash, and grows to an eighth of those handed out so far.
+    private const int BlockNumbersMin = 32, BlockNumbersMax = 16_384;
+    private const int ForgetAtMin = 1_024, UnknownOutcomesMax = 3;
+
+    private readonly ConcurrentDictionary<long, SequenceBlock> _blocks = new();
+    private readonly ConcurrentDictionary<long, Definition> _definitions = new();
+    private int _forgetAt = ForgetAtMin;
+
+    private sealed record Definition(SharedKey Row, byte[]? Stored, SequenceRule Rule);
+
+    /// <summary>Whether this node leads the shard that has the rows of all sequences.</summary>
+    public bool IsLeader => client.Context.IsLocal(CatalogRows.VersionKey);
+
+    /// <summary>Takes numbers if that needs no wait and no message.</summary>
+    public bool TryTakeNow(SequenceRule rule, SequenceScope scope, long count, out NumberRun numbers)
+    {
+        numbers = default;
+        if (scope == SequenceScope.Committed)
+        {
+            if (!_definitions.TryGetValue(rule.Id, out Definition? known)
+                || !known.Row.TryGet(client.Context, Timestamp.Max, out byte[]? now) || !now.AsSpan().SequenceEqual(known.Stored))
+                return false;
+            rule = known.Rule;
+        }
+
+        byte[]? stored = null;
+        return _blocks.TryGetValue(rule.StateId, out SequenceBlock? block)
+            && (scope == SequenceScope.Private || (block.Row.TryGet(client.Context, Timestamp.Max, out stored) && stored is not null))
+            && block.TryTake(rule, stored, count, out numbers);
+    }
+
+    /// <summary>
+    /// Takes the next numbers: fewer than <paramref name="count"/> near the sequence's bound, and none if it is exhausted.
+    /// </summary>
+    public async ValueTask<NumberRun> TakeAsync(SequenceRule rule, SequenceScope scope, long count, CancellationToken cancellationToken)
+    {
+        if (TryTakeNow(rule, scope, count, out NumberRun numbers))
+            return numbers;
+        rule = await ResolveAsync(rule, scope, cancellationToken).ConfigureAwait(false);
+        SequenceBlock block = GetBlock(rule.StateId);
+        await block.Reserving.WaitAsync(cancellationToken).ConfigureAwait(false);
+        try
+        {
+            return await block.Row.AskNewest(client.Context).WaitAsync(cancellationToken).ConfigureAwait(false) is { } stored
+                && block.TryTake(rule, stored, count, out numbers)
+                ? numbers : await ReserveAsync(rule, block, count, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            block.Reserving.Release();
+        }
+    }
+
+    /// <summary>Returns the definition that applies now (R77).</summary>
+    /// <exception cref="SqlException">42P01: the sequence was dropped after the caller's snapshot.</exception>
+    public async ValueTask<SequenceRule> ResolveAsync(SequenceRule rule, SequenceScope scope, CancellationToken cancellationToken)
+    {
+        if (scope != SequenceScope.Committed)
+            return rule;
+        SharedKey row = _definitions.GetValueOrDefault(rule.Id)?.Row ?? new SharedKey(CatalogRows.KeyOfSequence(rule.Id));
+        byte[] stored = await row.AskNewest(client.Context).WaitAsync(cancellationToken).ConfigureAwait(false)
+            ?? throw new SqlException(SqlState.UndefinedTable, "the sequence was dropped by another transaction");
+        rule = SequenceRule.Of(CatalogReader.ToSequence(SystemTables.Sequences.Storage.Read(row.Key, stored)));
+        _definitions[rule.Id] = new Definition(row, stored, rule);
+        return rule;
+    }
+
+    /// <summary>
+    /// Returns the sequence's current state. If the node that holds the block does not answer, the end of the block is reported.
+    /// </summary>
+    public async ValueTask<SequenceState> ReadAsync(SequenceRule rule, CancellationToken cancellationToken)
+    {
+        // The node may have reserved its next block between our read and our request, so the loop reads again.
+        for (SequenceState? before = null; ;)
+        {
+            byte[] key = SequenceState.KeyOf(rule.StateId);
+            (byte[]? value, _) = await client.Context.Reads.AskAsync(key, readAt: null, cancellationToken).ConfigureAwait(false);
+            SequenceState stored = SequenceState.Read(rule.StateId, rule.Start, value);
+            if (stored.Node is null || stored == before)
+                return stored;
+            if (await AskLastGivenAsync(rule.StateId, stored, surrenders: false).ConfigureAwait(false) is { } given)
+                return new SequenceState(given, IsCalled: true);
+            before = stored;
+        }
+    }
+
+    /// <summary>Stores a new state, which invalidates the block of whichever node has one.</summary>
+    public Task SetAsync(long stateId, SequenceState state, CancellationToken cancellationToken)
+    {
+        _blocks.GetValueOrDefault(stateId)?.Discard();
+        return client.RunSystemTransactionAsync(
+            async (transaction, cancellation) =>
+            {
+                byte[] key = SequenceState.KeyOf(stateId);
+                await transaction.GetForUpdateAsync([key], cancellation).ConfigureAwait(false);
+                transaction.Put(key, state.Write());
+                return true;
+            },
+            SystemTransactions.Options, cancellationToken);
+    }
+
+    /// <summary>Gives the unused numbers back when the node stops gracefully, so that a restart leaves no gap.</summary>
+    public async Task GiveBackAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            foreach (KeyValuePair<long, SequenceBlock>[] some in _blocks.Where(static each => each.Value.HasNumbers).Chunk(256))
+            {
+                await client.RunSystemTransactionAsync((transaction, cancellation) => GiveBackAsync(transaction, some, cancellation),
+                    options: null, cancellationToken).ConfigureAwait(false);
+            }
+        }
+        catch (Exception error) when (SystemTransactions.IsOutage(error))
+        {
+            // The numbers are lost, as in a crash.
+        }
+    }
+
+    public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
+    {
+        byte[] message = request.Payload.ToArray();
+        if (message[0] == SequenceMessages.LastGiven)
+        {
+            (long stateId, Guid reservation, bool surrenders) = SequenceMessages.ReadLastGiven(message);
+            return _blocks.GetValueOrDefault(stateId)?.FindLastGiven(reservation, surrenders) is { } given
+                ? PeerReply.Copy(SequenceMessages.WriteNumbers(given)) : PeerReply.Empty;
+        }
+
+        if (message[0] != SequenceMessages.Take || !IsLeader)
+            return PeerReply.Empty;
+        (SequenceScope scope, SequenceRule rule, long count) = SequenceMessages.ReadTake(message);
+        try
+        {
+            NumberRun numbers = await TakeAsync(rule, scope, count, cancellationToken).ConfigureAwait(false);
+            return PeerReply.Copy(SequenceMessages.WriteNumbers(numbers.First, numbers.Increment, numbers.Count));
+        }
+        catch (Exception error) when (error is SqlException || SystemTransactions.IsOutage(error))
+        {
+            // The requesting node then serves itself, and gets the error directly if it persists.
+            return PeerReply.Empty;
+        }
+    }
+
+    private static async Task<bool> GiveBackAsync(
+        ClientTransaction transaction, KeyValuePair<long, SequenceBlock>[] blocks, CancellationToken cancellationToken)
+    {
+        ReadOnlyMemory<byte>[] keys = [.. blocks.Select(static each => (ReadOnlyMemory<byte>)each.Value.Row.Key)];
+        byte[]?[] values = await transaction.GetManyAsync(keys, cancellationToken).ConfigureAwait(false);
+        foreach (((long stateId, SequenceBlock block), byte[]? value) in blocks.Zip(values))
+        {
+            if (SequenceState.Read(stateId, start: 0, value) is { Node: not null } stored
+                && block.FindLastGiven(stored.Reservation, surrenders: true) is { } given)
+                transaction.Put(block.Row.Key, new SequenceState(given, IsCalled: true).Write());
+        }
+
+        return true;
+    }
+
+    private async Task<NumberRun> ReserveAsync(SequenceRule rule, SequenceBlock block, long count, CancellationToken cancellationToken)
+    {
+        for (int attempt = 1; ; attempt++)
+        {
+            try
+            {
+                (SequenceState reserved, NumberRun numbers) =
+                    await client.RunSystemTransactionAsync(WriteAsync, SystemTransactions.Options, cancellationToken).ConfigureAwait(false);
+                return numbers.Count == 0 ? numbers : block.Fill(rule, reserved, numbers, count);
+            }
+            catch (OutcomeUnknownException error)
+            {
+                // If the reservation was written, it only leaves a gap. The caller's statement has written nothing.
+                if (attempt == UnknownOutcomesMax)
+                    throw new ShardUnavailableException("No numbers of the sequence could be reserved. Nothing was written.", error);
+            }
+        }
+
+        async Task<(SequenceState, NumberRun)> WriteAsync(ClientTransaction transaction, CancellationToken cancellation)
+        {
+            byte[]? value = (await transaction.GetForUpdateAsync([block.Row.Key], cancellation).ConfigureAwait(false))[0];
+            SequenceState state = SequenceState.Read(rule.StateId, rule.Start, value);
+            if (state.Node is not null && await AskLastGivenAsync(rule.StateId, state, surrenders: true).ConfigureAwait(false) is { } given)
+                state = new SequenceState(given, IsCalled: true);
+            NumberRun numbers = rule.After(state);
+            if (numbers.Count == 0)
+                return default;
+
+            // A crash loses at most half of what a small sequence has left.
+            long size = Math.Min(Math.Clamp(block.GivenCount / 8, BlockNumbersMin, BlockNumbersMax), numbers.Count / 2);
+            numbers = numbers.Split(Math.Max(count, size)).Taken;
+            state = new SequenceState(numbers.Last, IsCalled: true) { Node = peers.NodeId, Reservation = client.Context.NextId().ToGuid() };
+            transaction.Put(block.Row.Key, state.Write());
+            return (state, numbers);
+        }
+    }
+
+    private async ValueTask<long?> AskLastGivenAsync(long stateId, SequenceState stored, bool surrenders)
+    {
+        if (stored.Node == peers.NodeId)
+            return _blocks.GetValueOrDefault(stateId)?.FindLastGiven(stored.Reservation, surrenders);
+        byte[] request = SequenceMessages.WriteLastGiven(stateId, stored.Reservation, surrenders);
+        return peers.State.NodesBut(peers.NodeId).Any(node => node.NodeId == stored.Node)
+            && await peers.AskAsync(stored.Node!, PeerService.SequenceNumbers, request).ConfigureAwait(false) is { Length: > 0 } answer
+            ? SequenceMessages.ReadNumber(answer) : null;
+    }
+
+    private SequenceBlock GetBlock(long stateId)
+    {
+        if (_blocks.TryGetValue(stateId, out SequenceBlock? block))
+            return block;
+        if (_blocks.Count >= _forgetAt)
+        {
+            // Sequences come and go with temporary tables. Forgetting a block that is still in use would only leave a gap.
+            foreach ((long id, SequenceBlock each) in _blocks)
+            {
+                if (each.Row.TryGet(client.Context, Timestamp.Max, out byte[]? stored) ? stored is null : each.Reserving.CurrentCount > 0)
+                    _blocks.TryRemove(id, out _);
+            }
+
+            _definitions.Clear();
+            _forgetAt = Math.Max(ForgetAtMin, 2 * _blocks.Count);
+        }
+
+        return _blocks.GetOrAdd(stateId, static id => new SequenceBlock(id));
+    }
+}

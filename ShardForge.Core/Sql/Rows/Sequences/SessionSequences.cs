@@ -1,0 +1,150 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Rows.Sequences;
+
+/// <summary>One session's access to sequences. It remembers the numbers that it returned, for <c>currval</c> and <c>lastval</c>.</summary>
+internal sealed class SessionSequences(IRowsSession session) : ISequences
+{
+    private readonly Dictionary<long, long> _last = [];
+
+    // The ids of the sequence states that the open transaction has created. No other session knows them yet.
+    private readonly HashSet<long> _private = [];
+
+    // For each sequence oid: the calls that the current batch of rows will still make, and the numbers already taken for them.
+    private readonly Dictionary<uint, (long Calls, NumberRun Numbers)> _expected = [];
+
+    private ClusterSequences Cluster => session.Engine.Sequences;
+
+    /// <summary>The id of the sequence that <c>lastval</c> reads, or null if the session has taken no number.</summary>
+    public long? LastSequence { get; private set; }
+
+    public bool IsInBatch => _expected.Count > 0;
+
+    public void Expect(uint sequence, long calls) => _expected[sequence] = (_expected.GetValueOrDefault(sequence).Calls + calls, default);
+
+    public void EndBatch() => _expected.Clear();
+
+    public async ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken)
+    {
+        uint oid = Oids.Of(sequence.Id);
+        (long calls, NumberRun numbers) = _expected.GetValueOrDefault(oid);
+        if (numbers.Count == 0)
+        {
+            using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
+            numbers = await Cluster.TakeAsync(sequence, ScopeOf(sequence), Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
+        }
+
+        if (numbers.Count == 0)
+        {
+            SequenceRule rule = await ResolveAsync(sequence, cancellationToken).ConfigureAwait(false);
+            (string bound, long value) = rule.Increment > 0 ? ("maximum", rule.Max) : ("minimum", rule.Min);
+            throw new SqlException(SqlState.SequenceLimit, $"nextval: reached {bound} value of sequence \"{sequence.Name}\" ({value})");
+        }
+
+        if (calls > 0)
+            _expected[oid] = (calls - 1, numbers.Split(1).Left);
+        (LastSequence, _last[sequence.Id]) = (sequence.Id, numbers.First);
+        return numbers.First;
+    }
+
+    /// <summary>Stores the state of a sequence that the transaction creates or restarts.</summary>
+    public Task CreateAsync(Sequence sequence, SequenceState first, ClientTransaction transaction, CancellationToken cancellationToken)
+    {
+        if (_private.Count == 0)
+            transaction.OnEnd += _private.Clear;
+        _private.Add(sequence.StateId);
+        return Cluster.Server.SetAsync(sequence.StateId, first, cancellationToken);
+    }
+
+    public async ValueTask SetAsync(Sequence sequence, SequenceState state, CancellationToken cancellationToken)
+    {
+        using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
+        SequenceRule rule = await ResolveAsync(sequence, cancellationToken).ConfigureAwait(false);
+        if (state.Last < rule.Min || state.Last > rule.Max)
+        {
+            throw new SqlException(SqlState.NumberOutOfRange,
+                $"setval: value {state.Last} is out of bounds for sequence \"{sequence.Name}\" ({rule.Min}..{rule.Max})");
+        }
+
+        await Cluster.SetAsync(rule, isCached: sequence.Cache > 1, state, cancellationToken).ConfigureAwait(false);
+        if (state.IsCalled)
+            _last[sequence.Id] = state.Last;
+    }
+
+    /// <summary>Returns the sequence's current state, regardless of the statement's snapshot.</summary>
+    public async ValueTask<SequenceState> ReadAsync(Sequence sequence, CancellationToken cancellationToken)
+    {
+        SequenceRule rule = SequenceRule.Of(sequence);
+        try
+        {
+            rule = await ResolveAsync(sequence, cancellationToken).ConfigureAwait(false);
+        }
+        catch (SqlException error) when (error.SqlState == SqlState.UndefinedTable)
+        {
+            // Listing all sequences must not fail because one of them was just dropped.
+        }
+
+        return await Cluster.Server.ReadAsync(rule, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>
+    /// Runs DISCARD SEQUENCES, so that the next user of a pooled connection cannot see the previous user's <c>currval</c>.
+    /// </summary>
+    public void Forget()
+    {
+        _last.Clear();
+        LastSequence = null;
+    }
+
+    public long GetCurrent(Sequence? sequence)
+    {
+        if (sequence is null)
+        {
+            return LastSequence is { } id
+                ? _last[id] : throw new SqlException(SqlState.NotInRequiredState, "lastval is not yet defined in this session");
+        }
+
+        return _last.TryGetValue(sequence.Id, out long number)
+            ? number
+            : throw new SqlException(SqlState.NotInRequiredState,
+                $"currval of sequence \"{sequence.Name}\" is not yet defined in this session");
+    }
+
+    /// <summary>
+    /// Takes ROW EXCLUSIVE on the sequence, so that ALTER SEQUENCE and the transactions that call it wait for each other. After a wait the
+    /// statement need not be planned again, because the newest definition applies (R77).
+    /// </summary>
+    private async ValueTask<CallLock> LockAsync(Sequence sequence, CancellationToken cancellationToken)
+    {
+        if (ScopeOf(sequence) == SequenceScope.Private)
+            return default;
+        SessionTableLocks locks = session.TableLocks;
+        int mark = locks.Mark;
+        await locks.TakeAsync(new TableLock(sequence.Id, TableLockMode.RowExclusive), waits: true, cancellationToken).ConfigureAwait(false);
+        return locks.Shared.Transaction is null ? new CallLock(locks, mark) : default;
+    }
+
+    /// <summary>
+    /// Releases the sequence lock right after the call, for an autocommit query, which has no transaction end to release it.
+    /// </summary>
+    private readonly struct CallLock(SessionTableLocks? locks, int mark) : IDisposable
+    {
+        public void Dispose() => locks?.ReleaseSince(mark);
+    }
+
+    private ValueTask<SequenceRule> ResolveAsync(Sequence sequence, CancellationToken cancellationToken) =>
+        Cluster.Server.ResolveAsync(SequenceRule.Of(sequence), ScopeOf(sequence), cancellationToken);
+
+    private SequenceScope ScopeOf(Sequence sequence)
+    {
+        if (_private.Contains(sequence.StateId) || sequence.Schema == session.Settings.TemporarySchema)
+            return SequenceScope.Private;
+        return session.Transaction.Store is { Schema: not null } store
+            && store.Transaction.Writes.Contains(CatalogRows.KeyOfSequence(sequence.Id)) ? SequenceScope.Altered : SequenceScope.Committed;
+    }
+}

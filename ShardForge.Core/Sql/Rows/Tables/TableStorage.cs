@@ -1,0 +1,172 @@
+using System.Buffers;
+using System.Runtime.CompilerServices;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.Tables;
+
+/// <summary>A storage key and its value. A null value means that the key is to be deleted.</summary>
+internal readonly record struct StoredEntry(byte[] Key, byte[]? Value);
+
+/// <summary>
+/// Converts one table's rows to and from storage keys and values, and builds their index entries. A row is an array in table column order.
+/// </summary>
+/// <remarks><code>
+/// row            table | 1 | primary key | slot of the key                   columns that are not in the key
+/// index          see IndexLayout
+/// guard          table | -index | columns | slot of the columns            always a tombstone: written when a row that foreign keys
+///                                                                          can reference is deleted or changes these columns
+/// </code></remarks>
+internal sealed class TableStorage
+{
+    private readonly IndexLayout?[] _layouts;
+    private readonly IndexLayout _primary;
+    private readonly int[] _keyOrdinals;
+    private readonly KeyColumn[] _keyColumns;
+    private readonly int[] _storedOrdinals;
+    private readonly int[] _storedIds;
+    private readonly SqlType[] _storedTypes;
+    private readonly int[] _keyPlaces;
+    private readonly byte[] _rowPrefix;
+    private RowDecoder? _wholeRows;
+    private byte[]?[]? _epochKeys;
+
+    public TableStorage(Table table)
+    {
+        Table = table;
+        _layouts = new IndexLayout?[table.Indexes.Count];
+        _primary = new IndexLayout(table, table.PrimaryKey, primary: null);
+        _keyOrdinals = _primary.Ordinals;
+        _keyColumns = _primary.Columns;
+        _keyPlaces = new int[table.Columns.Count];
+        Array.Fill(_keyPlaces, -1);
+        for (int i = 0; i < _keyOrdinals.Length; i++)
+        {
+            if (!KeyEncoding.IsLossy(_keyColumns[i].Type))
+                _keyPlaces[_keyOrdinals[i]] = i;
+        }
+
+        _storedOrdinals = [.. Enumerable.Range(0, table.Columns.Count).Where(ordinal => _keyPlaces[ordinal] < 0)
+            .OrderBy(ordinal => table.Columns[ordinal].Id)];
+        _storedIds = Array.ConvertAll(_storedOrdinals, ordinal => table.Columns[ordinal].Id);
+        _storedTypes = Array.ConvertAll(_storedOrdinals, ordinal => table.Columns[ordinal].Type);
+        _rowPrefix = _primary.Prefix;
+    }
+
+    public Table Table { get; }
+
+    /// <summary>The unique indexes other than the primary key.</summary>
+    public TableIndex[] UniqueIndexes => field ??= [.. Table.Indexes.Where(static index => index.IsUnique && !index.IsPrimary)];
+
+    public TableIndex[] OutdatedUniqueIndexes => field ??= Array.FindAll(UniqueIndexes, IsOutdated);
+
+    public bool IsOutdated(TableIndex index) => index.Expressions.Any() && LayoutOf(index).IsOutdated;
+
+    /// <summary>Returns an index's layout. It is created on first use, when the catalog that its expressions need is complete.</summary>
+    public IndexLayout LayoutOf(TableIndex index)
+    {
+        if (index.IsPrimary)
+            return _primary;
+        for (int i = 1; i < _layouts.Length; i++)
+        {
+            if (ReferenceEquals(Table.Indexes[i], index))
+                return _layouts[i] ??= new IndexLayout(Table, index, _primary);
+        }
+
+        return new IndexLayout(Table, index, _primary);
+    }
+
+    public KeyColumn[] KeyColumnsOf(TableIndex index) => LayoutOf(index).Columns;
+
+    /// <summary>Returns the prefix that all keys of an index share.</summary>
+    public byte[] PrefixOf(TableIndex index) => LayoutOf(index).Prefix;
+
+    /// <summary>The prefix that the table's rows and all its index entries share.</summary>
+    public byte[] TablePrefix
+    {
+        get
+        {
+            ArrayBufferWriter<byte> prefix = new(9);
+            KeyEncoding.AppendInteger(prefix, Table.StorageId);
+            return prefix.WrittenSpan.ToArray();
+        }
+    }
+
+    /// <summary>Returns an epoch key; see <see cref="TableEpoch"/>. The keys are cached, because every commit needs them.</summary>
+    public byte[] EpochKeyOf(int part) =>
+        (_epochKeys ??= new byte[]?[TableEpoch.PartCount])[part] ??= TableEpoch.KeyOf(Table.StorageId, part);
+
+    // ---- rows
+
+    public byte[] KeyOf(ReadOnlySpan<SqlValue> row) => _primary.KeyOfRow(row);
+
+    /// <summary>Returns the storage key for the encoded columns of a primary key.</summary>
+    public byte[] KeyOfPrimary(ReadOnlySpan<byte> primaryKey) => _primary.KeyOf(primaryKey);
+
+    public byte[] ValueOf(ReadOnlySpan<SqlValue> row, uint transaction)
+    {
+        InlineArray16<SqlValue> few = default;
+        Span<SqlValue> stored = _storedOrdinals.Length <= 16 ? few[.._storedOrdinals.Length] : new SqlValue[_storedOrdinals.Length];
+        for (int i = 0; i < stored.Length; i++)
+            stored[i] = row[_storedOrdinals[i]];
+        return RowEncoding.Encode(transaction, _storedIds, _storedTypes, stored);
+    }
+
+    /// <summary>Creates a decoder for the needed columns.</summary>
+    /// <remarks><paramref name="places"/> has the target position of each table column, or -1 if the column is not needed.</remarks>
+    public RowDecoder CreateDecoder(int[] places)
+    {
+        KeyField[] key = [.. _keyOrdinals.Select((ordinal, i) => new KeyField(_keyColumns[i], _keyPlaces[ordinal] < 0 ? -1 : places[ordinal]))];
+        IEnumerable<StoredField> stored = from ordinal in _storedOrdinals
+                                          where places[ordinal] >= 0
+                                          let column = Table.Columns[ordinal]
+                                          select new StoredField(column.Id, column.Type, places[ordinal], column.MissingValue);
+        return new RowDecoder(_rowPrefix.Length, key[..(Array.FindLastIndex(key, static field => field.Place >= 0) + 1)], [.. stored]);
+    }
+
+    /// <summary>Decodes all columns of a stored row.</summary>
+    public SqlValue[] Read(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    {
+        SqlValue[] row = new SqlValue[_keyPlaces.Length];
+        (_wholeRows ??= CreateDecoder([.. Enumerable.Range(0, row.Length)])).Read(key, value, row);
+        return row;
+    }
+
+    // ---- index entries
+
+    /// <summary>Returns a row's index entry, or null if a partial index excludes the row.</summary>
+    public StoredEntry? EntryOf(TableIndex index, SqlValue[] row) => LayoutOf(index).EntryOf(row);
+
+    /// <summary>
+    /// Computes the index maintenance for replacing a row. The old row is null for an insert, and the new row is null for a delete.
+    /// </summary>
+    /// <returns>The key to delete and the entry to write, each null if it is not needed.</returns>
+    public (byte[]? Gone, StoredEntry? Written) ChangeOf(TableIndex index, SqlValue[]? old, SqlValue[]? row)
+    {
+        StoredEntry? before = old is null ? null : EntryOf(index, old), after = row is null ? null : EntryOf(index, row);
+        return before is { } was && after is { } now && was.Key.AsSpan().SequenceEqual(now.Key)
+            ? (null, was.Value.AsSpan().SequenceEqual(now.Value) ? null : after) : (before?.Key, after);
+    }
+
+    /// <summary>Returns the only key under which a unique index can store a value.</summary>
+    /// <remarks><paramref name="columns"/> holds all key columns, encoded. None of them may be NULL.</remarks>
+    public byte[] KeyOfUnique(TableIndex index, ReadOnlySpan<byte> columns) => LayoutOf(index).KeyOf(columns);
+
+    /// <summary>
+    /// Returns the guard key, which is written only when a row gives up its values in a unique index. A transaction that references the row
+    /// validates this key at commit, so other updates of the row do not conflict.
+    /// </summary>
+    public byte[] GuardKeyOf(TableIndex index, ReadOnlySpan<SqlValue> row)
+    {
+        IndexLayout layout = LayoutOf(index);
+        byte[] columns = layout.ColumnsOf(row);
+        ArrayBufferWriter<byte> bytes = new(columns.Length + 18);
+        TableKey.AppendPrefix(bytes, Table.StorageId, -index.Id);
+        bytes.Write(columns);
+        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, layout.SlotOf(columns));
+    }
+
+    /// <summary>Returns the key of the row that an index entry points to.</summary>
+    public byte[] RowKeyOf(TableIndex index, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => LayoutOf(index).RowKeyOf(key, value);
+}

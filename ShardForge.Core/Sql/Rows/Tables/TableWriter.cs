@@ -1,0 +1,162 @@
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.Tables;
+
+/// <summary>The old and new values of an updated row. <paramref name="Key"/> is the old row's key.</summary>
+internal readonly record struct ChangedRow(byte[] Key, SqlValue[] Old, SqlValue[] New);
+
+/// <summary>A row that is about to be inserted. <paramref name="Shown"/> is the statement's row, which expressions read.</summary>
+internal readonly record struct NewRow(byte[] Key, SqlValue[] Values, SqlValue[] Shown);
+
+/// <summary>
+/// Writes one batch of a table's rows, with their index entries. Every row change that other transactions can see goes through this class.
+/// </summary>
+/// <remarks>
+/// The caller must have locked the rows that it updates or deletes. This class locks the unique keys that rows take or give up.
+/// </remarks>
+internal sealed class TableWriter
+{
+    private readonly Table _table;
+    private readonly IWriteRun _run;
+    private readonly TransactionStore _store;
+    private readonly bool _leavesTraces;
+    private UniqueKeys? _keys;
+
+    public TableWriter(Table table, IWriteRun run)
+    {
+        (_table, _run, _store) = (table, run, run.Transaction);
+        Invariant.Require(_store.Tables!.MayWrite(table));
+        _leavesTraces = !table.PrimaryKey.IsHidden && !_store.Tables.IsOwn(table);
+    }
+
+    public UniqueKeys Keys => _keys ??= new UniqueKeys(_table, _run);
+
+    private TableStorage Storage => _table.Storage;
+
+    /// <exception cref="SqlException">23505: a row violates a unique constraint.</exception>
+    public async ValueTask InsertAsync(List<NewRow> rows)
+    {
+        // Locking stops at a duplicate key. If its holder turns out to give that key up, the remaining rows are locked again.
+        for (int next = 0; next < rows.Count;)
+        {
+            await Keys.LockAsync(rows.Skip(next).SelectMany(row => Keys.KeysOfNew(row.Key, row.Values))
+                .Select(key => Keys.Wish(key, RowLockKeep.IfAbsent)), stopsAtDuplicate: true).ConfigureAwait(false);
+            for (; next < rows.Count; next++)
+            {
+                _run.InsertedRow = rows[next].Shown;
+                if (Keys.FindConflict(rows[next].Key, rows[next].Values, ownKey: null) is { } conflict)
+                {
+                    await Keys.RequireGivenUpAsync(conflict, rows[next].Values).ConfigureAwait(false);
+                    break;
+                }
+
+                Insert(rows[next]);
+            }
+        }
+    }
+
+    /// <summary>Writes a row whose keys are locked and free.</summary>
+    public void Insert(NewRow row)
+    {
+        _run.Observer?.NoteInsert(_table, row.Values);
+        if (_leavesTraces)
+            RowTraces.Enter(_store.Transaction, row.Key);
+        PutRow(row.Key, row.Values);
+        for (int i = 0; i < _table.Indexes.Count; i++)
+        {
+            if (!_table.Indexes[i].IsPrimary && Keys.EntryOf(_table.Indexes[i], row.Values) is { } entry)
+                Put(_table.Indexes[i], entry.Key, entry.Value);
+        }
+    }
+
+    public async ValueTask DeleteAsync(List<(byte[] Key, SqlValue[] Row)> rows)
+    {
+        if (Storage.UniqueIndexes.Length > 0 && _store.Rows.LocksRowsOf(_table))
+        {
+            await Keys.LockAsync(rows.SelectMany(row => Keys.KeysOfChange(row.Key, row.Row, row: null)), stopsAtDuplicate: false)
+                .ConfigureAwait(false);
+        }
+
+        foreach ((byte[] key, SqlValue[] row) in rows)
+        {
+            _run.Observer?.NoteDelete(_table, row, _store);
+            if (_leavesTraces)
+                _store.Rows.Traces = _store.Rows.Traces.Leave(_store.Transaction, key, to: null);
+            PutRow(key, row: null);
+            foreach (TableIndex index in _table.Indexes)
+            {
+                if (!index.IsPrimary && Keys.EntryOf(index, row) is { } entry)
+                    Put(index, entry.Key, value: null);
+            }
+        }
+    }
+
+    /// <summary>Updates rows. Index entries that do not change are not rewritten.</summary>
+    /// <exception cref="SqlException">23505: a row violates a unique constraint.</exception>
+    public async ValueTask UpdateAsync(List<ChangedRow> rows, bool keepsUniqueKeys)
+    {
+        if (!keepsUniqueKeys)
+        {
+            await Keys.LockAsync(rows.SelectMany(row => Keys.KeysOfChange(row.Key, row.Old, row.New)), stopsAtDuplicate: false)
+                .ConfigureAwait(false);
+        }
+
+        foreach (ChangedRow row in rows)
+        {
+            byte[] key = keepsUniqueKeys ? row.Key : Storage.KeyOf(row.New);
+            while (!keepsUniqueKeys && Keys.FindConflict(key, row.New, row.Key) is { } conflict)
+                await Keys.RequireGivenUpAsync(conflict, row.New).ConfigureAwait(false);
+            Update(key, row);
+        }
+    }
+
+    private void Update(byte[] key, ChangedRow row)
+    {
+        _run.Observer?.NoteUpdate(_table, row.Old, row.New, _store);
+        if (!UniqueKeys.IsSame(key, row.Key))
+        {
+            if (_leavesTraces)
+            {
+                _store.Rows.Traces = _store.Rows.Traces.Leave(_store.Transaction, row.Key, key);
+                RowTraces.Enter(_store.Transaction, key);
+            }
+
+            PutRow(row.Key, row: null);
+        }
+
+        PutRow(key, row.New);
+        using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
+        foreach (TableIndex index in _table.Indexes)
+        {
+            (byte[]? gone, StoredEntry? written) = index.IsPrimary ? default : Storage.ChangeOf(index, row.Old, row.New);
+            if (gone is not null)
+                Put(index, gone, value: null);
+            if (written is { } entry)
+                Put(index, entry.Key, entry.Value);
+        }
+    }
+
+    private void PutRow(byte[] key, SqlValue[]? row)
+    {
+        byte[]? value = row is null ? null : Storage.ValueOf(row, _run.TransactionId);
+        _run.View.NoteWritten(key, value);
+        Put(_table.PrimaryKey, key, value);
+    }
+
+    private void Put(TableIndex index, byte[] key, byte[]? value)
+    {
+        if (!index.IsUnique)
+        {
+            _store.WriteDerived(key, value);
+            return;
+        }
+
+        _store.Write(key, value);
+        _keys?.NoteWritten(key, value);
+    }
+}

@@ -1,0 +1,187 @@
+using ShardForge.Replication;
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.Tables;
+
+/// <summary>
+/// An existing row with the same value as a new row in a unique index. <paramref name="Key"/> is the key of the conflicting entry.
+/// </summary>
+internal readonly record struct RowConflict(TableIndex Index, byte[] Key, byte[] RowKey);
+
+/// <summary>Enforces the primary key and the unique indexes for one batch of rows that is about to be written.</summary>
+/// <remarks>
+/// Rows are never written blindly (R46). Their keys are first locked and read in bulk, and the results are updated with the batch's own
+/// writes. Each row is therefore checked against the rows before it, as in PostgreSQL. A row's own key is always locked before its index
+/// entries, which follow in the order of the indexes.
+/// </remarks>
+internal sealed class UniqueKeys(Table table, IWriteRun run)
+{
+    private readonly Dictionary<byte[], RowLockResult> _known = new(KeyComparer.Instance);
+
+    private TableStorage Storage => table.Storage;
+
+    public bool IsKnown(byte[] key) => _known.ContainsKey(key);
+
+    public RowLockResult this[byte[] key] => _known[key];
+
+    public void Forget() => _known.Clear();
+
+    public void NoteWritten(byte[] key, byte[]? value) =>
+        _known[key] = new RowLockResult(value is null ? RowLockOutcome.Absent : RowLockOutcome.Present, value);
+
+    // An index expression is evaluated without a session, so it learns of a cancellation only through the scope.
+    public StoredEntry? EntryOf(TableIndex index, SqlValue[] row)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
+        return Storage.EntryOf(index, row);
+    }
+
+    public KeyToLock Wish(byte[] key, RowLockKeep keep, LockWait wait = LockWait.Wait) =>
+        new(table, new RowLockItem(key, RowLockLevel.Writer, keep), wait);
+
+    /// <summary>Returns the unique keys that a new row takes. A hidden primary key is never generated twice, so it needs no lock.</summary>
+    public IEnumerable<byte[]> KeysOfNew(byte[] key, SqlValue[] row)
+    {
+        if (!table.PrimaryKey.IsHidden)
+            yield return key;
+        foreach (TableIndex index in Storage.UniqueIndexes)
+        {
+            if (EntryOf(index, row) is { } entry)
+                yield return entry.Key;
+        }
+    }
+
+    /// <summary>
+    /// Returns the unique keys that a changed row takes or gives up. A key that is given up is locked too, so that another writer of that
+    /// value waits for the outcome.
+    /// </summary>
+    public IEnumerable<KeyToLock> KeysOfChange(byte[] oldKey, SqlValue[] old, SqlValue[]? row)
+    {
+        if (row is not null && Storage.KeyOf(row) is var key && !IsSame(key, oldKey))
+            yield return Wish(key, RowLockKeep.IfAbsent);
+        foreach (TableIndex index in Storage.UniqueIndexes)
+        {
+            StoredEntry? before = EntryOf(index, old), after = row is null ? null : EntryOf(index, row);
+            if (IsSame(before?.Key, after?.Key) && IsSame(before?.Value, after?.Value))
+                continue;
+            if (before is { } given)
+                yield return Wish(given.Key, RowLockKeep.Always);
+            if (after is { } taken && !IsSame(before?.Key, taken.Key))
+                yield return Wish(taken.Key, RowLockKeep.IfAbsent);
+        }
+    }
+
+    /// <summary>Locks and reads keys. A key stays unknown if it is blocked and skipped, or if it comes after a duplicate.</summary>
+    public async ValueTask<RowLockResult[]> LockAsync(IEnumerable<KeyToLock> wanted, bool stopsAtDuplicate)
+    {
+        List<KeyToLock> keys = [.. wanted];
+        if (keys.Count > 1)
+        {
+            // If one row takes a key that another row gives up, the lock must be kept whether or not the key exists.
+            Dictionary<byte[], int> places = new(keys.Count, KeyComparer.Instance);
+            for (int i = 0; i < keys.Count; i++)
+            {
+                if (!places.TryAdd(keys[i].Wish.Key, i) && keys[i].Wish.Keep != keys[places[keys[i].Wish.Key]].Wish.Keep)
+                    keys[i] = keys[places[keys[i].Wish.Key]] = Wish(keys[i].Wish.Key, RowLockKeep.Always);
+            }
+        }
+
+        RowLockResult[] results = keys.Count == 0 ? [] : await run.Transaction.Rows
+            .LockAsync(keys, Timestamp.Max, knowsValues: false, stopsAtDuplicate, run.Cancellation).ConfigureAwait(false);
+        if (Storage.OutdatedUniqueIndexes.Length > 0 && keys.Count > 0)
+            await OutdatedEntries.CompleteAsync(table, keys, results, run).ConfigureAwait(false);
+        _known.EnsureCapacity(results.Length);
+        for (int i = 0; i < results.Length; i++)
+        {
+            if (results[i].Outcome is RowLockOutcome.Present or RowLockOutcome.Absent)
+                _known[keys[i].Wish.Key] = results[i];
+        }
+
+        if (!run.Transaction.Snapshot.IsZero)
+            await RequireFreeInSnapshotAsync(keys, results).ConfigureAwait(false);
+        return results;
+    }
+
+    /// <summary>
+    /// Fails with a conflict if a key was freed after the snapshot. The snapshot still has the old row there, and one key cannot show two
+    /// rows.
+    /// </summary>
+    private async ValueTask RequireFreeInSnapshotAsync(List<KeyToLock> keys, RowLockResult[] results)
+    {
+        Timestamp snapshot = run.Transaction.Snapshot;
+        ReadOnlyMemory<byte>[] freed = [.. keys.Where((key, i) => key.Wish.Keep != RowLockKeep.Never
+            && results[i].Outcome == RowLockOutcome.Absent && results[i].Written > snapshot).Select(static key => key.Wish.Key)];
+        if (freed.Length > 0 && Array.Exists(
+            await run.Transaction.At(snapshot).GetManyAsync(freed, run.Cancellation).ConfigureAwait(false), static old => old is not null))
+        {
+            throw RowVersions.Conflict();
+        }
+    }
+
+    /// <summary>Looks for a duplicate among the keys that have been read.</summary>
+    /// <param name="key">The primary key of the row.</param>
+    /// <param name="row">The row to be written.</param>
+    /// <param name="ownKey">The key of the row that it replaces, or null for an insert.</param>
+    /// <param name="among">The indexes to check, or null for all unique indexes.</param>
+    public RowConflict? FindConflict(byte[] key, SqlValue[] row, byte[]? ownKey, IReadOnlyList<TableIndex>? among = null)
+    {
+        if (among?.Contains(table.PrimaryKey) != false && !IsSame(key, ownKey) && _known.GetValueOrDefault(key).IsPresent)
+            return new RowConflict(table.PrimaryKey, key, key);
+        foreach (TableIndex index in Storage.UniqueIndexes)
+        {
+            if (among?.Contains(index) == false || EntryOf(index, row) is not { } entry
+                || _known.GetValueOrDefault(entry.Key).Value is not { } value)
+            {
+                continue;
+            }
+
+            // The key of an entry with a NULL includes the primary key. Such an entry only repeats a primary key conflict, and is not a
+            // duplicate itself.
+            if (!index.IsNullsNotDistinct && HasNull(index, row))
+                continue;
+            byte[] other = Storage.RowKeyOf(index, entry.Key, value);
+            if (!IsSame(other, ownKey))
+                return new RowConflict(index, entry.Key, other);
+        }
+
+        return null;
+    }
+
+    /// <summary>
+    /// Raises a unique violation, unless a concurrent transaction is changing the conflicting row and ends up freeing the value.
+    /// </summary>
+    /// <exception cref="SqlException">23505: the value is still taken.</exception>
+    public async ValueTask RequireGivenUpAsync(RowConflict conflict, SqlValue[] row)
+    {
+        if (!conflict.Index.IsPrimary)
+        {
+            await LockAsync([Wish(conflict.RowKey, RowLockKeep.Never)], stopsAtDuplicate: false).ConfigureAwait(false);
+            byte[] before = _known[conflict.Key].Value!;
+            await LockAsync([Wish(conflict.Key, RowLockKeep.IfAbsent)], stopsAtDuplicate: false).ConfigureAwait(false);
+            if (!IsSame(before, _known[conflict.Key].Value))
+                return;
+        }
+
+        // If a serializable transaction has read the key as absent, no serial order would give it a duplicate. Report a serialization
+        // failure instead.
+        TransactionStore store = run.Transaction;
+        if (store.Level == SqlIsolationLevel.Serializable && _known[conflict.Key].Written > store.Snapshot
+            && store.Transaction.HasReadKey(conflict.Key))
+        {
+            throw RowVersions.ReadConflict(RowVersions.Conflict());
+        }
+
+        throw DuplicateKey.OfNewRow(table, conflict.Index, row, run.Context);
+    }
+
+    private bool HasNull(TableIndex index, SqlValue[] row) =>
+        Enumerable.Range(0, index.Columns.Count).Any(i => Storage.LayoutOf(index).ValueOf(i, row).IsNull);
+
+    public static bool IsSame(byte[]? key, byte[]? other) => key is not null && other is not null && key.AsSpan().SequenceEqual(other);
+}

@@ -1,0 +1,40 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.Transactions;
+
+/// <summary>What a transaction has to know about the DDL that it has run.</summary>
+internal interface ISchemaWork
+{
+    /// <summary>The state that <see cref="RollBackTo"/> returns to.</summary>
+    object Mark { get; }
+
+    /// <summary>Returns whether the table's storage was created by this transaction, so that no other transaction can see it.</summary>
+    bool IsPrivate(Table table);
+
+    bool IsPrivate(ReadOnlySpan<byte> key);
+
+    /// <summary>Returns the bulk load that takes the rows inserted into a table, or null if they must be written one by one.</summary>
+    ITableLoad? FindLoad(Table table);
+
+    /// <summary>Waits until the rows of a bulk load can be read.</summary>
+    ValueTask SettleAsync(CancellationToken cancellationToken);
+
+    /// <summary>Merges the transaction's own catalog changes with those that others have committed since the timestamp.</summary>
+    ValueTask RebaseAsync(Timestamp before, CancellationToken cancellationToken);
+
+    /// <summary>Returns to a <see cref="Mark"/>, or with null to the state before the first DDL statement.</summary>
+    void RollBackTo(object? mark, Timestamp snapshot);
+
+    void End();
+}
+
+/// <summary>Writes rows in bulk into a table that only one transaction can see.</summary>
+internal interface ITableLoad
+{
+    ValueTask InsertAsync(Table table, List<SqlValue[]> rows, List<SqlValue[]> shown, IWriteRun run);
+
+    /// <inheritdoc cref="ISchemaWork.SettleAsync"/>
+    ValueTask SettleAsync(CancellationToken cancellationToken);
+}

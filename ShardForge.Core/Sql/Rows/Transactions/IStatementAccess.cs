@@ -1,0 +1,23 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.Transactions;
+
+/// <summary>What a transaction has to know about a planned statement to lock tables and to choose a view of its own writes.</summary>
+internal interface IStatementAccess
+{
+    CatalogImage Catalog { get; }
+
+    TableLock[] TableLocks { get; }
+
+    /// <summary>The ids of the relations whose rows the statement changes or locks.</summary>
+    IReadOnlyList<long> Targets { get; }
+
+    bool Writes { get; }
+
+    /// <summary>Whether the statement may read a table after it has written to it, and so must not see its own writes.</summary>
+    bool ReadsWhileWriting { get; }
+
+    FastPaths FastPaths { get; }
+}

@@ -1,0 +1,120 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
+
+namespace ShardForge.Sql.Rows.Transactions;
+
+/// <summary>Reconciles a REPEATABLE READ or SERIALIZABLE snapshot with DDL that committed after it (R44).</summary>
+/// <remarks>
+/// As in PostgreSQL, a statement sees the current catalog and the snapshot's rows. So a table that was created, truncated or rewritten
+/// after the snapshot appears empty, and a newer index is maintained but not read.
+/// <para>In PostgreSQL, DDL waits for transactions that have read the table. Here it does not, so a plain SELECT after such a change keeps
+/// using the snapshot's catalog, and any other statement that needs the old rows fails with 40001.</para>
+/// </remarks>
+internal sealed class SnapshotCatalog(TransactionStore store)
+{
+    private readonly Dictionary<long, Table> _read = [];
+    private CatalogImage? _first;
+    private (CatalogImage Present, CatalogImage Seen, KeyRange[] Hidden)? _last;
+    private KeyRange[] _hidden = [];
+
+    /// <summary>The snapshot's catalog, if the statement uses a newer one and the transaction has run no DDL. Otherwise null.</summary>
+    public CatalogImage? Outdated => store.Schema is null && _first?.Version != store.Catalog?.Version ? _first : null;
+
+    /// <summary>
+    /// Whether a key belongs to storage that was published after the snapshot. Such keys must be hidden explicitly, because their bulk
+    /// writes may be older than the snapshot.
+    /// </summary>
+    public bool IsHidden(ReadOnlySpan<byte> key)
+    {
+        foreach (KeyRange range in _hidden)
+        {
+            if (range.ContainsOfNamespace(key))
+                return true;
+        }
+
+        return false;
+    }
+
+    public async ValueTask<CatalogImage> ChooseAsync(
+        CatalogReader catalogs, CatalogImage present, bool onlyReads, CancellationToken cancellationToken)
+    {
+        CatalogImage first = _first ??= store.CatalogAt == store.Snapshot && !store.HasChangedCatalog ? present
+            : await catalogs.ReadAsync(store.At(store.Snapshot, seesOwnWrites: false), cancellationToken).ConfigureAwait(false);
+        _hidden = [];
+        if (present.Version == first.Version)
+            return present;
+        if (onlyReads && store.Schema is null && _read.Values.Any(table => HasChanged(table.Id, first, present))
+            && store.Tables?.Fences.Exists(written => HasChanged(written.Storage.Table.Id, first, present)) != true
+            && _read.Keys.All(id => first.FindTable(id) is not null))
+        {
+            return first.WithPrivilegesOf(present);
+        }
+
+        if (_last?.Present != present)
+            _last = Compare(first, present);
+        _hidden = _last!.Value.Hidden;
+        return _last.Value.Seen;
+    }
+
+    private (CatalogImage, CatalogImage, KeyRange[]) Compare(CatalogImage first, CatalogImage present)
+    {
+        List<KeyRange> hidden = [];
+        HashSet<TableIndex> unreadable = new(ReferenceEqualityComparer.Instance);
+        foreach (Table table in present.Tables.Where(table => store.Schema?.IsPrivate(table) != true))
+        {
+            if (first.FindTable(table.Id) is { } old && old.StorageId == table.StorageId)
+                unreadable.UnionWith(table.Indexes.Where(index => !old.Indexes.Any(known => known.StorageId == index.StorageId)));
+            else
+                hidden.Add(RowSnapshot.RangeOf(table.Storage.TablePrefix).Keys);
+        }
+
+        return (present, unreadable.Count == 0 ? present : present.Without(unreadable), [.. hidden]);
+    }
+
+    private static bool HasChanged(long table, CatalogImage first, CatalogImage present) => first.FindTable(table) is { } old
+        && (present.FindTable(table) is not { } now || !CatalogRows.AreEqual(old, now));
+
+    /// <exception cref="TransactionConflictException">The plan reads a table that was rewritten after this transaction first read
+    /// it.</exception>
+    public void NoteRead(IStatementAccess plan)
+    {
+        foreach (TableLock each in plan.TableLocks)
+        {
+            if (plan.Catalog.FindTable(each.Id) is not { } table || store.Schema?.IsPrivate(table) == true)
+                continue;
+            if (!_read.TryAdd(table.Id, table) && _read[table.Id].StorageId != table.StorageId)
+                throw Changed(table);
+        }
+    }
+
+    /// <summary>
+    /// Fails a SERIALIZABLE transaction if a table that it read now has other storage, because validation would miss writes to the new
+    /// keys.
+    /// </summary>
+    public async ValueTask RequireReadTablesAsync(CancellationToken cancellationToken)
+    {
+        Table[] tables =
+            [.. _read.Values.Where(table => !SchemaNames.IsTemporary(table.Schema) && !store.Tables!.KeepsWritersOutOf(table.Id))];
+        if (tables.Length == 0)
+            return;
+        Timestamp now = await store.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        CatalogImage present = await store.Session!.Engine.Catalogs.ReadAsync(store.At(now, seesOwnWrites: false), cancellationToken)
+            .ConfigureAwait(false);
+        foreach (Table table in tables)
+        {
+            if (present.FindTable(table.Id) is not { } later || later.StorageId != table.StorageId
+                || !table.Indexes.All(index => later.Indexes.Any(kept => kept.StorageId == index.StorageId)))
+            {
+                throw Changed(table);
+            }
+
+            store.Transaction.Rows.ValidateFrom(
+                CatalogRows.Of(table).First().Key, present.Version == _first?.Version ? store.Snapshot : now, evenUnwritten: true);
+        }
+    }
+
+    private static TransactionConflictException Changed(Table table) =>
+        new($"Table \"{table.Name}\", which the transaction has read, was rewritten or dropped meanwhile. Nothing was written.");
+}

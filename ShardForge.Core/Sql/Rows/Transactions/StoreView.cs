@@ -1,0 +1,148 @@
+using ShardForge.Common;
+using ShardForge.Replication.Reads;
+using ShardForge.Storage;
+using ShardForge.Transactions.Reads;
+
+namespace ShardForge.Sql.Rows.Transactions;
+
+/// <summary>A statement's view of the data: the store at one timestamp, merged with its transaction's own writes.</summary>
+/// <remarks>
+/// A frozen view keeps the transaction's writes as they were when it was created. Cursors, statements with data-modifying CTEs, and callers
+/// of volatile functions use one to keep their snapshot while the transaction writes.
+/// </remarks>
+internal class StoreView(TransactionStore? owner) : IRowStore
+{
+    private Dictionary<byte[], byte[]?>? _written;
+
+    public TransactionStore Owner => owner ?? (TransactionStore)this;
+
+    public NodeInstruments Instruments => Owner.Client.Context.Instruments;
+
+    public Timestamp ReadAt { get; protected set; }
+
+    /// <summary>The timestamp at which the transaction's private ranges are read, which is after their last bulk write.</summary>
+    public Timestamp PrivateAt { get; protected set; }
+
+    /// <summary>Whether the commit validates what is read here, as it does at SERIALIZABLE.</summary>
+    protected bool ValidatesReads { get; set; }
+
+    /// <summary>
+    /// Whether this is a REPEATABLE READ or SERIALIZABLE snapshot, in which table storage that was created later appears empty.
+    /// </summary>
+    protected bool HidesLaterStorages { get; set; }
+
+    private SortedMap? Frozen { get; init; }
+
+    public bool IsFrozen => Frozen is not null;
+
+    private SortedMap Own => Frozen ?? Owner.Transaction.Writes.Current;
+
+    private SnapshotReads Reads => Owner.Client.Context.Reads;
+
+    /// <summary>Whether a row was last written through this frozen view, that is by the statement and not by a function.</summary>
+    public bool HasWritten(byte[] rowKey) => _written is not null && _written.TryGetValue(rowKey, out byte[]? value)
+        && (!Owner.Transaction.Writes.TryGet(rowKey, out byte[]? last) || last.AsSpan().SequenceEqual(value));
+
+    public void NoteWritten(byte[] rowKey, byte[]? value)
+    {
+        if (IsFrozen)
+            (_written ??= new(ByteOrder.Instance))[rowKey] = value;
+    }
+
+    public IRowStore Freeze() => Copy(Own);
+
+    /// <summary>Returns the view in which a plan runs, which is frozen if the plan reads while it writes.</summary>
+    public IRowStore ViewFor(IStatementAccess plan) => plan.ReadsWhileWriting ? Freeze() : this;
+
+    /// <summary>Returns the same snapshot unfrozen, so that it includes all past and future writes of the transaction.</summary>
+    public StoreView Thaw() => IsFrozen ? Copy(frozen: null) : this;
+
+    /// <summary>Returns a view at another timestamp, whose reads are not validated.</summary>
+    public StoreView At(Timestamp moment, bool seesOwnWrites = true) =>
+        new(Owner)
+        {
+            ReadAt = moment,
+            PrivateAt = Timestamp.Later(moment, Owner.PrivateAt),
+            Frozen = seesOwnWrites ? null : SortedMap.Empty,
+        };
+
+    private StoreView Copy(SortedMap? frozen) => new(Owner)
+    {
+        ReadAt = ReadAt,
+        PrivateAt = PrivateAt,
+        Frozen = frozen,
+        ValidatesReads = ValidatesReads,
+        HidesLaterStorages = HidesLaterStorages,
+    };
+
+    public IRowStore ForCatalog() =>
+        Owner is { CatalogAt: var at } && (at != ReadAt || ValidatesReads || IsFrozen) && owner is null ? At(at) : this;
+
+    /// <summary>
+    /// Registers the whole range as read, and returns a view without per-key validation, so that pushdown can be used on it.
+    /// </summary>
+    public IRowStore ForAllOf(PlacedRange range)
+    {
+        if (!IsValidated(range.Keys.Start.Span))
+            return this;
+        Owner.Transaction.KeepUnchanged(range);
+        StoreView unvalidated = Copy(Frozen);
+        unvalidated.ValidatesReads = false;
+        return unvalidated;
+    }
+
+    public void Put(byte[] key, byte[]? value) => Owner.Write(key, value);
+
+    public Guid NextRowId() => Owner.TakeRowId();
+
+    private bool TryGetOwn(ReadOnlySpan<byte> key, out byte[]? value) =>
+        Frozen is null ? Owner.Transaction.Writes.TryGet(key, out value) : Frozen.TryGet(key, out value);
+
+    private Timestamp MomentOf(ReadOnlySpan<byte> key) => Owner.IsPrivate(key) ? PrivateAt : ReadAt;
+
+    private bool IsValidated(ReadOnlySpan<byte> key) => ValidatesReads && !Owner.IsPrivate(key);
+
+    private bool IsHidden(ReadOnlySpan<byte> key) => HidesLaterStorages && Owner.SnapshotCatalog.IsHidden(key);
+
+    public ValueTask<byte[]?> GetSharedAsync(SharedKey key, CancellationToken cancellationToken)
+    {
+        Owner.Client.Context.CheckAnyKey(key.Key);
+        return TryGetOwn(key.Key, out byte[]? value) ? new(value) : key.GetAsync(Owner.Client.Context, ReadAt, cancellationToken);
+    }
+
+    /// <remarks>All keys of one call must belong to the same table.</remarks>
+    public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
+    {
+        cancellationToken.ThrowIfCancellationRequested();
+        byte[]?[] values = new byte[]?[keys.Count];
+        Timestamp at = values.Length == 0 ? ReadAt : MomentOf(keys[0].Span);
+        List<int>? others = null;
+        for (int i = 0; i < values.Length; i++)
+        {
+            ReadOnlySpan<byte> key = keys[i].Span;
+            if (TryGetOwn(key, out values[i]) || IsHidden(key))
+                continue;
+            if (IsValidated(key))
+                Owner.Transaction.KeepUnchanged(key.ToArray());
+            if (values.Length > 1 || !Reads.TryGet(key, at, out values[i]))
+                (others ??= new(values.Length - i)).Add(i);
+        }
+
+        return others is null ? new(values) : Reads.FillAsync(keys, others, values, at, cancellationToken);
+    }
+
+    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+        PlacedRange range, ScanOptions options, CancellationToken cancellationToken)
+    {
+        IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries = IsHidden(range.Keys.Start.Span)
+            ? OwnWritesMerge.RunAsync(AsyncEnumerable.Empty<KeyValuePair<byte[], byte[]>>(), Own, range, options)
+            : Reads.ScanAsync(range, MomentOf(range.Keys.Start.Span), Own, options, cancellationToken);
+        return IsValidated(range.Keys.Start.Span) ? Owner.Transaction.KeepUnchangedAsync(range, options, entries) : entries;
+    }
+
+    /// <remarks>Own writes in the range allow pushdown only if they are frozen, since otherwise they may be newer than the scan.</remarks>
+    public IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanPushdown program, CancellationToken cancellationToken) =>
+        IsValidated(range.Start.Span) || IsHidden(range.Start.Span) ? null
+        : !Own.HasAny(range) ? Reads.ComputeAsync(range, MomentOf(range.Start.Span), program, cancellationToken)
+        : Frozen is null ? null : Reads.TryCompute(range, MomentOf(range.Start.Span), Frozen, program, cancellationToken);
+}

@@ -1,0 +1,261 @@
+using System.Buffers.Binary;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Rows.Transactions;
+
+/// <summary>The SQL layer's wrapper around a key-value transaction, and the read view of its current statement.</summary>
+/// <remarks>
+/// All isolation levels lock and write in the same way. They differ in what a statement reads:
+/// <code>
+/// READ COMMITTED     a new snapshot for each statement
+/// REPEATABLE READ    the snapshot of the first statement
+/// SERIALIZABLE       the same, and the commit validates what was read
+/// </code>
+/// At every level, a statement uses the current catalog (<see cref="SnapshotCatalog"/>).
+/// </remarks>
+internal sealed class TransactionStore : StoreView
+{
+    private readonly OperationId _rowIds;
+    private uint _rowCount;
+
+    /// <summary>Wraps a transaction that takes no locks, because it only reads or relies on validation alone.</summary>
+    public TransactionStore(ClientTransaction transaction, StoreClient client)
+        : base(owner: null)
+    {
+        (Transaction, Client, _rowIds) = (transaction, client, transaction.Id);
+        CatalogAt = PrivateAt = ReadAt = transaction.Start;
+    }
+
+    /// <param name="transaction">A transaction that has just begun.</param>
+    /// <param name="session">The session in whose name locks are taken.</param>
+    /// <param name="lockClock">The value of <see cref="NodeTableLocks.Clock"/> from before the transaction began.</param>
+    public TransactionStore(ClientTransaction transaction, IRowsSession session, long lockClock)
+        : this(transaction, session.Engine.Client)
+    {
+        Session = session;
+        Tables = new TransactionTables(this, session, lockClock);
+        session.TableLocks.Shared.Transaction = transaction;
+        transaction.OnEnd += End;
+    }
+
+    public ClientTransaction Transaction { get; }
+
+    public StoreClient Client { get; }
+
+    /// <summary>The owning session, or null for a transaction that takes no locks.</summary>
+    public IRowsSession? Session { get; }
+
+    /// <summary>The transaction's table locks, or null for a transaction that takes no locks.</summary>
+    public TransactionTables? Tables { get; }
+
+    public RowLocker Rows => field ??= new RowLocker(this);
+
+    public SnapshotCatalog SnapshotCatalog => field ??= new SnapshotCatalog(this);
+
+    /// <summary>The 32-bit transaction id that is stored in the rows that it writes (<c>xmin</c>).</summary>
+    public uint Id => RowMarkOf(_rowIds);
+
+    /// <summary>The isolation level, which may change until the first statement has taken its snapshot.</summary>
+    public SqlIsolationLevel Level { get; set; } = SqlIsolationLevel.ReadCommitted;
+
+    /// <summary>The snapshot of REPEATABLE READ and SERIALIZABLE. It is zero before their first statement, and at READ COMMITTED.</summary>
+    public Timestamp Snapshot { get; private set; }
+
+    /// <summary>The timestamp at which the current statement reads the catalog.</summary>
+    public Timestamp CatalogAt { get; private set; }
+
+    /// <summary>The catalog that <see cref="ReadCatalogAsync"/> returned last.</summary>
+    public CatalogImage? Catalog { get; set; }
+
+    /// <summary>
+    /// Whether the transaction was begun for the upcoming statement, which can then use its start timestamp instead of a new one.
+    /// </summary>
+    public bool IsFresh { get; set; }
+
+    /// <summary>Whether the transaction reads both rows and catalog at a past timestamp (AS OF SYSTEM TIME).</summary>
+    public bool ReadsPast { get; init; }
+
+    /// <summary>Whether this is the first attempt of an autocommit statement, which may skip row locks if its plan allows (R52).</summary>
+    public bool MaySkipLocks { get; init; }
+
+    public bool SkipsLocks { get; private set; }
+
+    /// <summary>The transaction's DDL state, or null if it has run no DDL.</summary>
+    public ISchemaWork? Schema { get; set; }
+
+    /// <summary>
+    /// The key prefixes of the tables and indexes that the transaction has dropped. Their keys are deleted after the commit.
+    /// </summary>
+    public List<byte[]> DroppedKeys => field ??= [];
+
+    /// <summary>The constraint checks that wait for the commit, or null before the first statement that could defer one.</summary>
+    public IDeferredChecks? DeferredChecks { get; set; }
+
+    /// <summary>The ranges that must not change between the timestamp at which they were read and the commit.</summary>
+    public List<(PlacedRange Range, Timestamp Moment)> UnchangedRanges => field ??= [];
+
+    public bool HasChangedCatalog => Schema is not null && Transaction.Writes.Contains(CatalogRows.VersionKey);
+
+    /// <summary>Derives a 32-bit id. The low half of an operation id is a per-node counter, so the random high half is mixed in.</summary>
+    public static uint RowMarkOf(OperationId id) => unchecked((uint)(id.High + id.Low));
+
+    /// <summary>Whether the key is in a range that only this transaction knows. See <c>SchemaWork</c>.</summary>
+    public bool IsPrivate(ReadOnlySpan<byte> key) => Schema?.IsPrivate(key) == true;
+
+    // ---- statements
+
+    /// <summary>
+    /// Sets the timestamps for a new statement. LOCK TABLE passes false, because it must not take the transaction's snapshot.
+    /// </summary>
+    public async ValueTask BeginStatementAsync(CancellationToken cancellationToken, bool takesSnapshot = true)
+    {
+        // A restarted statement must not see the rows that it had bulk-loaded.
+        if (Schema is not null)
+            await Schema.SettleAsync(cancellationToken).ConfigureAwait(false);
+        if (!IsFresh && !ReadsPast)
+            await RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
+        IsFresh = false;
+        if (takesSnapshot && Snapshot.IsZero && Level is SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable)
+        {
+            Transaction.MoveTo(CatalogAt);
+            Snapshot = Transaction.Start;
+            if (Level == SqlIsolationLevel.Serializable)
+                Transaction.PinSnapshot();
+        }
+
+        (ReadAt, PrivateAt) = (Snapshot.IsZero ? CatalogAt : Snapshot, CatalogAt);
+        (ValidatesReads, HidesLaterStorages) = (Level == SqlIsolationLevel.Serializable && !Snapshot.IsZero, !Snapshot.IsZero);
+    }
+
+    /// <summary>Advances <see cref="CatalogAt"/> to the present, without changing the snapshot at which rows are read.</summary>
+    public async ValueTask RefreshCatalogAsync(CancellationToken cancellationToken)
+    {
+        Tables?.NoteCatalogRead();
+        Timestamp before = CatalogAt;
+        CatalogAt = await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        if (HasChangedCatalog)
+            await Schema!.RebaseAsync(before, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Begins a statement at READ COMMITTED without a wait, if this node knows that the plan's catalog is current.</summary>
+    public bool TryBeginStatementNow(CatalogReader catalogs, CatalogImage planned)
+    {
+        long clock = Session!.Engine.Locks.Local.Clock;
+        Timestamp now = IsFresh ? CatalogAt : Client.Context.Timestamps.NextAtOnce();
+        if (now.IsZero || !catalogs.IsCurrent(planned, Client.Context, now))
+            return false;
+        if (!IsFresh)
+            Tables!.NoteCatalogRead(clock);
+        (CatalogAt, ReadAt, PrivateAt, IsFresh, Catalog) = (now, now, now, false, planned);
+        return true;
+    }
+
+    /// <summary>Whether statements are planned against the current committed catalog, like autocommit statements.</summary>
+    public bool HasCommittedCatalog => Schema is null && Level is not (SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable);
+
+    /// <summary>The catalog with which the current statement is planned. <paramref name="onlyReads"/> is set for a plain SELECT.</summary>
+    public async ValueTask<CatalogImage> ReadCatalogAsync(CatalogReader catalogs, bool onlyReads, CancellationToken cancellationToken)
+    {
+        CatalogImage present = await catalogs.ReadAsync(this, cancellationToken).ConfigureAwait(false);
+        return Catalog = HidesLaterStorages
+            ? await SnapshotCatalog.ChooseAsync(catalogs, present, onlyReads, cancellationToken).ConfigureAwait(false) : present;
+    }
+
+    /// <summary>Takes the table locks of a planned statement. A plain SELECT takes none.</summary>
+    /// <exception cref="StatementOutdatedException">A table may have changed since the statement was planned.</exception>
+    public async ValueTask LockTablesAsync(IStatementAccess plan, CancellationToken cancellationToken)
+    {
+        if (plan.Writes)
+            await Tables!.TakeAsync(plan, cancellationToken).ConfigureAwait(false);
+        if (HidesLaterStorages)
+            SnapshotCatalog.NoteRead(plan);
+    }
+
+    /// <summary>Decides whether a client statement with this plan takes row locks.</summary>
+    public void ChooseLocking(IStatementAccess plan) =>
+        SkipsLocks = MaySkipLocks && (plan.FastPaths & FastPaths.OptimisticAutocommit) != FastPaths.None;
+
+    /// <summary>Returns a view of the latest committed data at any isolation level, for constraint checks.</summary>
+    public async ValueTask<StoreView> LatestAsync(CancellationToken cancellationToken) =>
+        At(await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
+
+    /// <summary>Advances the key-value snapshot past the row locks taken so far, so that a locked row can protect user keys.</summary>
+    public async ValueTask FollowLocksAsync(CancellationToken cancellationToken)
+    {
+        if (Snapshot.IsZero && !ReadsPast && !Transaction.Rows.IsEmpty)
+            Transaction.MoveTo(await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
+    }
+
+    /// <summary>Makes the current statement read the latest rows at any isolation level, as DDL must.</summary>
+    public void LeaveSnapshot() => (ReadAt, ValidatesReads, HidesLaterStorages) = (CatalogAt, false, false);
+
+    /// <summary>Advances the statement's read timestamp, so that it sees bulk writes. A transaction-wide snapshot is not changed.</summary>
+    public void Advance(Timestamp later)
+    {
+        PrivateAt = Timestamp.Later(PrivateAt, later);
+        if (!HidesLaterStorages)
+            ReadAt = Timestamp.Later(ReadAt, later);
+    }
+
+    // ---- writes
+
+    /// <summary>
+    /// Writes a key. The commit validates it from the statement's timestamp, unless one is already recorded for it (R62).
+    /// </summary>
+    public void Write(byte[] key, byte[]? value)
+    {
+        // The catalog's version row is locked at commit, and is validated from the timestamp of that lock.
+        if (!IsPrivate(key) && (Schema is null || !key.AsSpan().SequenceEqual(CatalogRows.VersionKey)))
+            Transaction.Rows.ValidateFrom(key, CatalogAt, evenUnwritten: false);
+        Transaction.PutOwned(key, value);
+    }
+
+    /// <summary>
+    /// Writes a key that changes only together with a row that the transaction writes, such as an entry of a plain index.
+    /// </summary>
+    public void WriteDerived(byte[] key, byte[]? value) => Transaction.PutOwned(key, value);
+
+    /// <remarks><code>| timestamp of the transaction 8 | its id 4 | number of the row 4 |</code></remarks>
+    public Guid TakeRowId()
+    {
+        Span<byte> bytes = stackalloc byte[16];
+        BinaryPrimitives.WriteUInt64BigEndian(bytes, Transaction.Start.Value);
+        BinaryPrimitives.WriteUInt32BigEndian(bytes[8..], Id);
+        BinaryPrimitives.WriteUInt32BigEndian(bytes[12..], _rowCount++);
+        return new Guid(bytes, bigEndian: true);
+    }
+
+    /// <returns>The rollback action, which undoes all writes and releases all row locks after this call (R53).</returns>
+    public Action SetSavepoint()
+    {
+        TransactionWrites.Savepoint savepoint = Transaction.SetSavepoint();
+        Action? undoDeferred = DeferredChecks?.SetSavepoint();
+        object? schema = Schema?.Mark;
+        RowTraces traces = Rows.Traces;
+        Timestamp loadedUpTo = PrivateAt;
+        (int rows, int droppedCount, int rangeCount) = (Transaction.Rows.Mark(), DroppedKeys.Count, UnchangedRanges.Count);
+        return () =>
+        {
+            Transaction.TryRollbackTo(savepoint);
+            Transaction.Rows.RollbackTo(rows);
+            Rows.Traces = traces;
+            if (undoDeferred is null)
+                DeferredChecks = null;
+            undoDeferred?.Invoke();
+            Schema?.RollBackTo(schema, loadedUpTo);
+            DroppedKeys.RemoveRange(droppedCount, DroppedKeys.Count - droppedCount);
+            UnchangedRanges.RemoveRange(rangeCount, UnchangedRanges.Count - rangeCount);
+        };
+    }
+
+    private void End()
+    {
+        Session!.NoteEnded(Transaction);
+        Schema?.End();
+    }
+}

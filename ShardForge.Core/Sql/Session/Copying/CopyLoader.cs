@@ -1,0 +1,144 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Session.Copying;
+
+/// <summary>Runs COPY FROM by feeding the rows, in batches as they arrive, to the plan of an ordinary INSERT.</summary>
+/// <remarks>Each row has the copied values in its first slots, followed by its line number.</remarks>
+internal sealed class CopyLoader
+{
+    private const int BatchBytesMax = 1024 * 1024;
+
+    private readonly CopiedRowsNode _source = new();
+    private readonly Column[] _columns;
+    private readonly BoundExpression?[] _defaults;
+    private readonly BoundExpression[] _filter;
+    private readonly bool _refersToItself;
+    private readonly int _lineSlot;
+    private long _count;
+
+    public CopyLoader(Copy copy, Table table, Column[] columns, CopyOptions options, PlanContext plan)
+    {
+        _columns = columns;
+        _refersToItself = table.ForeignKeys.Any(key => key.ReferencedTable == table.Id);
+        ScopeColumn[] names = [.. columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))];
+        OutputColumn[] values = [.. names.Select(
+            static name => new OutputColumn(name.Name, new SlotValue(name.Type, name.Modifier, name.Slot)))];
+        _lineSlot = plan.Layout.Allocate();
+        _filter = copy.Where is null ? [] : [BindFilter(copy.Where, table, names, plan)];
+        Scope steps = new(outer: null);
+        _defaults = options.Default is null ? [] : [.. columns.Select(column => new ChangePlanner(plan).BindDefault(column, steps))];
+        if (steps.Subqueries.Count > 0)
+            throw SqlException.NotSupported("The option DEFAULT for a default that runs statements");
+        AssignmentTarget[] targets = [.. columns.Select(
+            static column => new AssignmentTarget(0, column.Name, new ColumnReference(0, [column.Name])))];
+        Insert insert = new(0, new NamedTable(0, copy.Table!), targets, Source: null) { OverridesSystemValue = true };
+        QueryPlan rows = new InsertPlanner(plan) { CopiedRows = new QueryPlan(_source, values, IsCorrelated: false) }.Plan(insert);
+        Plan = StatementPlan.OfCopy(rows, plan);
+    }
+
+    public StatementPlan Plan { get; }
+
+    private static BoundExpression BindFilter(Expression where, Table table, ScopeColumn[] copied, PlanContext plan)
+    {
+        ScopeColumn[] others = [.. table.Columns
+            .Where(column => !column.IsHidden && !Array.Exists(copied, each => each.Name == column.Name))
+            .Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))];
+        Scope scope = new(outer: null);
+        scope.Tables.Add(new ScopeTable(table.Name, [.. copied, .. others]));
+        BoundExpression filter = plan.Expressions.BindCondition(where, scope, "WHERE");
+        if (scope.Subqueries.Count > 0)
+            throw new SqlException(SqlState.FeatureNotSupported, "cannot use subquery in COPY FROM WHERE condition", where.Position);
+        return Array.Exists(others, static column => column.UsedSlot >= 0)
+            ? throw SqlException.NotSupported("A column that is not copied in the condition of COPY", where.Position) : filter;
+    }
+
+    /// <returns>The number of rows that were inserted.</returns>
+    public async ValueTask<long> RunAsync(CopyInput input, RowParser parser, StatementRun run)
+    {
+        bool hasMore = true;
+        while (hasMore)
+        {
+            try
+            {
+                hasMore = await ReadBatchAsync(input, parser, run).ConfigureAwait(false);
+            }
+            catch (SqlException error)
+            {
+                error.Where ??= parser.Describe(parser.Line);
+                throw;
+            }
+
+            await InsertBatchAsync(parser, run).ConfigureAwait(false);
+
+            // Foreign keys are checked after each batch to bound memory, unless a row may reference a later row of the same table.
+            if (!hasMore || !_refersToItself)
+                await run.References!.CompleteAsync(run).ConfigureAwait(false);
+        }
+
+        return _count;
+    }
+
+    /// <returns>False at the end of the data.</returns>
+    private async ValueTask<bool> ReadBatchAsync(CopyInput input, RowParser parser, StatementRun run)
+    {
+        run.Cancellation.ThrowIfCancellationRequested();
+        long end = input.ConsumedBytes + BatchBytesMax;
+        while (!_source.IsFull && input.ConsumedBytes < end)
+        {
+            SqlValue[] row = new SqlValue[run.Width];
+            while (!parser.TryRead(input, row))
+            {
+                if (input.IsComplete)
+                    return false;
+                await input.FillAsync(run.Cancellation).ConfigureAwait(false);
+            }
+
+            row[_lineSlot] = SqlValue.From(parser.LineOfRow);
+            try
+            {
+                foreach (int index in parser.Defaults)
+                    row[index] = _defaults[index]?.Evaluate(row, run) ?? await NextNumberAsync(_columns[index], run).ConfigureAwait(false);
+                if (FilterNode.Holds(_filter, row, run))
+                    _source.Rows.Add(row);
+            }
+            catch (SqlException error)
+            {
+                error.Where ??= parser.Describe(parser.LineOfRow);
+                throw;
+            }
+        }
+
+        return true;
+    }
+
+    private async ValueTask<SqlValue> NextNumberAsync(Column column, StatementRun run) => Casts.ToInteger(
+        await run.Sequences!.NextAsync(Plan.Catalog.GetSequence(column.SequenceId!.Value), run.Cancellation).ConfigureAwait(false),
+        column.Type);
+
+    private async ValueTask InsertBatchAsync(RowParser parser, StatementRun run)
+    {
+        if (_source.Rows.Count == 0)
+            return;
+        try
+        {
+            await foreach (List<SqlValue[]> rows in Plan.Rows.Node.ReadAsync(run, new SqlValue[run.Width]).ConfigureAwait(false))
+                _count += rows.Count;
+        }
+        catch (SqlException error) when (run.InsertedRow is { } row)
+        {
+            error.Where ??= parser.Describe(row[_lineSlot].Integer);
+            throw;
+        }
+    }
+}

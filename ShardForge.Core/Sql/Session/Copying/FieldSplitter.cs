@@ -1,0 +1,104 @@
+namespace ShardForge.Sql.Session.Copying;
+
+/// <summary>Splits a text or CSV row into fields, and removes their escapes and quotes.</summary>
+internal sealed class FieldSplitter(CopyOptions options)
+{
+    private const byte Backslash = (byte)'\\';
+
+    private byte[] _value = [];
+
+    /// <summary>
+    /// Returns the decoded field at the start of <paramref name="rest"/>, which is valid until the next call. <paramref name="length"/> is
+    /// its raw length, up to the delimiter or the end of the row.
+    /// </summary>
+    public ReadOnlySpan<byte> Read(ReadOnlySpan<byte> rest, out int length)
+    {
+        length = rest.IndexOfAny(options.Delimiter, options.IsCsv ? options.Quote : Backslash);
+        if (length < 0)
+            length = rest.Length;
+        if (length == rest.Length || rest[length] == options.Delimiter)
+            return rest[..length];
+        if (_value.Length < rest.Length)
+            _value = new byte[rest.Length];
+        return _value.AsSpan(0, options.IsCsv ? Unquote(rest, out length) : Unescape(rest, out length));
+    }
+
+    public int Count(ReadOnlySpan<byte> line)
+    {
+        int count = 0;
+        for (int at = 0; at <= line.Length; count++)
+        {
+            Read(line[at..], out int length);
+            at += length + 1;
+        }
+
+        return count;
+    }
+
+    private int Unquote(ReadOnlySpan<byte> rest, out int at)
+    {
+        int count = 0;
+        bool isQuoted = false;
+        (byte quote, byte escape) = (options.Quote, options.Escape);
+        for (at = 0; at < rest.Length && (isQuoted || rest[at] != options.Delimiter); at++)
+        {
+            if (isQuoted && rest[at] == escape && at + 1 < rest.Length && (rest[at + 1] == quote || rest[at + 1] == escape))
+                _value[count++] = rest[++at];
+            else if (rest[at] == quote)
+                isQuoted = !isQuoted;
+            else
+                _value[count++] = rest[at];
+        }
+
+        return isQuoted ? throw RowParser.BadFormat("unterminated CSV quoted field") : count;
+    }
+
+    private int Unescape(ReadOnlySpan<byte> rest, out int at)
+    {
+        int count = 0;
+        for (at = 0; at < rest.Length && rest[at] != options.Delimiter;)
+        {
+            byte current = rest[at++];
+            if (current != Backslash)
+                _value[count++] = current;
+            else if (at < rest.Length)
+                _value[count++] = (byte)ReadEscape(rest, ref at);
+        }
+
+        return count;
+    }
+
+    private static int ReadEscape(ReadOnlySpan<byte> rest, ref int at)
+    {
+        if (DigitOf(rest[at]) < 8)
+            return ReadNumber(rest, ref at, radix: 8, digitsMax: 3);
+        return (char)rest[at++] switch
+        {
+            'x' when at < rest.Length && DigitOf(rest[at]) < 16 => ReadNumber(rest, ref at, radix: 16, digitsMax: 2),
+            'b' => '\b',
+            'f' => '\f',
+            'n' => '\n',
+            'r' => '\r',
+            't' => '\t',
+            'v' => '\v',
+            '.' => throw RowParser.BadFormat("end-of-copy marker corrupt"),
+            char other => other,
+        };
+    }
+
+    private static int ReadNumber(ReadOnlySpan<byte> rest, ref int at, int radix, int digitsMax)
+    {
+        int value = 0;
+        for (int end = Math.Min(at + digitsMax, rest.Length); at < end && DigitOf(rest[at]) < radix; at++)
+            value = (value * radix) + DigitOf(rest[at]);
+        return value;
+    }
+
+    private static int DigitOf(byte character) => (char)character switch
+    {
+        >= '0' and <= '9' => character - '0',
+        >= 'a' and <= 'f' => character - 'a' + 10,
+        >= 'A' and <= 'F' => character - 'A' + 10,
+        _ => int.MaxValue,
+    };
+}

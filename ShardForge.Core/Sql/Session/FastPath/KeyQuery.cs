@@ -1,0 +1,153 @@
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
+using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
+
+namespace ShardForge.Sql.Session.FastPath;
+
+/// <summary>A query for one row by its primary key, alone or at READ COMMITTED. It takes no timestamp: a plain get of the row (R08), and
+/// one of the catalog's version row, which must be that of the plan.</summary>
+/// <remarks><code>
+/// both led by this node   row, then version: the catalog was committed before the call and is current after the row was read
+/// else                    both side by side, one round trip; a row that may be younger than the call needs the version once more
+/// </code>
+/// A query for a few rows of one index has a short way too, where this node leads their shards and has the oracle: it reads them at a
+/// fresh timestamp, all at once, and so has no snapshot to keep open.
+/// <para>Where anything else comes up it gives no result, and the statement takes the ordinary way. Safe for concurrent use.</para>
+/// </remarks>
+internal sealed class KeyQuery
+{
+    // A range that was too large or in use is likely to be so again.
+    private const int CallsSkippedAfterFailure = 32;
+
+    private readonly StatementPlan _plan;
+    private readonly TableScanNode _scan;
+    private readonly ShortScan _range;
+    private readonly SqlType[] _givenTypes;
+    private readonly string _settings;
+    private readonly bool _isOneRow, _mayReadClock;
+    private int _callsToSkip;       // about right is enough
+    private ulong _seenWritten;     // the timestamp of a version that an earlier call has read
+
+    public KeyQuery(StatementPlan plan, SqlType[] givenTypes, string settings)
+    {
+        (_plan, _givenTypes, _settings) = (plan, givenTypes, settings);
+        _scan = FastPathPlanner.FindPureScan(plan)!.Showing([.. plan.Rows.Columns.Select(static column => column.Value)]);
+        _range = new ShortScan(_scan);
+        Columns = ResultRows.Describe(plan);
+        _isOneRow = (plan.FastPaths & FastPaths.PointRead) != FastPaths.None;
+        _mayReadClock = StatementParameter.MayReadClock(plan.ParameterTypes);
+    }
+
+    public ResultColumn[] Columns { get; }
+
+    public bool IsOf(StatementPlan plan) => ReferenceEquals(plan, _plan);
+
+    /// <summary>Runs it on the caller's thread; null: something would have to be waited for.</summary>
+    /// <remarks><paramref name="store"/>: of the transaction that it is in, if there is one. <paramref name="room"/>: a list whose rows
+    /// nobody needs any more, and which may come back with those of the result.</remarks>
+    public List<SqlValue[]>? TryRunNow(
+        SqlSession session, StatementParameter[] parameters, TransactionStore? store, List<SqlValue[]> room)
+    {
+        TransactionWrites? own = store?.Transaction.Writes;
+        TransactionContext context = session.Engine.Client.Context;
+        try
+        {
+            if (!_isOneRow)
+                return own?.Count > 0 ? null : TryReadRange(session, parameters);
+            return !session.Engine.Catalogs.Version.SeemsElsewhere && TryBegin(session, parameters) is ({ } run, { } row, { } key)
+                && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value))
+                && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
+                ? Finish(context, run, row, key, value, room) : null;
+        }
+        catch (Exception error) when (ShortRun.GivesUpAt(error))
+        {
+            return null;
+        }
+    }
+
+    /// <summary>The same where other nodes have to be asked.</summary>
+    public async ValueTask<StatementResult?> TryRunAsync(
+        SqlSession session, StatementParameter[] parameters, TransactionStore? store, CancellationToken cancellationToken)
+    {
+        TransactionWrites? own = store?.Transaction.Writes;
+        cancellationToken.ThrowIfCancellationRequested();
+        List<SqlValue[]> room = [];
+        if (TryRunNow(session, parameters, store, room) is { } rows)
+            return ResultOf(rows);
+        if (!_isOneRow)
+            return null;
+        TransactionContext context = session.Engine.Client.Context;
+        CatalogReader catalogs = session.Engine.Catalogs;
+        try
+        {
+            if (TryBegin(session, parameters) is not ({ } run, { } row, { } key))
+                return null;
+            Timestamp beforeCall = Timestamp.Later(context.Timestamps.LastKnown, new(Volatile.Read(ref _seenWritten)));
+            SharedKey.Newest version = catalogs.Version.AskNewest(context);
+            (byte[]? value, Timestamp at) = own is not null && own.TryGet(key, out byte[]? written)
+                ? (written, default) : await context.Reads.AskAsync(key, readAt: null, cancellationToken).ConfigureAwait(false);
+            if (at > beforeCall)
+            {
+                Volatile.Write(ref _seenWritten, at.Value);
+                version = catalogs.Version.AskNewest(context);
+            }
+
+            return catalogs.IsVersionOf(await version.WaitAsync(cancellationToken).ConfigureAwait(false), _plan.Catalog)
+                ? ResultOf(Finish(context, run, row, key, value, room)) : null;
+        }
+        catch (Exception error) when (ShortRun.GivesUpAt(error) && !cancellationToken.IsCancellationRequested)
+        {
+            return null;
+        }
+    }
+
+    private List<SqlValue[]>? TryReadRange(SqlSession session, StatementParameter[] parameters)
+    {
+        if (_callsToSkip > 0)
+        {
+            _callsToSkip--;
+            return null;
+        }
+
+        if (TryBegin(session, parameters) is not ({ } run, { } seed, _))
+            return null;
+        TransactionContext context = session.Engine.Client.Context;
+        CatalogReader catalogs = session.Engine.Catalogs;
+        if (context.Timestamps.NextAtOnce() is not { IsZero: false } now || !catalogs.IsCurrent(_plan.Catalog, context, now))
+            return null;
+        if (_range.TryRead(context.Reads, now, run, seed) is { } rows)
+        {
+            context.Instruments.Count(FastPaths.ShortScan);
+            return rows;
+        }
+
+        _callsToSkip = CallsSkippedAfterFailure;
+        return null;
+    }
+
+    private (StatementRun? Run, SqlValue[]? Row, byte[]? Key) TryBegin(SqlSession session, StatementParameter[] parameters)
+    {
+        if (session.Settings.View.Key != _settings || !PreparedText.HasTypes(_givenTypes, parameters))
+            return default;
+        ShortRun run = ShortRun.Begin(session, _plan, parameters, _mayReadClock);
+        return (run.Statement, run.Places, _isOneRow ? _scan.SingleKeyOf(run.Statement, run.Places) : null);
+    }
+
+    private List<SqlValue[]> Finish(
+        TransactionContext context, StatementRun run, SqlValue[] row, byte[] key, byte[]? value, List<SqlValue[]> room)
+    {
+        room.Clear();
+        if (value is not null && _scan.Show(key, value, row, run) is { } shown)
+            room.Add(shown);
+        context.Instruments.Count(FastPaths.PointRead);
+        return room;
+    }
+
+    private StatementResult ResultOf(List<SqlValue[]> rows) =>
+        new() { Tag = _plan.Tag, Columns = Columns, HasRows = true, Rows = rows.ToBatches() };
+}

@@ -1,0 +1,77 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.PgCatalog;
+using ShardForge.Sql.PgCatalog.Relations;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
+
+namespace ShardForge.Sql.Session;
+
+// The members through which the earlier stages call their session.
+internal sealed partial class SqlSession
+{
+    RowServices IRowsSession.Engine => Engine;
+
+    ITransactionBlock IRowsSession.Transaction => Transaction;
+
+    Action? IRowsSession.Disconnect => Client is { } client ? () => client.Signal(ClientSignal.Terminate) : null;
+
+    IEnumerable<IOpenCursor> IExecutorSession.OpenCursors => Cursors.All;
+
+    StatisticsCache IPlannerSession.Statistics => Engine.Statistics;
+
+    SchemaChangeService IDdlSession.SchemaChanges => Engine.SchemaChanges;
+
+    bool IPgCatalogSession.HasClient => Client is not null;
+
+    IEnumerable<string> IPgCatalogSession.ListenedChannels => Channels.Listening;
+
+    IEnumerable<PreparedRow> IPgCatalogSession.PreparedStatements => Prepared.All.Select(static each => new PreparedRow(each.Name,
+        each.Source, each.PreparedAt, each.ParameterTypes, each.Description?.Columns?.Select(static column => column.Type),
+            each.IsFromSql));
+
+    uint ICatalogSession.GetOid(NamedKind kind, string text, EvaluationContext context) => context.Server!.Names.Get(kind, text, context);
+
+    string? ICatalogSession.FindName(NamedKind kind, uint oid, EvaluationContext context) =>
+        context.Server!.Names.Write(kind, oid, context);
+
+    IOpenCursor IExecutorSession.GetCursor(string name) => Cursors.Get(name);
+
+    IRunnablePlan IExecutorSession.Plan(
+        Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters) =>
+        StatementPlan.Create(statement, catalog, evaluation, parameters);
+
+    Task<bool> IExecutorSession.SignalAsync(ServerView server, int processId, bool terminates, CancellationToken cancellationToken) =>
+        Engine.Clients.SignalAsync(server, processId, terminates ? ClientSignal.Terminate : ClientSignal.Cancel, cancellationToken);
+
+    async ValueTask<int[]> IExecutorSession.FindBlockersAsync(int processId, StatementRun run)
+    {
+        ServerView server = run.Context.Server!;
+        await LockRelations.LoadAsync(server, run).ConfigureAwait(false);
+        return server.Loaded.Waits!.BlockersOf(processId);
+    }
+
+    void IPgCatalogSession.Notify(string channel, string payload) => Channels.Notify(channel, payload);
+
+    string? IPgCatalogSession.FindSetting(string name) => SettingAccess.Find(this, name);
+
+    void IPgCatalogSession.SetConfig(string name, IReadOnlyList<string> values, bool isLocal, SecurityImage security) =>
+        SettingAccess.Set(this, name, values, isLocal, security);
+
+    Task<List<ClientReport>> IPgCatalogSession.ListClientsAsync(CancellationToken cancellationToken) =>
+        Engine.Clients.RunAsync(new ClientRequest(), cancellationToken);
+
+    ValueTask<bool> IPgCatalogSession.IsDatabaseDroppedAsync(StatementRun run) =>
+        DatabaseRunner.IsDroppedAsync(run.Store, run.Cancellation);
+}

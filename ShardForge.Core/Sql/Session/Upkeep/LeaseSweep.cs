@@ -1,0 +1,68 @@
+using ShardForge.Metadata;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Leases;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.Upkeep;
+
+/// <summary>
+/// Expires the leases of nodes that have stopped renewing them, and frees the advisory locks and temporary schemas under them (R71).
+/// </summary>
+/// <remarks>
+/// The node that leads the catalog's shard sweeps for the whole cluster. While a node of an older version might be that leader, all newer
+/// nodes sweep. Only rounds in which the leases could be read are counted, so an outage does not age a lease.
+/// </remarks>
+internal sealed class LeaseSweep(SqlEngine engine, PeerBroadcast peers)
+{
+    private readonly StoreClient _client = engine.Client;
+    private readonly CancellationToken _stopping = engine.Client.Context.Stopping;
+
+    // The number of rounds for which each lease's counter has been unchanged, or null if this node did not sweep in the last round.
+    private Dictionary<LeaseRow, int>? _seen;
+    private Task _dropping = Task.CompletedTask;
+
+    /// <summary>Sweeps once per round until the node stops.</summary>
+    public async Task RunAsync()
+    {
+        while (!_stopping.IsCancellationRequested)
+        {
+            try
+            {
+                await Task.Delay(engine.Leases.Round, _stopping).ConfigureAwait(false);
+                if (peers.State.FeatureLevel < FeatureLevels.Namespaces)
+                    continue;
+                await engine.Leases.EndAbandonedAsync(_stopping).ConfigureAwait(false);
+                if (engine.SchemaChanges.IsOnDuty || !_client.Context.Features.AreKnown(FeatureLevels.Locks))
+                    await SweepAsync().ConfigureAwait(false);
+                else
+                    _seen = null;
+            }
+            catch (Exception error) when (SystemTransactions.IsOutage(error))
+            {
+                _seen = null;
+            }
+        }
+
+        await Task.WhenAll(_dropping, engine.Leases.DrainAsync()).ConfigureAwait(false);
+    }
+
+    private async Task SweepAsync()
+    {
+        List<LeaseRow> leases = await LeaseRows.ReadAllAsync(_client, _stopping).ConfigureAwait(false);
+        bool hasEnded = _seen is null || _seen.Keys.ExceptBy(leases.Select(static row => row.Id), static row => row.Id).Any();
+        _seen = leases.ToDictionary(static row => row, row => (_seen?.GetValueOrDefault(row) ?? 0) + 1);
+        foreach ((LeaseRow row, int rounds) in _seen)
+        {
+            if (rounds > NodeLease.SilentRoundsMax && row.Id != engine.Leases.CurrentId)
+                await LeaseRows.EndAsync(_client, row.Id, row.Count, _stopping).ConfigureAwait(false);
+        }
+
+        if (hasEnded)
+            await engine.AdvisoryLocks.RemoveEndedAsync(_stopping).ConfigureAwait(false);
+
+        // Dropping a schema may wait for locks, so it runs in the background while leases keep expiring.
+        if (_dropping.IsCompleted)
+            _dropping = engine.TemporarySchemas.DropAbandonedAsync();
+    }
+}

@@ -1,0 +1,98 @@
+using Microsoft.Extensions.Logging;
+using ShardForge.Metadata;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.Upkeep;
+
+/// <summary>Reports and rebuilds the indexes whose entries were computed with other Unicode or time zone data
+/// (<see cref="IndexLayout.IsOutdated"/>). It runs on the node that leads the catalog's shard, once every node is upgraded.</summary>
+/// <remarks>The state is the index's version in the catalog, so a crash only means that the next leader starts again.</remarks>
+internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
+{
+    private readonly SchemaChangeService _service = engine.SchemaChanges;
+    private readonly TransactionContext _context = engine.Client.Context;
+    private readonly HashSet<long> _reported = [];
+
+    // The backoff after a failed rebuild, by index oid: its length in rounds, and the rounds left. It doubles with each failure.
+    private readonly Dictionary<long, (long Rounds, long Left)> _pauses = [];
+
+    public async Task RunAsync()
+    {
+        while (!_context.Stopping.IsCancellationRequested)
+        {
+            try
+            {
+                await Task.Delay(_service.Round, _context.Stopping).ConfigureAwait(false);
+                if (!_service.IsOnDuty)
+                    continue;
+                foreach ((Table table, TableIndex index) in FindAll(await ReadCatalogAsync().ConfigureAwait(false)))
+                    await HandleAsync(table, index).ConfigureAwait(false);
+            }
+            catch (Exception error) when (SystemTransactions.IsOutage(error) || error is SqlException)
+            {
+                // The next round tries again.
+            }
+        }
+    }
+
+    private static IEnumerable<(Table, TableIndex)> FindAll(CatalogImage catalog) =>
+        from table in catalog.Tables
+        from index in table.Indexes
+        where !SchemaNames.IsTemporary(table.Schema) && table.Storage.IsOutdated(index)
+        select (table, index);
+
+    private async ValueTask<CatalogImage> ReadCatalogAsync()
+    {
+        ClientTransaction transaction = await engine.Client.BeginTransactionAsync(options: null, _context.Stopping).ConfigureAwait(false);
+        try
+        {
+            return await engine.Catalogs.ReadAsync(new TransactionStore(transaction, engine.Client), _context.Stopping)
+                .ConfigureAwait(false);
+        }
+        finally
+        {
+            transaction.Rollback();
+        }
+    }
+
+    private async Task HandleAsync(Table table, TableIndex index)
+    {
+        string name = $"{Identifiers.Quote(table.Schema)}.{Identifiers.Quote(index.Name)}";
+        if (_reported.Add(index.Oid))
+            LogOutdated(logger, name);
+        (long rounds, long left) = _pauses.GetValueOrDefault(index.Oid);
+        if (left > 0)
+            _pauses[index.Oid] = (rounds, left - 1);
+        if (left > 0 || !_context.Features.AreKnown(FeatureLevels.Locks))
+            return;
+        try
+        {
+            using SqlSession session = new(engine);
+            using ScriptRun script = session.Start($"REINDEX INDEX CONCURRENTLY {name}",
+                [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true, _context.Stopping);
+            await script.NextAsync().ConfigureAwait(false);
+            LogRebuilt(logger, name);
+        }
+        catch (SqlException error) when (!_context.Stopping.IsCancellationRequested)
+        {
+            _pauses[index.Oid] = ((2 * rounds) + 1, (2 * rounds) + 1);
+            LogNotRebuilt(logger, name, error.SqlState);
+        }
+    }
+
+    [LoggerMessage(EventId = 10111, Level = LogLevel.Warning,
+        Message = "Index {Index} was built with other Unicode or time zone data. Queries do not use it until it is rebuilt")]
+    private static partial void LogOutdated(ILogger logger, string index);
+
+    [LoggerMessage(EventId = 10112, Level = LogLevel.Information, Message = "Index {Index} was rebuilt")]
+    private static partial void LogRebuilt(ILogger logger, string index);
+
+    [LoggerMessage(EventId = 10113, Level = LogLevel.Error,
+        Message = "Index {Index} could not be rebuilt (SQLSTATE {State}). Run REINDEX INDEX to see the cause")]
+    private static partial void LogNotRebuilt(ILogger logger, string index, string state);
+}

@@ -1,0 +1,60 @@
+using System.Text;
+
+namespace ShardForge.Sql.Syntax;
+
+/// <summary>
+/// Converts between identifiers as written in SQL and names as stored in the catalog: case folding, truncation and quoting.
+/// </summary>
+internal static class Identifiers
+{
+    /// <summary>
+    /// The maximum length of a name in UTF-8 bytes. PostgreSQL truncates longer names, and tools rely on finding an object under its first
+    /// 63 bytes.
+    /// </summary>
+    public const int BytesMax = 63;
+
+    /// <summary>
+    /// Folds an unquoted identifier to lower case. Only A to Z change: with UTF-8, PostgreSQL leaves letters such as Ä alone.
+    /// </summary>
+    public static string Fold(ReadOnlySpan<char> name)
+    {
+        Span<char> folded = name.Length <= 128 ? stackalloc char[name.Length] : new char[name.Length];
+        for (int i = 0; i < name.Length; i++)
+            folded[i] = char.IsAsciiLetterUpper(name[i]) ? (char)(name[i] | 0x20) : name[i];
+        return Keywords.TryGet(folded, out Keyword? keyword) ? keyword.Word : Cut(folded.ToString());
+    }
+
+    /// <summary>Truncates a name to at most <see cref="BytesMax"/> bytes, at a character boundary.</summary>
+    public static string Cut(string name)
+    {
+        if (name.Length * 3 <= BytesMax || Encoding.UTF8.GetByteCount(name) <= BytesMax)
+            return name;
+
+        int bytes = 0;
+        int length = 0;
+        foreach (Rune rune in name.EnumerateRunes())
+        {
+            bytes += rune.Utf8SequenceLength;
+            if (bytes > BytesMax)
+                break;
+            length += rune.Utf16SequenceLength;
+        }
+
+        return name[..length];
+    }
+
+    /// <summary>Returns a name as it must be written in SQL, with quotes only if they are needed.</summary>
+    public static string Quote(string name)
+    {
+        bool isPlain = name.Length > 0 && (char.IsAsciiLetterLower(name[0]) || name[0] == '_');
+        foreach (char c in name)
+            isPlain &= char.IsAsciiLetterLower(c) || char.IsAsciiDigit(c) || c == '_';
+        if (isPlain && (!Keywords.TryGet(name, out Keyword? keyword) || keyword.Kind == KeywordKind.Unreserved))
+            return name;
+        return $"\"{name.Replace("\"", "\"\"", StringComparison.Ordinal)}\"";
+    }
+
+    public static bool IsStart(char c) => char.IsAsciiLetter(c) || c == '_' || c >= 0x80;
+
+    public static bool IsPart(char c) => IsStart(c) || char.IsAsciiDigit(c) || c == '$';
+}

@@ -1,0 +1,62 @@
+namespace ShardForge.Sql.Syntax.Parsing;
+
+/// <summary>Holds the parsers for one SQL text. Each handles a part of the language, and reaches the others through this object.</summary>
+/// <remarks>
+/// Parsing is recursive descent without backtracking. As in PostgreSQL, a syntax error names the first token that no rule allows.
+/// </remarks>
+internal sealed class Grammar
+{
+    public Grammar(string text, IReadOnlySet<string>? parameterNames)
+    {
+        Tokens = new TokenReader(text, parameterNames);
+        Options = new OptionParser(Tokens);
+        Types = new TypeParser(this);
+        Expressions = new ExpressionParser(this);
+        Calls = new CallParser(this);
+        Queries = new QueryParser(this);
+        Sources = new TableSourceParser(this);
+        Changes = new ChangeParser(this);
+        Constraints = new ConstraintParser(this);
+        Definitions = new DefinitionParser(this);
+        Alterations = new AlterationParser(this);
+        Sessions = new SessionParser(this);
+        Statements = new StatementParser(this);
+    }
+
+    public TokenReader Tokens { get; }
+
+    /// <summary>Whether the text is an expression stored in the catalog.</summary>
+    public bool IsStored { get; init; }
+
+    public ObjectParser Objects => field ??= new ObjectParser(this);
+
+    public RoutineParser Routines => field ??= new RoutineParser(this);
+
+    public GrantParser Grants => field ??= new GrantParser(this);
+
+    public TreeHeight Height { get; } = new(SqlParser.NestingMax);
+
+    public OptionParser Options { get; }
+
+    public TypeParser Types { get; }
+
+    public ExpressionParser Expressions { get; }
+
+    public CallParser Calls { get; }
+
+    public QueryParser Queries { get; }
+
+    public TableSourceParser Sources { get; }
+
+    public ChangeParser Changes { get; }
+
+    public ConstraintParser Constraints { get; }
+
+    public DefinitionParser Definitions { get; }
+
+    public AlterationParser Alterations { get; }
+
+    public SessionParser Sessions { get; }
+
+    public StatementParser Statements { get; }
+}

@@ -1,0 +1,152 @@
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Syntax.Parsing;
+
+/// <summary>Parses CREATE FUNCTION, CREATE PROCEDURE, CALL, and routine signatures in other statements.</summary>
+internal sealed class RoutineParser(Grammar grammar)
+{
+    private readonly TokenReader _tokens = grammar.Tokens;
+
+    public CreateRoutine ParseCreate(int position, bool isReplaced)
+    {
+        bool isProcedure = _tokens.Take().Text == "procedure";
+        ObjectName name = ParseName();
+        List<ParameterDefinition> parameters = ParseParameters();
+        TypeReference? result = null;
+        if (!isProcedure && _tokens.Accept("returns", "table"))
+            parameters.AddRange(_tokens.ListInBrackets(() =>
+                new ParameterDefinition(_tokens.Position, _tokens.FunctionName(), ParameterMode.Table, ParseType(), Default: null)));
+        else if (!isProcedure && !_tokens.Is("returns", "null") && _tokens.Accept("returns"))
+            result = ParseType();
+        List<OptionItem> options = ParseOptions();
+        string? text = options.Find(static option => option.Name == "as")?.Value;
+        (RoutineBodyKind kind, string? body) = ParseBody();
+        if (body is not null && text is not null)
+            throw new SqlException(SqlState.InvalidFunctionDefinition, "duplicate function body specified");
+        return new CreateRoutine(position, name, isProcedure, isReplaced, parameters)
+        {
+            Result = result,
+            Options = options,
+            BodyKind = kind,
+            Body = body ?? text,
+        };
+    }
+
+    private (RoutineBodyKind Kind, string? Body) ParseBody()
+    {
+        if (_tokens.Is("return"))
+            return (RoutineBodyKind.Return, ParseBodyStatement());
+        if (!_tokens.AcceptPhrase("begin", "atomic"))
+            return (RoutineBodyKind.Text, null);
+        List<string> statements = [];
+        while (!_tokens.Accept("end"))
+        {
+            if (!_tokens.Is(";"))
+                statements.Add(ParseBodyStatement());
+            _tokens.Expect(";");
+        }
+
+        return (RoutineBodyKind.Atomic, string.Join(";\n ", statements));
+    }
+
+    private string ParseBodyStatement()
+    {
+        bool isReturn = _tokens.Accept("return");
+        int start = _tokens.Current.Start;
+        if (isReturn)
+            grammar.Expressions.Parse();
+        else
+            grammar.Statements.ParsePreparable();
+        return (isReturn ? "SELECT " : "") + _tokens.Text[start.._tokens.EndOfPrevious];
+    }
+
+    private ObjectName ParseName() =>
+        _tokens.QualifiedName(_tokens.Position, _tokens.Peek().Is("(") ? _tokens.FunctionName() : _tokens.Name());
+
+    /// <summary>Parses an object's name. A routine's name may be followed by its parameter list.</summary>
+    public ObjectName ParseNameOf(ObjectKind kind) => kind is ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine
+        ? ParseName() with { Parameters = _tokens.Is("(") ? ParseParameters() : null }
+        : _tokens.ObjectName();
+
+    private List<ParameterDefinition> ParseParameters() => _tokens.Accept("(", ")") ? [] : _tokens.ListInBrackets(ParseParameter);
+
+    private ParameterDefinition ParseParameter()
+    {
+        int position = _tokens.Position;
+        ParameterMode? mode = ParseMode();
+
+        // If there are two words, the first is the parameter's name, unless both belong to the type, as in double precision.
+        Token next = _tokens.Peek();
+        bool hasName = TokenReader.IsFunctionName(_tokens.Current) && next.Kind != TokenKind.Symbol && !next.Is("default")
+            && !next.Is("array") && !_tokens.Is("double", "precision");
+        string name = hasName ? _tokens.FunctionName() : "";
+        return new ParameterDefinition(position, name, mode ?? ParseMode() ?? ParameterMode.In, ParseType(),
+            _tokens.Accept("default") || _tokens.Accept("=") ? grammar.Expressions.Parse() : null);
+    }
+
+    private ParameterMode? ParseMode() =>
+        _tokens.Accept("inout") || _tokens.Accept("in", "out") ? ParameterMode.InOut
+        : _tokens.Accept("in") ? ParameterMode.In
+        : _tokens.Accept("out") ? ParameterMode.Out
+        : _tokens.Accept("variadic") ? ParameterMode.Variadic
+        : null;
+
+    /// <summary>Parses a type name, or a column's type as in <c>users.id%type</c>.</summary>
+    public TypeReference ParseType() => grammar.Types.Parse() with { IsOfColumn = _tokens.Accept("%", "type") };
+
+    public List<OptionItem> ParseOptions()
+    {
+        List<OptionItem> options = [];
+        while (ParseOption(_tokens.Position) is { } option)
+        {
+            if (options.Exists(other => other.Name == option.Name))
+                throw new SqlException(SqlState.SyntaxError, "conflicting or redundant options", option.Position);
+            options.Add(option);
+        }
+
+        return options;
+    }
+
+    private OptionItem? ParseOption(int position)
+    {
+        if (_tokens.Accept("as"))
+            return new OptionItem(position, "as", _tokens.List(_tokens.String)[0]);
+        if (_tokens.IsAny("immutable", "stable", "volatile"))
+            return new OptionItem(position, "volatility", _tokens.Take().Text);
+        if (_tokens.Is("external", "security"))
+            _tokens.Take();
+        if (_tokens.IsAny("language", "parallel", "cost", "rows") || _tokens.Is("security", "definer") || _tokens.Is("security", "invoker"))
+            return new OptionItem(position, _tokens.Take().Text, grammar.Options.ParseValue());
+        if (_tokens.IsAny("strict", "leakproof"))
+            return new OptionItem(position, _tokens.Take().Text, "true");
+        if (_tokens.Accept("not", "leakproof"))
+            return new OptionItem(position, "leakproof", "false");
+        bool isStrict = _tokens.Accept("returns", "null");
+        if (isStrict || _tokens.Accept("called"))
+        {
+            _tokens.Expect("on");
+            _tokens.Expect("null", "input");
+            return new OptionItem(position, "strict", isStrict ? "true" : "false");
+        }
+
+        if (_tokens.IsAny("window", "support", "transform"))
+            throw SqlException.NotSupported($"{_tokens.Current.Text.ToUpperInvariant()} of a function", position);
+        return !_tokens.IsAny("set", "reset")
+            ? null : (_tokens.Is("set") ? grammar.Sessions.ParseSet() : grammar.Sessions.ParseReset()) switch
+            {
+                SetVariable { Name: "search_path" } set => new OptionItem(position, "search_path", null) { Values = set.Values },
+                ResetVariable { Name: "search_path" or null } => new OptionItem(position, "search_path", null),
+                _ => throw SqlException.NotSupported("A setting of a function other than search_path", position),
+            };
+    }
+
+    /// <summary>Parses CALL as a query that has the procedure in its FROM clause.</summary>
+    public Query ParseCall()
+    {
+        int position = _tokens.Expect("call");
+        FunctionCall call = grammar.Calls.ParseNameOrCall() as FunctionCall ?? throw _tokens.Unexpected();
+        FunctionTable source = new(position, [new TableFunction(position, call with { IsProcedure = true }, [])], IsLateral: false);
+        SelectItem all = new(position, new AllColumns(position, []), Alias: null);
+        return new Query(position, new SelectBody(position, [all]) { From = [source] }) { IsCall = true };
+    }
+}

@@ -1,0 +1,47 @@
+using ShardForge.Sql.Syntax.Parsing;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Syntax;
+
+/// <summary>Parses SQL text into syntax trees, following PostgreSQL's grammar.</summary>
+/// <remarks>
+/// The stages are <see cref="Lexer"/> → <see cref="TokenReader"/> → <see cref="StatementParser"/> and the other parsers of
+/// <see cref="Grammar"/> → the syntax records. The parser does not consult the catalog: the binder checks names and types later.
+/// </remarks>
+internal static class SqlParser
+{
+    /// <summary>
+    /// The maximum height of a syntax tree. Later stages recurse over the tree, and a thread's stack holds this depth with room to spare.
+    /// </summary>
+    public const int NestingMax = 1000;
+
+    /// <summary>Parses any number of statements that are separated by semicolons.</summary>
+    /// <param name="text">The SQL text.</param>
+    /// <param name="parameterNames">The names that are parameters after <c>@</c> or <c>:</c>. The wire protocol passes null, because both
+    /// characters have other meanings in PostgreSQL.</param>
+    /// <exception cref="SqlException">A statement is invalid, so none is returned: 42601 for a syntax error, 54001 for too deep nesting, or
+    /// 0A000 for an unsupported feature.</exception>
+    public static IReadOnlyList<ParsedStatement> Parse(string text, IReadOnlySet<string>? parameterNames = null)
+    {
+        Grammar grammar = new(text, parameterNames);
+        IReadOnlyList<ParsedStatement> statements = grammar.Statements.ParseAll();
+        grammar.Tokens.Close();
+        return statements;
+    }
+
+    /// <summary>Parses a single expression that the catalog stores, such as a default or a CHECK condition.</summary>
+    public static Expression ParseExpression(string text)
+    {
+        Grammar grammar = new(text, null) { IsStored = true };
+        Expression expression = grammar.Expressions.Parse();
+        return grammar.Tokens.Current.Kind == TokenKind.End ? expression : throw grammar.Tokens.Unexpected();
+    }
+
+    /// <summary>Parses a single type name, as in <c>'numeric(10,2)'::regtype</c>.</summary>
+    public static TypeReference ParseType(string text)
+    {
+        Grammar grammar = new(text, null);
+        TypeReference type = grammar.Types.Parse();
+        return grammar.Tokens.Current.Kind == TokenKind.End ? type : throw grammar.Tokens.Unexpected();
+    }
+}

@@ -1,0 +1,69 @@
+namespace ShardForge.Sql.Syntax.Tree;
+
+/// <summary>ALTER TABLE, and the ALTER statements for other objects that use the same actions.</summary>
+internal sealed record Alter(int Position, ObjectKind Kind, ObjectName Name, bool IfExists, IReadOnlyList<AlterAction> Actions)
+    : Statement(Position)
+{
+    public bool IsOnly { get; init; }
+}
+
+/// <summary>REINDEX. <paramref name="Name"/> is null for REINDEX DATABASE without a name.</summary>
+internal sealed record Reindex(int Position, ObjectKind Kind, ObjectName? Name, bool IsConcurrent) : Statement(Position);
+
+internal abstract record AlterAction(int Position) : SyntaxNode(Position);
+
+internal sealed record AddColumn(int Position, ColumnDefinition Column, bool IfNotExists) : AlterAction(Position);
+
+internal sealed record DropColumn(int Position, string Column, bool IfExists, bool IsCascade) : AlterAction(Position);
+
+/// <summary>
+/// ALTER COLUMN … TYPE. <paramref name="Using"/> computes the new value from the old row. If it is null, an assignment cast is used.
+/// </summary>
+internal sealed record SetColumnType(int Position, string Column, TypeReference Type, ObjectName? Collation, Expression? Using)
+    : AlterAction(Position);
+
+/// <summary>SET DEFAULT, or DROP DEFAULT if <paramref name="Value"/> is null.</summary>
+internal sealed record SetColumnDefault(int Position, string Column, Expression? Value) : AlterAction(Position);
+
+internal sealed record SetColumnNullable(int Position, string Column, bool IsNullable) : AlterAction(Position);
+
+/// <summary>ADD GENERATED … AS IDENTITY.</summary>
+internal sealed record AddIdentity(int Position, string Column, IdentityConstraint Identity) : AlterAction(Position);
+
+/// <summary>Changes an identity column's options. <paramref name="IsAlways"/> is null if ALWAYS or BY DEFAULT stays unchanged.</summary>
+internal sealed record SetIdentity(int Position, string Column, bool? IsAlways, IReadOnlyList<SequenceOption> Options)
+    : AlterAction(Position);
+
+internal sealed record DropIdentity(int Position, string Column, bool IfExists) : AlterAction(Position);
+
+/// <summary>DROP EXPRESSION, which turns a generated column into an ordinary column.</summary>
+internal sealed record DropExpression(int Position, string Column, bool IfExists) : AlterAction(Position);
+
+/// <summary>
+/// SET STATISTICS, SET STORAGE or SET (options) of a column. These are hints that matter only to PostgreSQL's own storage.
+/// </summary>
+internal sealed record SetColumnOption(int Position, string Column, IReadOnlyList<OptionItem> Options) : AlterAction(Position);
+
+internal sealed record AddConstraint(int Position, Constraint Constraint) : AlterAction(Position);
+
+internal sealed record DropConstraint(int Position, string Constraint, bool IfExists, bool IsCascade) : AlterAction(Position);
+
+internal sealed record ValidateConstraint(int Position, string Constraint) : AlterAction(Position);
+
+internal sealed record AlterConstraint(int Position, string Constraint, bool IsDeferrable, bool IsInitiallyDeferred)
+    : AlterAction(Position);
+
+internal sealed record RenameTo(int Position, string NewName) : AlterAction(Position);
+
+internal sealed record RenameColumn(int Position, string Column, string NewName) : AlterAction(Position);
+
+internal sealed record RenameConstraint(int Position, string Constraint, string NewName) : AlterAction(Position);
+
+internal sealed record SetSchema(int Position, string Schema) : AlterAction(Position);
+
+internal sealed record SetOwner(int Position, string Owner) : AlterAction(Position);
+
+/// <summary>SET (…) or RESET (…). An option without a value is reset to its default.</summary>
+internal sealed record SetOptions(int Position, IReadOnlyList<OptionItem> Options) : AlterAction(Position);
+
+internal sealed record SetPersistence(int Position, TablePersistence Persistence) : AlterAction(Position);

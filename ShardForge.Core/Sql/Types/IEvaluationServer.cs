@@ -1,0 +1,19 @@
+using ShardForge.Sql.Types.Formats;
+
+namespace ShardForge.Sql.Types;
+
+/// <summary>What types and functions need to know about the catalog and the session of the running statement.</summary>
+internal interface IEvaluationServer
+{
+    string UserName { get; }
+
+    string SessionUserName { get; }
+
+    bool HasSchema(string name);
+
+    /// <summary>Resolves the text of a value such as <c>'users'::regclass</c>, and throws if no such object exists.</summary>
+    uint GetOid(NamedKind kind, string text, EvaluationContext context);
+
+    /// <summary>Returns the text that a value such as a <c>regclass</c> is shown as, or null if no object has the OID.</summary>
+    string? FindName(NamedKind kind, uint oid, EvaluationContext context);
+}

@@ -1,0 +1,86 @@
+using System.Diagnostics.CodeAnalysis;
+
+namespace ShardForge.Sql.Types.Overloads;
+
+/// <summary>The contexts in which a cast is applied. Each context also allows the casts of the contexts before it.</summary>
+internal enum CastContext
+{
+    /// <summary>Applied automatically in any expression.</summary>
+    Implicit,
+
+    /// <summary>Applied automatically when a value is stored in a column.</summary>
+    Assignment,
+
+    /// <summary>Applied only by an explicit cast.</summary>
+    Explicit,
+}
+
+/// <summary>A cast between two types. <paramref name="Body"/> is null if the types are binary-coercible.</summary>
+internal sealed record SqlCast(SqlType Source, SqlType Target, CastContext Context, FunctionBody? Body,
+    Volatility Volatility = Volatility.Immutable)
+{
+    /// <summary>
+    /// The conversion for a cast that needs the target's length, as in <c>5::bit(4)</c>, which is 0101. Null for other casts.
+    /// </summary>
+    public Func<SqlValue, int, SqlValue>? ConvertToLength { get; init; }
+}
+
+/// <summary>Finds the cast between two types that is allowed in a context.</summary>
+/// <remarks>
+/// Besides the listed casts there are I/O conversions: every type has an assignment cast to text, and text has an explicit cast to every
+/// type.
+/// </remarks>
+internal static class CastTable
+{
+    private static readonly Dictionary<(uint Source, uint Target), SqlCast> s_casts =
+        Casts.All().ToDictionary(cast => (cast.Source.Oid, cast.Target.Oid));
+
+    public static IEnumerable<SqlCast> All => s_casts.Values;
+
+    public static bool TryFind(SqlType source, SqlType target, CastContext context, [NotNullWhen(true)] out SqlCast? cast)
+    {
+        cast = source == target
+            || source == SqlTypes.Unknown ? new SqlCast(source, target, CastContext.Implicit, BodyFromUnknown(source, target))
+            : s_casts.GetValueOrDefault((source.Oid, target.Oid)) ?? FindByElements(source, target, context) ?? FindByText(source, target);
+        return cast is not null && cast.Context <= context;
+    }
+
+    public static bool CanCast(SqlType source, SqlType target, CastContext context) =>
+        PolymorphicTypes.Accepts(target, source) || TryFind(source, target, context, out _);
+
+    /// <summary>Returns the conversion of an untyped literal, which is parsed from its text.</summary>
+    private static FunctionBody? BodyFromUnknown(SqlType source, SqlType target) =>
+        source == target ? null : (arguments, context) => target.Format.Parse(arguments[0].Text, context);
+
+    /// <summary>Returns an array cast if the element types have a cast.</summary>
+    private static SqlCast? FindByElements(SqlType source, SqlType target, CastContext context)
+    {
+        if (source.Element is not { } from || target.Element is not { } to || !TryFind(from, to, context, out SqlCast? cast))
+            return null;
+        return new SqlCast(source, target, cast.Context, (arguments, evaluation) =>
+        {
+            SqlArray array = arguments[0].Array;
+            SqlValue[] elements = new SqlValue[array.Elements.Length];
+            for (int i = 0; i < elements.Length; i++)
+            {
+                SqlValue element = array.Elements[i];
+                elements[i] = element.IsNull || cast.Body is null ? element : cast.Body([element], evaluation);
+            }
+
+            return SqlValue.From(array with { ElementType = to, Elements = elements });
+        }, cast.Volatility);
+    }
+
+    private static SqlCast? FindByText(SqlType source, SqlType target)
+    {
+        if (source.IsPseudo && source != SqlTypes.Record && source != SqlTypes.AnyArray)
+            return null;
+        if (target.IsString)
+            return new SqlCast(source, target, CastContext.Assignment,
+                (arguments, context) => SqlValue.From(source.Format.Format(arguments[0], context)), Volatility.Stable);
+        return source.IsString && !target.IsPseudo
+            ? new SqlCast(source, target, CastContext.Explicit, (arguments, context) => target.Format.Parse(arguments[0].Text, context),
+                Volatility.Stable)
+            : null;
+    }
+}

@@ -1,0 +1,102 @@
+namespace ShardForge.Sql.Types.Overloads;
+
+/// <summary>Resolves the polymorphic pseudo-types in signatures, as in <c>array_append(anycompatiblearray, anycompatible)</c>.</summary>
+internal static class PolymorphicTypes
+{
+    public static bool Is(SqlType type) => type == SqlTypes.AnyElement || type == SqlTypes.AnyArray || type == SqlTypes.AnyNonArray
+        || type == SqlTypes.AnyEnum || type == SqlTypes.AnyRange || IsCompatible(type);
+
+    /// <summary>Returns whether a type is in the anycompatible family, whose arguments may differ and are cast to a common type.</summary>
+    private static bool IsCompatible(SqlType type) => type == SqlTypes.AnyCompatible || type == SqlTypes.AnyCompatibleArray;
+
+    /// <summary>Returns whether a type is in the anyelement family, whose arguments must agree exactly.</summary>
+    public static bool IsExact(SqlType type) => Is(type) && !IsCompatible(type);
+
+    /// <summary>Returns whether an argument of one polymorphic type determines a polymorphic result type.</summary>
+    public static bool Determines(SqlType argument, SqlType result) =>
+        result == SqlTypes.AnyRange || result == SqlTypes.AnyEnum ? argument == result : IsCompatible(argument) == IsCompatible(result);
+
+    /// <summary>Returns the type of each argument of a variadic parameter. A type that is not an array is returned unchanged.</summary>
+    public static SqlType ElementOf(SqlType type) =>
+        type == SqlTypes.AnyArray ? SqlTypes.AnyElement : type == SqlTypes.AnyCompatibleArray ? SqlTypes.AnyCompatible : type.Element
+            ?? type;
+
+    /// <summary>Returns whether a pseudo-type parameter accepts an argument type, without regard to the other arguments.</summary>
+    public static bool Accepts(SqlType declared, SqlType actual)
+    {
+        if (declared == SqlTypes.Any || (declared.IsRow && actual.IsRow && (declared.IsPseudo || actual.IsPseudo)))
+            return true;
+        if (!Is(declared))
+            return false;
+        if (actual == SqlTypes.Unknown)
+            return true;
+        if (declared == SqlTypes.AnyArray || declared == SqlTypes.AnyCompatibleArray)
+            return actual.IsArray;
+        if (declared == SqlTypes.AnyRange)
+            return actual.RangeElement is not null;
+        return declared == SqlTypes.AnyNonArray ? !actual.IsArray : declared != SqlTypes.AnyEnum || actual.Category == TypeCategory.Enum;
+    }
+
+    /// <summary>Replaces polymorphic types with the actual types of a call.</summary>
+    /// <returns>The parameter types, or null if the arguments are inconsistent, such as an integer array with a text element.</returns>
+    public static IReadOnlyList<SqlType>? Resolve(IReadOnlyList<SqlType> declared, IReadOnlyList<SqlType> actual, SqlType declaredResult,
+        out SqlType result)
+    {
+        result = declaredResult;
+        SqlType? element = null;
+        SqlType? compatible = null;
+        bool hasPolymorphic = false;
+        for (int i = 0; i < declared.Count; i++)
+        {
+            if (!Is(declared[i]))
+                continue;
+            hasPolymorphic = true;
+            if (actual[i] == SqlTypes.Unknown)
+                continue;
+            bool isArray = declared[i] == SqlTypes.AnyArray || declared[i] == SqlTypes.AnyCompatibleArray;
+            SqlType own = (isArray ? actual[i].Element : declared[i] == SqlTypes.AnyRange ? actual[i].RangeElement : null) ?? actual[i];
+            if (IsCompatible(declared[i]))
+                compatible = compatible is null ? own : CommonType.Find([compatible, own]);
+            else if (element is not null && element != own)
+                return null;
+            else
+                element = own;
+            if (IsCompatible(declared[i]) && compatible is null)
+                return null;
+        }
+
+        if (!hasPolymorphic)
+            return declared;
+        if (declared.Contains(SqlTypes.AnyEnum) && element?.Category != TypeCategory.Enum)
+            return null;
+        if ((element is { IsArray: true } && declared.Contains(SqlTypes.AnyArray))
+            || (compatible is { IsArray: true } && declared.Contains(SqlTypes.AnyCompatibleArray)))
+            return null;
+        if (declared.Contains(SqlTypes.AnyRange) && (element is null || RangeOf(element) is null))
+            return null;
+
+        // If all polymorphic arguments are untyped literals, they resolve to text.
+        element ??= SqlTypes.Text;
+        compatible ??= SqlTypes.Text;
+        result = Replace(declaredResult, element, compatible);
+        SqlType[] resolved = new SqlType[declared.Count];
+        for (int i = 0; i < resolved.Length; i++)
+            resolved[i] = Replace(declared[i], element, compatible);
+        return resolved;
+    }
+
+    private static SqlType? RangeOf(SqlType element) => SqlTypes.All.FirstOrDefault(type => type.RangeElement == element);
+
+    private static SqlType Replace(SqlType declared, SqlType element, SqlType compatible)
+    {
+        if (!Is(declared))
+            return declared;
+        if (declared == SqlTypes.AnyRange)
+            return RangeOf(element)!;
+        if (declared == SqlTypes.AnyArray)
+            return element.Array;
+        if (declared == SqlTypes.AnyCompatibleArray)
+            return compatible.Array;
+        return declared == SqlTypes.AnyCompatible ? compatible : element;
+    }
+}

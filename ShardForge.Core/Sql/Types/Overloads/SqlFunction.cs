@@ -1,0 +1,86 @@
+namespace ShardForge.Sql.Types.Overloads;
+
+/// <summary>The implementation of a scalar function, an operator or a cast. The arguments already have the declared types.</summary>
+internal delegate SqlValue FunctionBody(ReadOnlySpan<SqlValue> arguments, EvaluationContext context);
+
+/// <summary>The implementation of a set-returning function. Each returned row has a value for each of the function's columns.</summary>
+internal delegate IEnumerable<SqlValue[]> SetFunctionBody(SqlValue[] arguments, EvaluationContext context);
+
+internal enum FunctionKind
+{
+    Scalar,
+
+    /// <summary>A set-returning function; see <see cref="SqlFunction.BindRows"/>.</summary>
+    Set,
+
+    /// <summary>An aggregate function; see <see cref="SqlFunction.BindAggregate"/>.</summary>
+    Aggregate,
+
+    /// <summary>A window function, which the executor implements because it needs other rows of the partition.</summary>
+    Window,
+}
+
+/// <summary>A function's volatility category, as in PostgreSQL.</summary>
+internal enum Volatility
+{
+    /// <summary>The result depends only on the arguments, so the call can be folded at plan time or used in an index.</summary>
+    Immutable,
+
+    /// <summary>The result is the same within one statement, but may depend on settings such as the time zone.</summary>
+    Stable,
+
+    /// <summary>The result may differ with each call.</summary>
+    Volatile,
+}
+
+/// <summary>One overload of a function or an operator.</summary>
+internal sealed class SqlFunction
+{
+    /// <summary>The function's name, or the operator's symbol.</summary>
+    public required string Name { get; init; }
+
+    /// <summary>The schema of a user-defined function, or null for a built-in function.</summary>
+    public string? Schema { get; init; }
+
+    public required IReadOnlyList<SqlType> Arguments { get; init; }
+
+    /// <summary>The parameter names for named notation (<c>days => 3</c>), with null for an unnamed parameter.</summary>
+    public IReadOnlyList<string?> ArgumentNames { get; init; } = [];
+
+    /// <summary>The parameter defaults as literal text, for arguments that a call in named notation omits.</summary>
+    public IReadOnlyList<string?> Defaults { get; init; } = [];
+
+    /// <summary>The result type. A polymorphic type is resolved from the arguments; see <see cref="PolymorphicTypes"/>.</summary>
+    public required SqlType Result { get; init; }
+
+    public FunctionKind Kind { get; init; }
+
+    /// <summary>
+    /// Creates the body of a scalar function for the actual argument types of a call, which a polymorphic function needs.
+    /// </summary>
+    public required Func<IReadOnlyList<SqlType>, FunctionBody> Bind { get; init; }
+
+    public Func<IReadOnlyList<SqlType>, SetFunctionBody>? BindRows { get; init; }
+
+    /// <summary>
+    /// The result columns of a set-returning function. If empty, there is one column of type <see cref="Result"/>, named after the
+    /// function.
+    /// </summary>
+    public IReadOnlyList<(string Name, SqlType Type)> Columns { get; init; } = [];
+
+    /// <summary>Given the actual argument types, returns a factory that creates an empty accumulator for each group.</summary>
+    public Func<IReadOnlyList<SqlType>, Func<Accumulator>>? BindAggregate { get; init; }
+
+    /// <summary>Whether the function is strict: any NULL argument gives NULL without a call.</summary>
+    public bool IsStrict { get; init; } = true;
+
+    /// <summary>Whether the last parameter may be repeated.</summary>
+    public bool IsVariadic { get; init; }
+
+    /// <summary>The number of trailing parameters that may be omitted.</summary>
+    public int OptionalCount { get; init; }
+
+    public Volatility Volatility { get; init; }
+
+    public override string ToString() => $"{Name}({string.Join(", ", Arguments)})";
+}

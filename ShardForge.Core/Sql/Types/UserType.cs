@@ -1,0 +1,32 @@
+using ShardForge.Sql.Types.Formats;
+
+namespace ShardForge.Sql.Types;
+
+/// <summary>The values are the letters of <c>pg_type.typtype</c>.</summary>
+internal enum UserTypeKind
+{
+    Composite = 'c',
+    Domain = 'd',
+    Enum = 'e',
+}
+
+/// <summary>A CHECK constraint of a domain. The condition refers to the checked value as <c>value</c>.</summary>
+internal sealed record DomainCheck(long Id, string Name, string Condition, bool IsValidated);
+
+/// <summary>A field of a composite type, or the base type of a domain.</summary>
+internal sealed record TypePart(string Name, uint Type, int Modifier);
+
+/// <summary>The stored definition from CREATE TYPE or CREATE DOMAIN.</summary>
+internal sealed record UserType(long Id, string Schema, string Name, UserTypeKind Kind) : SchemaObject(Id, Schema, Name)
+{
+    public IReadOnlyList<EnumLabel> Labels { get; init; } = [];
+
+    /// <summary>The fields of a composite type. A domain has one part, its base type.</summary>
+    public IReadOnlyList<TypePart> Parts { get; init; } = [];
+
+    public bool IsNotNull { get; init; }
+
+    public string? Default { get; init; }
+
+    public IReadOnlyList<DomainCheck> Checks { get; init; } = [];
+}
