@@ -2,7 +2,7 @@ using System.Runtime.CompilerServices;
 
 // Programs that were compiled against a release look for every public type in ShardForge.Core.dll. These attributes send the runtime to the
 // assembly that holds the type. Each type is declared in the PublicAPI files of its own project, so it is not listed again in this one's.
-#pragma warning disable RS0016
+#pragma warning disable RS0016, RS0041
 
 [assembly: TypeForwardedTo(typeof(ShardForge.ChangeSet))]
 [assembly: TypeForwardedTo(typeof(ShardForge.ClockOffsetException))]

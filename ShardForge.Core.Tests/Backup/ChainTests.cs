@@ -99,7 +99,7 @@ public sealed class ChainTests
         ArchiveSpan[] spans = [Span(90, 120, s_cluster), Span(110, 130, s_other), Span(120, 125, s_cluster)];
         Assert.That(RestorePlan.Find("c", [full], spans, target: null).Target, Is.EqualTo(new Timestamp(125)));
         Assert.Throws<HistoryGoneException>(
-            () => RestorePlan.Find("c", [full], spans, new RestoreMoment(new Timestamp(130), new Timestamp(130))));
+            () => RestorePlan.Find("c", [full], spans, new RestoreTarget(new Timestamp(130), new Timestamp(130))));
     }
 
     [Test]

@@ -133,7 +133,7 @@ public sealed class SqlToolTests
     [TestCase("begin; f begin atomic select case when a then 1 end; end; end;",
         "begin;|f begin atomic select case when a then 1 end; end;|end;")]
     public void Statements_end_at_semicolons_outside_of_strings_and_comments(string text, string statements) =>
-        Assert.That(string.Join('|', StatementText.Split(text).Select(static part => part.Statement)), Is.EqualTo(statements));
+        Assert.That(string.Join('|', StatementSplitter.Split(text).Select(static part => part.Statement)), Is.EqualTo(statements));
 
     private static Task<ShardForgeCluster> OpenAsync(string data) =>
         ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data, ShardCount = 2 });

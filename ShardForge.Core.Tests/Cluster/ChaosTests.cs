@@ -15,7 +15,7 @@ namespace ShardForge.Tests.Cluster;
 [Parallelizable(ParallelScope.All)]
 public sealed class ChaosTests
 {
-    private const FaultKinds Whole = FaultKinds.Ends | FaultKinds.Links | FaultKinds.Clocks | FaultKinds.HandOvers;
+    private const FaultKinds Whole = FaultKinds.NodeFailures | FaultKinds.Links | FaultKinds.Clocks | FaultKinds.LeadershipTransfers;
 
     private static IEnumerable<int> SplitSeeds() => FirstSeeds(2);
 
@@ -44,14 +44,14 @@ public sealed class ChaosTests
 
     [Test]
     public Task Histories_hold_while_nodes_join_leave_and_are_replaced([ValueSource(nameof(Seeds))] int seed) =>
-        RunAsync(seed, new() { Faults = FaultKinds.Ends | FaultKinds.Clocks | FaultKinds.Members, Nodes = seed % 2 == 0 ? 1 : 3 });
+        RunAsync(seed, new() { Faults = FaultKinds.NodeFailures | FaultKinds.Clocks | FaultKinds.Members, Nodes = seed % 2 == 0 ? 1 : 3 });
 
     [Test]
     public Task R40_Histories_hold_while_shards_are_split_and_nodes_join_leave_and_are_replaced(
         [ValueSource(nameof(SplitSeeds))] int seed) =>
         RunAsync(seed, new()
         {
-            Faults = FaultKinds.Ends | FaultKinds.Clocks | FaultKinds.HandOvers | FaultKinds.Members,
+            Faults = FaultKinds.NodeFailures | FaultKinds.Clocks | FaultKinds.LeadershipTransfers | FaultKinds.Members,
             Nodes = seed % 2 == 0 ? 1 : 3,
             Shards = 1,
             Splits = 3
@@ -59,14 +59,14 @@ public sealed class ChaosTests
 
     [Test]
     public Task R57_Histories_hold_on_a_single_node_that_fails_while_its_shards_are_split([ValueSource(nameof(SplitSeeds))] int seed) =>
-        RunAsync(seed, new() { Faults = FaultKinds.Ends | FaultKinds.Clocks, Nodes = 1, Shards = 2, Splits = 4 });
+        RunAsync(seed, new() { Faults = FaultKinds.NodeFailures | FaultKinds.Clocks, Nodes = 1, Shards = 2, Splits = 4 });
 
     // Most faults hit the middle of a commit that spans all shards.
     [Test]
     public Task R15_Every_key_of_large_commits_survives_splits_moves_and_node_kills([ValueSource(nameof(SplitSeeds))] int seed) =>
         RunAsync(seed, new()
         {
-            Faults = seed % 2 == 0 ? Whole : FaultKinds.Ends | FaultKinds.HandOvers | FaultKinds.Members,
+            Faults = seed % 2 == 0 ? Whole : FaultKinds.NodeFailures | FaultKinds.LeadershipTransfers | FaultKinds.Members,
             Shards = 4,
             Splits = 8,
             Workloads = [BulkWorkload.Name, "pair"],

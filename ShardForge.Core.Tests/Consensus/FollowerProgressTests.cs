@@ -162,7 +162,7 @@ internal sealed class FollowerProgressTests
                     follower.OnAcknowledged(new(Number(1)), now);
                     break;
                 case "taken":
-                    follower.OnTaken(new(Number(1)), now);
+                    follower.OnReceived(new(Number(1)), now);
                     break;
                 case "lost":
                     follower.Probe(words.Length > 1 ? Number(1) : 0);

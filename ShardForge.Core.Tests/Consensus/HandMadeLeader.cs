@@ -66,9 +66,9 @@ internal sealed class HandMadeLeader : IAsyncDisposable
 
     public async Task HandOverAsync(long term, int heir, int sender = 0)
     {
-        PeerBuffer message = RaftMessage.Create(Header(RaftMessageKind.HandOver, term, sender), 8);
+        PeerBuffer message = RaftMessage.Create(Header(RaftMessageKind.TransferLeadership, term, sender), 8);
         RaftMessage.Write(message, heir + 1);
-        await AskAsync(sender, message, RaftMessageKind.HandOver);
+        await AskAsync(sender, message, RaftMessageKind.TransferLeadership);
     }
 
     public async Task<SnapshotResult> BeginSnapshotAsync(

@@ -202,9 +202,9 @@ internal sealed class MemoryReplicaLog : IReplicaLog
         }
     }
 
-    public Action? DurableRose { get; set; }
+    public Action? DurableAdvanced { get; set; }
 
-    public byte[]? LoneConfiguration { get; set; }
+    public byte[]? SingleMemberConfiguration { get; set; }
 
     /// <summary>Suppresses the notification for entries that are durable immediately, as if it had come too early to be noticed.</summary>
     public bool TellsTooEarly { get; set; }
@@ -267,7 +267,7 @@ internal sealed class MemoryReplicaLog : IReplicaLog
         }
     }
 
-    public void LetGoOfBytes(LogIndex index) { }
+    public void EvictPayloads(LogIndex index) { }
 
     public int CountWithin(LogIndex first, LogIndex last, long bytesMax, int countMax) =>
         Math.Min(Read(first, last, bytesMax).Entries.Length, countMax);
@@ -350,7 +350,7 @@ internal sealed class MemoryReplicaLog : IReplicaLog
         }
 
         due.ForEach(static source => source.TrySetResult());
-        DurableRose?.Invoke();
+        DurableAdvanced?.Invoke();
     }
 
     private void TellIfDurable()
@@ -359,7 +359,7 @@ internal sealed class MemoryReplicaLog : IReplicaLog
         lock (_gate)
             isDurable = _onDisk is null && !TellsTooEarly;
         if (isDurable)
-            ThreadPool.UnsafeQueueUserWorkItem(static log => log.DurableRose?.Invoke(), this, preferLocal: false);
+            ThreadPool.UnsafeQueueUserWorkItem(static log => log.DurableAdvanced?.Invoke(), this, preferLocal: false);
     }
 
     private sealed class State

@@ -344,8 +344,9 @@ internal sealed class RaftFollowerTests
     public async Task R42_Misaddressed_and_unknown_messages_get_an_error_code()
     {
         await using HandMadeLeader peer = await HandMadeLeader.CreateAsync();
-        RaftHeader header = peer.Header(RaftMessageKind.HandOver, 2, sender: 0);
-        async Task<RaftAnswerCode> CodeAsync(PeerBuffer message, int sender = 0, RaftMessageKind kind = RaftMessageKind.HandOver) =>
+        RaftHeader header = peer.Header(RaftMessageKind.TransferLeadership, 2, sender: 0);
+        async Task<RaftAnswerCode> CodeAsync(
+            PeerBuffer message, int sender = 0, RaftMessageKind kind = RaftMessageKind.TransferLeadership) =>
             (await peer.TryAskAsync(sender, message, kind)).Code;
 
         Assert.That(

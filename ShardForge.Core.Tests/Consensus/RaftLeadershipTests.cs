@@ -81,7 +81,7 @@ internal sealed class RaftLeadershipTests
         Assert.That(alone.HasLease(now: 1, LeaseTicks), Is.True);
         over.Cancel();
         Assert.That(alone.HasLease(now: 1, LeaseTicks), Is.False);
-        Assert.That(alone.TakesProposals, Is.False);
+        Assert.That(alone.AcceptsProposals, Is.False);
     }
 
     private static RaftLeadership Create(int remoteCount) => new(new Term(2), new LogIndex(1), remoteCount, CancellationToken.None);

@@ -97,7 +97,8 @@ internal sealed class RaftLeaseTests
         ConcurrentQueue<bool> hadLease = [];
         group.Hub.Before = (from, _, message) =>
         {
-            if (from == "n0" && RaftMessage.TryReadHeader(message.Span, out RaftHeader header) && header.Kind == RaftMessageKind.HandOver)
+            if (from == "n0" && RaftMessage.TryReadHeader(message.Span, out RaftHeader header)
+                && header.Kind == RaftMessageKind.TransferLeadership)
                 hadLease.Enqueue(group.Group(0).HasLease(term));
             return default;
         };

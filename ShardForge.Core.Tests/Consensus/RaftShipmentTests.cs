@@ -272,7 +272,7 @@ internal sealed class RaftShipmentTests
             SpinWait.SpinUntil(() => leader.Log.LastIndex == new LogIndex(6), s_moment);
             Thread.Sleep(20);           // until it is noted as well, if it can be
         };
-        leader.Log.DurableRose!();
+        leader.Log.DurableAdvanced!();
         leader.Log.DurableIndexRead = null;
         await leader.Harness.WaitUntilAsync(() => leader.Log.LastIndex == new LogIndex(6), "the late entries in the log");
         shipments.ShipEntries(3, 8, 3, commit: 1, 3);
@@ -430,7 +430,7 @@ internal sealed class RaftShipmentTests
         ConcurrentDictionary<string, bool> seen = new(), lost = new();
         bool loses = false;
         group.Hub.Before = (from, to, message) =>
-            to == "n0" && RaftShipment.Is(message.Span) && message.Span[RaftShipment.HeaderBytes] == (byte)ShipmentTag.Taken
+            to == "n0" && RaftShipment.Is(message.Span) && message.Span[RaftShipment.HeaderBytes] == (byte)ShipmentTag.Ack
                 && (Volatile.Read(ref loses) ? lost : seen).TryAdd(from, true) && Volatile.Read(ref loses)
                 ? ValueTask.FromException(new IOException("lost")) : default;
         while (seen.Count < 2)

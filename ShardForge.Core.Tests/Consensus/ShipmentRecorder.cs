@@ -24,14 +24,14 @@ internal sealed class ShipmentRecorder : IRaftLinkHandler
     }
 
     /// <summary>The indexes that the follower acknowledged, in order. A refusal is recorded as 0.</summary>
-    public long[] Taken => [.. _came.Where(static part => part.Tag == ShipmentTag.Taken).Select(static part => part.Number)];
+    public long[] Taken => [.. _came.Where(static part => part.Tag == ShipmentTag.Ack).Select(static part => part.Number)];
 
     /// <summary>Returns the acknowledged indexes of one term.</summary>
     public long[] TakenIn(long term) =>
-        [.. _came.Where(part => part.Tag == ShipmentTag.Taken && part.Term == new Term(term)).Select(static part => part.Number)];
+        [.. _came.Where(part => part.Tag == ShipmentTag.Ack && part.Term == new Term(term)).Select(static part => part.Number)];
 
     /// <summary>The heartbeats that the follower acknowledged.</summary>
-    public long[] Heard => [.. _came.Where(static part => part.Tag == ShipmentTag.Heard).Select(static part => part.Number)];
+    public long[] Heard => [.. _came.Where(static part => part.Tag == ShipmentTag.HeartbeatAck).Select(static part => part.Number)];
 
     public void ShipEntries(long term, long previous, long previousTerm, long commit, params long[] entryTerms) =>
         Send(EntriesOf(term, previous, previousTerm, commit, entryTerms));
@@ -40,7 +40,8 @@ internal sealed class ShipmentRecorder : IRaftLinkHandler
     {
         PeerBuffer message = RaftShipment.Create(64, default);
         RaftShipment.WriteBeat(message,
-            new BeatNote("", ShipmentTag.Beat, _leader.Header(RaftMessageKind.Shipment, term, Sender), sentAt, new LogIndex(commit)));
+            new HeartbeatItem(
+                "", ShipmentTag.Heartbeat, _leader.Header(RaftMessageKind.Shipment, term, Sender), sentAt, new LogIndex(commit)));
         Send(message);
     }
 
@@ -85,10 +86,10 @@ internal sealed class ShipmentRecorder : IRaftLinkHandler
         {
             ShipmentTag tag = RaftShipment.ReadHeader(rest.Span, out RaftHeader header);
             rest = rest[RaftShipment.PartHeaderBytes..];
-            long number = tag == ShipmentTag.Taken
-                ? RaftShipment.ReadTaken(rest.Span, out _).Value
+            long number = tag == ShipmentTag.Ack
+                ? RaftShipment.ReadAck(rest.Span, out _).Value
                 : RaftShipment.ReadBeat(rest.Span).SentAt;
-            rest = rest[(tag == ShipmentTag.Taken ? RaftShipment.TakenBytes : RaftShipment.BeatBytes)..];
+            rest = rest[(tag == ShipmentTag.Ack ? RaftShipment.AckBytes : RaftShipment.BeatBytes)..];
             _came.Enqueue((tag, header.Term, number));
         }
     }

@@ -11,8 +11,8 @@ public sealed class SnapshotCopiesTests
     {
         FaultyFileSystem disk = new();
         disk.CreateDirectory("/tmp/a");
-        using SnapshotFiles files = new(disk);
-        SnapshotCopies copies = new(files);
+        using SnapshotFileThread files = new(disk);
+        OutgoingSnapshots copies = new(files);
         copies.Begin("/tmp/a");
         disk.FailWhen(static operation => operation.Kind == FileOperationKind.Delete);
         await copies.EndAsync("/tmp/a");
@@ -24,9 +24,9 @@ public sealed class SnapshotCopiesTests
     [Test]
     public async Task The_number_of_snapshot_copies_is_bounded()
     {
-        using SnapshotFiles files = new(new FaultyFileSystem());
-        SnapshotCopies copies = new(files);
-        for (int i = 0; i < SnapshotCopies.CountMax; i++)
+        using SnapshotFileThread files = new(new FaultyFileSystem());
+        OutgoingSnapshots copies = new(files);
+        for (int i = 0; i < OutgoingSnapshots.CountMax; i++)
             copies.Begin($"/tmp/{i}");
         Assert.That(() => copies.Begin("/tmp/more"), Throws.InstanceOf<OverloadedException>());
         await copies.EndAsync("/tmp/3");

@@ -49,13 +49,13 @@ internal sealed class MembershipPolicyTests
     public void R38_the_log_end_of_a_node_is_learned_from_its_messages()
     {
         Assert.That(Check(Run(5, from: 800, to: 800)), Is.EqualTo(RefusalCode.None));
-        _policy.NoteLogEnd(new LogReach(5, 900));
-        _policy.NoteLogEnd(new LogReach(5, 850));
-        _policy.NoteLogEnd(new LogReach(77, 5_000));      // of a run that nobody here has met
+        _policy.NoteLogEnd(new DurableLogEnd(5, 900));
+        _policy.NoteLogEnd(new DurableLogEnd(5, 850));
+        _policy.NoteLogEnd(new DurableLogEnd(77, 5_000));      // of a run that nobody here has met
         Assert.That(Check(Run(6, from: 899, to: 899)), Is.EqualTo(RefusalCode.StaleCopy));
         Assert.That(Check(Run(5, from: 800, to: 800)), Is.EqualTo(RefusalCode.None), "another connection of that run");
         Assert.That(Check(Run(6, from: 900, to: 950)), Is.EqualTo(RefusalCode.None));
-        _policy.NoteLogEnd(new LogReach(5, 2_000));       // late, of the run before
+        _policy.NoteLogEnd(new DurableLogEnd(5, 2_000));       // late, of the run before
         Assert.That(Check(Run(7, from: 950, to: 950)), Is.EqualTo(RefusalCode.None));
     }
 

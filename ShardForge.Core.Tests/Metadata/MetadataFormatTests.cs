@@ -148,7 +148,7 @@ internal sealed class MetadataFormatTests
         OpenCounter = 2,
         SupportedFeatureLevel = 1,
         Members = ["n1", "n2"],
-        Standing = FormationStanding.Empty,
+        Standing = FormationStatus.Empty,
     };
 
     private static byte[] FileOf(ulong magic, byte[] content)

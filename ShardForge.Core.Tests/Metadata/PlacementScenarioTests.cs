@@ -166,16 +166,16 @@ internal sealed class PlacementScenarioTests
                     continue;           // nobody leads it
                 switch (GroupSteps.Next(State, shard, State.FindGroup(shard)!, _members[shard], LeaderOf(shard), IsUp))
                 {
-                    case CarryOutStep { Change: { Kind: MemberChange.Add } change } when !IsUp(change.Replica.NodeId):
+                    case ApplyChangeStep { Change: { Kind: MemberChange.Add } change } when !IsUp(change.Replica.NodeId):
                         Apply(new CancelAddCommand(shard, change.Replica.Replica));
                         break;
-                    case CarryOutStep { Change: var change }:
+                    case ApplyChangeStep { Change: var change }:
                         Change(shard, change);
                         Apply(
                             change.Kind == MemberChange.Add ? new EndAddCommand(shard, change.Replica.Replica)
                             : new EndChangeCommand(shard, change.Replica.Replica));
                         break;
-                    case TakeOutStep { Member: var member }:
+                    case RemoveMemberStep { Member: var member }:
                         Change(shard, new ReplicaChange(MemberChange.Remove, member));
                         break;
                     case RecordStep { Command: var command }:

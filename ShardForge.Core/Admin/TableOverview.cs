@@ -33,7 +33,7 @@ public sealed record TableOverview
         {
             CatalogImage catalog = await engine.Catalogs.ReadAsync(new TransactionStore(reading, engine.Client), cancellationToken)
                 .ConfigureAwait(false);
-            return [.. catalog.Tables.Where(static table => !table.IsOfCatalog)
+            return [.. catalog.Tables.Where(static table => !table.IsSystemTable)
                 .OrderBy(static table => table.Schema, StringComparer.Ordinal)
                 .ThenBy(static table => table.Name, StringComparer.Ordinal).Select(Of)];
         }

@@ -24,7 +24,7 @@ public static class Backups
             ChainState state = await ChainState.ReadAsync(catalog, name, cancellationToken).ConfigureAwait(false);
             foreach (BackupManifest manifest in state.Backups)
                 yield return new BackupInfo(manifest) { Problem = state.FaultOf(manifest)?.Message };
-            corrupt ??= state.Readable.Damaged is [{ } first, ..] ? first.Error : null;
+            corrupt ??= state.Readable.Corrupt is [{ } first, ..] ? first.Error : null;
         }
 
         if (corrupt is not null)

@@ -38,10 +38,10 @@ internal interface IRaftGroup : IAsyncDisposable
     bool TryPropose(Term term, ReadOnlyMemory<byte> entry, out LogIndex index);
 
     /// <summary>
-    /// The limit on the total bytes of a <see cref="JointProposal"/>. The limit is 0 unless this replica leads in that term and is the
+    /// The limit on the total bytes of a <see cref="AtomicProposal"/>. The limit is 0 unless this replica leads in that term and is the
     /// group's only member.
     /// </summary>
-    int GetJointBytesMax(Term term) => 0;
+    int GetAtomicProposalBytesMax(Term term) => 0;
 
     /// <summary>
     /// Whether commands that use more disk space should be proposed (R34): this node has space and, on a leader, so does a majority.
@@ -112,7 +112,7 @@ internal interface IRaftStateMachine
     /// <param name="canWait">Whether the transfer may be postponed.</param>
     /// <param name="cancellationToken">Ends the wait.</param>
     /// <returns>False to postpone the transfer, which is allowed only if <paramref name="canWait"/> is true.</returns>
-    ValueTask<bool> PrepareHandOverAsync(bool canWait, CancellationToken cancellationToken) => new(true);
+    ValueTask<bool> PrepareLeadershipTransferAsync(bool canWait, CancellationToken cancellationToken) => new(true);
 
     /// <summary>
     /// Writes a consistent, durable snapshot of the applied state into <paramref name="directory"/>, which is absent or empty.

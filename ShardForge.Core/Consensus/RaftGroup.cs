@@ -20,8 +20,8 @@ namespace ShardForge.Consensus;
 /// is committed and applied. The components along that path each own their state:
 /// <list type="bullet">
 /// <item>On the leader, <see cref="LeaderRole"/> keeps the commit index, the lease and read barriers. <see cref="EntrySender"/> pipelines
-/// entries to followers that are up to date, and <see cref="FollowerRounds"/> serves those that lag. <see cref="LeaderPulse"/> sends
-/// heartbeats, and <see cref="LeadershipTransfer"/> makes another member the leader.</item>
+/// entries to followers that are up to date, and <see cref="ReplicationRounds"/> serves those that lag. <see cref="LeaderHeartbeats"/>
+/// sends heartbeats, and <see cref="LeadershipTransfer"/> makes another member the leader.</item>
 /// <item>On a follower, <see cref="EntryReceiver"/> handles entries and heartbeats, and <see cref="ApplyBacklog"/> applies
 /// backpressure.</item>
 /// <item><see cref="StateMachineFeeder"/> applies committed entries, <see cref="LogRetention"/> compacts the log, and
@@ -30,7 +30,8 @@ namespace ShardForge.Consensus;
 /// requests.</item>
 /// <item><see cref="GroupMembers"/> holds the configuration, which <see cref="MemberChanges"/> changes after <see cref="LearnerCatchUp"/>
 /// has brought a new member up to date.</item>
-/// <item><see cref="StateCopier"/> creates snapshots, which go from <see cref="SnapshotSender"/> to <see cref="SnapshotReceiver"/>.</item>
+/// <item><see cref="SnapshotCreator"/> creates snapshots, which go from <see cref="SnapshotSender"/> to
+/// <see cref="SnapshotReceiver"/>.</item>
 /// </list>
 /// <para>A replica stops after a log failure, a broken invariant, a state machine error, or a fatal error in DotNext. A stopped replica
 /// answers nobody, and its status holds the cause. To recover, dispose it and open a new one on the same log, as the node does for
@@ -67,12 +68,12 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         Log = new RaftLog(log, recovered, OnCommitted);
         Leader = new LeaderRole(this);
         Sender = new EntrySender(this);
-        Rounds = new FollowerRounds(this);
-        Pulse = new LeaderPulse(this);
-        HandOver = new LeadershipTransfer(this);
+        Rounds = new ReplicationRounds(this);
+        Heartbeats = new LeaderHeartbeats(this);
+        Transfer = new LeadershipTransfer(this);
         Receiver = new EntryReceiver(this);
         Retention = new LogRetention(this);
-        Copier = new StateCopier(this);
+        SnapshotCreator = new SnapshotCreator(this);
         Applying = new StateMachineFeeder(this, recovered);
         Backlog = new ApplyBacklog(this);
         Candidacy = new Candidacy(this);
@@ -84,7 +85,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         SnapshotsIn = new SnapshotReceiver(this);
         Feed = new StatusFeed(this);
         Election = new LeaderElection(this);
-        log.DurableRose = Receiver.OnDurable;
+        log.DurableAdvanced = Receiver.OnDurable;
     }
 
     public ShardId Shard { get; }
@@ -115,11 +116,11 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     internal EntrySender Sender { get; }
 
-    internal FollowerRounds Rounds { get; }
+    internal ReplicationRounds Rounds { get; }
 
-    internal LeaderPulse Pulse { get; }
+    internal LeaderHeartbeats Heartbeats { get; }
 
-    internal LeadershipTransfer HandOver { get; }
+    internal LeadershipTransfer Transfer { get; }
 
     internal EntryReceiver Receiver { get; }
 
@@ -141,7 +142,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     internal LearnerCatchUp Learners { get; }
 
-    internal StateCopier Copier { get; }
+    internal SnapshotCreator SnapshotCreator { get; }
 
     internal SnapshotSender SnapshotsOut { get; }
 
@@ -183,7 +184,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
     {
         index = default;
         RaftLeadership? leadership = Leader.In(term);
-        if (leadership is null || !leadership.TakesProposals || IsStopped)
+        if (leadership is null || !leadership.AcceptsProposals || IsStopped)
             return false;
         try
         {
@@ -208,11 +209,11 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         return true;
     }
 
-    public int GetJointBytesMax(Term term) => FindLoneLog(term)?.Node.JointBytesMax ?? 0;
+    public int GetAtomicProposalBytesMax(Term term) => FindSingleMemberLog(term)?.Node.AtomicBytesMax ?? 0;
 
     /// <summary>Returns the log if this replica is the only member and accepts proposals in that term, or null otherwise.</summary>
-    internal ReplicaLog? FindLoneLog(Term term) =>
-        Leader.In(term) is { LeadsAlone: true, TakesProposals: true } && !IsStopped ? Log.Stored as ReplicaLog : null;
+    internal ReplicaLog? FindSingleMemberLog(Term term) =>
+        Leader.In(term) is { LeadsAlone: true, AcceptsProposals: true } && !IsStopped ? Log.Stored as ReplicaLog : null;
 
     public bool HasLease(Term term) => Leader.HasLease(term);
 
@@ -220,7 +221,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         Leader.ConfirmAsync(term, cancellationToken);
 
     public ValueTask<bool> TransferLeadershipAsync(ReplicaId? target, CancellationToken cancellationToken) =>
-        HandOver.TransferAsync(target, cancellationToken);
+        Transfer.TransferAsync(target, cancellationToken);
 
     public ValueTask<bool> CatchUpAsync(Term term, RaftMember learner, CancellationToken cancellationToken) =>
         Learners.CatchUpAsync(term, learner, cancellationToken);
@@ -288,7 +289,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         }
 
         Retention.Compact();
-        Pulse.LookAround();
+        Heartbeats.RunPeriodicRound();
         _ = SnapshotsIn.DiscardSilentAsync();       // ends soon, and never fails
     }
 
@@ -305,7 +306,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
                 RaftMessageKind.Append => await Receiver.OnAppendAsync(header, body).ConfigureAwait(false),
                 RaftMessageKind.Vote => await Votes.OnVoteAsync(header, body, cancellationToken).ConfigureAwait(false),
                 RaftMessageKind.PreVote => await Votes.OnPreVoteAsync(header, body, cancellationToken).ConfigureAwait(false),
-                RaftMessageKind.HandOver => Candidacy.OnHandOver(header, body),
+                RaftMessageKind.TransferLeadership => Candidacy.OnLeadershipTransfer(header, body),
                 RaftMessageKind.SnapshotBegin => await SnapshotsIn.OnBeginAsync(header, body, cancellationToken).ConfigureAwait(false),
                 RaftMessageKind.SnapshotChunk => await SnapshotsIn.OnChunkAsync(header, body, cancellationToken).ConfigureAwait(false),
                 RaftMessageKind.SnapshotInstall => await SnapshotsIn.OnInstallAsync(header, body, cancellationToken).ConfigureAwait(false),
@@ -354,8 +355,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     void IDotNextLogOwner.OnStandsForElection()
     {
-        Candidacy.OnStands();
-        Feed.OnStands(new Term(Log.Stored.Term.Value + 1));
+        Candidacy.OnBecomingCandidate();
+        Feed.OnBecomingCandidate(new Term(Log.Stored.Term.Value + 1));
     }
 
     void IDotNextLogOwner.OnTermChanged() => Feed.Publish();
@@ -367,16 +368,16 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
     void IDotNextLogOwner.OnLogFailed(Exception error) => OnLogFailed(error);
 
     async ValueTask<RaftSnapshot?> IDotNextLogOwner.PinSnapshotAsync(CancellationToken cancellationToken) =>
-        await SnapshotsOut.IsAnyoneToTakeOneAsync(cancellationToken).ConfigureAwait(false)
-            ? await Copier.CopyAsync(cancellationToken).ConfigureAwait(false)
+        await SnapshotsOut.AnyFollowerNeedsSnapshotAsync(cancellationToken).ConfigureAwait(false)
+            ? await SnapshotCreator.CopyAsync(cancellationToken).ConfigureAwait(false)
             : null;
 
-    ValueTask IDotNextLogOwner.UnpinSnapshotAsync(RaftSnapshot snapshot) => new(Copier.RemoveAsync(snapshot.Directory));
+    ValueTask IDotNextLogOwner.UnpinSnapshotAsync(RaftSnapshot snapshot) => new(SnapshotCreator.RemoveAsync(snapshot.Directory));
 
     private void OnCommitted()
     {
         Applying.Wake();
-        Pulse.OnCommitted();
+        Heartbeats.OnCommitted();
     }
 
     private async Task StartAsync(CancellationToken cancellationToken)

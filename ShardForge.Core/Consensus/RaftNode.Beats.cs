@@ -13,7 +13,7 @@ internal sealed partial class RaftNode
 
     private readonly ITimer _beat, _notices;
     private readonly Lock _noticeGate = new();
-    private List<LeaderPulse> _owingNotice = [], _askedForNotice = [];     // the second is empty except during a poll
+    private List<LeaderHeartbeats> _owingNotice = [], _askedForNotice = [];     // the second is empty except during a poll
     private bool _areNoticesDue;
     private long _logEndAtBeat;
 
@@ -25,7 +25,7 @@ internal sealed partial class RaftNode
     /// <summary>
     /// Registers a group whose followers do not know its commit index yet. The group is polled until it has notified them.
     /// </summary>
-    internal void OweNotice(LeaderPulse group)
+    internal void ScheduleCommitNotice(LeaderHeartbeats group)
     {
         lock (_noticeGate)
         {
@@ -45,7 +45,7 @@ internal sealed partial class RaftNode
         bool isLogGrowing = logEnd != _logEndAtBeat;
         _logEndAtBeat = logEnd;
         foreach (RaftGroup group in _groups.Values)
-            group.Pulse.Beat(isLogGrowing);
+            group.Heartbeats.Beat(isLogGrowing);
     }
 
     // A busy thread pool may run several timer callbacks at once. Only one of them measures.

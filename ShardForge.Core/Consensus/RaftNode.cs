@@ -24,7 +24,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
 {
     private readonly ConcurrentDictionary<ReplicaId, RaftGroup> _groups = new();
     private readonly ITimer _health;
-    private readonly SnapshotFiles _snapshotFiles;
+    private readonly SnapshotFileThread _snapshotFiles;
     private readonly BusySlack _busy;
     private long _slackTicks, _busyTicks;
     private int _disposed;
@@ -35,9 +35,9 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         Link = link;
         Options = options;
         Shipping = new RaftShipping(link, options);
-        Transfers = new TransferPace(options.SnapshotBytesPerSecond);
-        _snapshotFiles = new SnapshotFiles(options.FileSystem);
-        SnapshotCopies = new SnapshotCopies(_snapshotFiles);
+        SnapshotRate = new SnapshotRateLimiter(options.SnapshotBytesPerSecond);
+        _snapshotFiles = new SnapshotFileThread(options.FileSystem);
+        OutgoingSnapshots = new OutgoingSnapshots(_snapshotFiles);
         _busy = new BusySlack(options.ElectionTimeoutLower);
         link.Register(this);
         _beat = TimeProvider.System.CreateTimer(
@@ -74,23 +74,23 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     private TimeSpan LinkSlack => new(Volatile.Read(ref _slackTicks));
 
     /// <summary>The current minimum election timeout, including the slack.</summary>
-    internal TimeSpan Patience => Options.ElectionTimeoutLower + Slack;
+    internal TimeSpan ElectionTimeoutMin => Options.ElectionTimeoutLower + Slack;
 
     /// <summary>
     /// The current maximum election timeout, which includes twice the slack, so that the range stays wide enough to avoid split votes.
     /// </summary>
-    internal TimeSpan PatienceMax => Options.ElectionTimeoutUpper + (2 * Slack);
+    internal TimeSpan ElectionTimeoutMax => Options.ElectionTimeoutUpper + (2 * Slack);
 
     /// <summary>Batches the one-way messages of all groups.</summary>
     internal RaftShipping Shipping { get; }
 
-    internal SnapshotFiles SnapshotFiles => _snapshotFiles;
+    internal SnapshotFileThread SnapshotFiles => _snapshotFiles;
 
     /// <summary>The outgoing snapshots that this node holds for followers.</summary>
-    internal SnapshotCopies SnapshotCopies { get; }
+    internal OutgoingSnapshots OutgoingSnapshots { get; }
 
     /// <summary>The rate limiter for outgoing snapshots.</summary>
-    internal TransferPace Transfers { get; }
+    internal SnapshotRateLimiter SnapshotRate { get; }
 
     /// <summary>Opens a replica, which then takes part in its group. Dispose it before its log and state machine.</summary>
     /// <param name="shard">The shard that identifies the group.</param>
@@ -113,7 +113,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
             return new(RaftMessage.Answer(
                 message.Length > 1 ? (RaftMessageKind)message.Span[1] : RaftMessageKind.None, RaftAnswerCode.NotUnderstood, default));
         if (!_groups.TryGetValue(header.Target, out RaftGroup? group) || group.Shard != header.Shard
-            || !group.Members.MayHear(header, from))
+            || !group.Members.AcceptsMessage(header, from))
             return new(RaftMessage.Answer(header.Kind, RaftAnswerCode.UnknownReplica, default));
         return group.HandleAsync(header, message[RaftMessage.HeaderBytes..], cancellationToken);
     }
@@ -122,7 +122,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     {
         if (!RaftShipment.Is(message.Span))
             return;
-        Options.PeerLogReached(RaftShipment.ReadReach(message.Span));
+        Options.PeerLogEndReported(RaftShipment.ReadReach(message.Span));
         try
         {
             for (ReadOnlyMemory<byte> rest = message[RaftShipment.HeaderBytes..]; !rest.IsEmpty;)
@@ -130,13 +130,13 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
                 ShipmentTag tag = RaftShipment.ReadHeader(rest.Span, out RaftHeader header);
                 rest = rest[RaftShipment.PartHeaderBytes..];
                 RaftGroup? group = _groups.GetValueOrDefault(header.Target);
-                if (group is not null && (group.Shard != header.Shard || !group.Members.MayHear(header, from)))
+                if (group is not null && (group.Shard != header.Shard || !group.Members.AcceptsMessage(header, from)))
                     group = null;
                 rest = rest[(tag switch
                 {
                     ShipmentTag.Entries => TakeEntries(group, header, from, rest),
-                    ShipmentTag.Taken => TakeTaken(group, header, rest),
-                    ShipmentTag.Beat or ShipmentTag.Heard => TakeBeat(group, tag, header, from, rest),
+                    ShipmentTag.Ack => TakeTaken(group, header, rest),
+                    ShipmentTag.Heartbeat or ShipmentTag.HeartbeatAck => TakeBeat(group, tag, header, from, rest),
                     _ => throw new InvalidDataException($"A part of a shipment has tag {(byte)tag}, which this build does not know."),
                 })..];
             }
@@ -178,13 +178,13 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     internal int DrawElectionTimeout(ReplicaId replica)
     {
         Random random = new(unchecked((Options.Seed * 397) ^ (int)replica.Value));
-        return random.Next((int)Patience.TotalMilliseconds, (int)PatienceMax.TotalMilliseconds + 1);
+        return random.Next((int)ElectionTimeoutMin.TotalMilliseconds, (int)ElectionTimeoutMax.TotalMilliseconds + 1);
     }
 
     private static int TakeEntries(RaftGroup? group, in RaftHeader header, string from, ReadOnlyMemory<byte> body)
     {
         RaftAppendHead head = RaftMessage.ReadAppend(body, out ReplicaLogEntry[] entries, out int count, out int bodyBytes);
-        group?.Receiver.Take(header, from, head, entries.AsMemory(0, count), bodyBytes);
+        group?.Receiver.OnPipelinedEntries(header, from, head, entries.AsMemory(0, count), bodyBytes);
         if (entries.Length > 0)
             ArrayPool<ReplicaLogEntry>.Shared.Return(entries, clearArray: true);
         return bodyBytes;
@@ -192,18 +192,18 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
 
     private static int TakeTaken(RaftGroup? group, in RaftHeader header, ReadOnlyMemory<byte> body)
     {
-        LogIndex last = RaftShipment.ReadTaken(body.Span, out bool hasRoom);
-        group?.Sender.OnTaken(header, last, hasRoom);
-        return RaftShipment.TakenBytes;
+        LogIndex last = RaftShipment.ReadAck(body.Span, out bool hasRoom);
+        group?.Sender.OnAck(header, last, hasRoom);
+        return RaftShipment.AckBytes;
     }
 
     private static int TakeBeat(RaftGroup? group, ShipmentTag tag, in RaftHeader header, string from, ReadOnlyMemory<byte> body)
     {
         (long sentAt, LogIndex commit) = RaftShipment.ReadBeat(body.Span);
-        if (tag == ShipmentTag.Beat)
-            group?.Receiver.OnBeat(header, from, sentAt, commit);
+        if (tag == ShipmentTag.Heartbeat)
+            group?.Receiver.OnHeartbeat(header, from, sentAt, commit);
         else
-            group?.Pulse.OnHeard(header, sentAt, taken: commit);
+            group?.Heartbeats.OnHeartbeatAck(header, sentAt, taken: commit);
         return RaftShipment.BeatBytes;
     }
 
@@ -217,7 +217,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     {
         foreach (RaftGroup group in _groups.Values)
             group.CheckHealth();
-        _ = SnapshotCopies.DeleteEndedAsync();      // never fails
+        _ = OutgoingSnapshots.DeleteEndedAsync();      // never fails
     }
 
     /// <summary>

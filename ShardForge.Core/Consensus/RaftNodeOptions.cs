@@ -79,11 +79,11 @@ internal sealed record RaftNodeOptions
     public Func<long> LogEnd { get; init; } = static () => 0;
 
     /// <summary>Receives the durable log end that a run of another node has reported. Called often, from any thread.</summary>
-    public Action<LogReach> PeerLogReached { get; init; } = static _ => { };
+    public Action<DurableLogEnd> PeerLogEndReported { get; init; } = static _ => { };
 
     public ILogger Logger { get; init; } = NullLogger.Instance;
 
-    internal LogReach Reach => new(Run, LogEnd());
+    internal DurableLogEnd DurableLogEnd => new(Run, LogEnd());
 
     /// <summary>The duration of a leader lease, counted from when the heartbeat was sent (R04).</summary>
     internal TimeSpan LeaseDuration => ElectionTimeoutLower / 1.25;

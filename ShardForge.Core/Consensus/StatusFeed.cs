@@ -47,7 +47,7 @@ internal sealed class StatusFeed
         bool isPublishing;
         lock (_gate)
         {
-            RaftStatus next = WorkOutLocked();
+            RaftStatus next = ComputeLocked();
             if (next == _status)
                 return;
             Volatile.Write(ref _status, next);
@@ -101,7 +101,7 @@ internal sealed class StatusFeed
     /// <summary>
     /// Records that this replica is about to be a candidate in <paramref name="term"/>. The status shows it once the log has that term.
     /// </summary>
-    public void OnStands(Term term)
+    public void OnBecomingCandidate(Term term)
     {
         lock (_gate)
             _candidateTerm = term;
@@ -131,7 +131,7 @@ internal sealed class StatusFeed
         }
     }
 
-    private RaftStatus WorkOutLocked()
+    private RaftStatus ComputeLocked()
     {
         Term term = _log.Term;
         IReadOnlyList<RaftMember> members = _group.Members.View.Members;

@@ -76,7 +76,7 @@ internal sealed record ClusterState
     }
 
     /// <summary>The nodes that are not removed, except for <paramref name="nodeId"/>.</summary>
-    public IEnumerable<NodeInfo> NodesBut(string nodeId) =>
+    public IEnumerable<NodeInfo> NodesExcept(string nodeId) =>
         Nodes.Where(node => !node.IsRemoved && !string.Equals(node.NodeId, nodeId, StringComparison.Ordinal));
 
     /// <summary>The shard that holds a slot.</summary>

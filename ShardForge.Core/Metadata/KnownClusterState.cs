@@ -56,7 +56,7 @@ internal sealed class KnownClusterState(string nodeId, CancellationToken stop)
     /// because loops wait here several times a second.
     /// </summary>
     /// <exception cref="OperationCanceledException">The node was stopped.</exception>
-    public async Task WaitForNewsAsync(ulong version, TimeSpan waitMax)
+    public async Task WaitForNewerStateAsync(ulong version, TimeSpan waitMax)
     {
         Task news = News();
         if (Current is { } state && state.Version > version)

@@ -45,7 +45,7 @@ internal sealed record MetadataOptions
     /// <summary>
     /// This node's advertised address, with the port resolved. An initial member uses its entry in <see cref="Members"/> instead.
     /// </summary>
-    public OwnEndPoint Own { get; init; } = new(null);
+    public AdvertisedAddress Own { get; init; } = new(null);
 
     /// <summary>The number of shards, used only when the cluster is formed.</summary>
     public int ShardCount { get; init; } = 8;

@@ -27,7 +27,7 @@ namespace ShardForge.Metadata;
 /// KnownClusterState ← StateFollower         the latest known state; a node without a replica polls others for it
 /// MetadataClient ← TimestampClient          route commands and timestamp requests to the metadata group's leader
 /// MetadataRequestHandler, JoinHandler       answer other nodes; ForwardedSnapshots tracks those whose requests are forwarded
-/// OwnMembership                             decides whether this node may take part (R38)
+/// LocalMembership                             decides whether this node may take part (R38)
 /// NodeRegistration, NodeAddresses           keep this node's record current, and track the nodes' addresses
 /// PlacementLoop, GroupStepRunner            plan and carry out moves, splits and leadership transfers
 /// ClockOffsetWatch, MetadataFiles           monitor clock skew; store the formation record and the state cache
@@ -57,7 +57,7 @@ internal sealed class MetadataService : IAsyncDisposable
     private readonly MetadataOptions _options;
     private readonly CancellationTokenSource _stop = new();
     private readonly KnownClusterState _known;
-    private readonly OwnMembership _membership;
+    private readonly LocalMembership _membership;
     private readonly NodeAddresses _addresses;
     private readonly MetadataFiles _files;
     private readonly ForwardedSnapshots _forwarded;
@@ -95,7 +95,7 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <summary>Raised for each newer cluster state. Events may arrive out of order, so handlers should compare versions.</summary>
     public event Action<ClusterState>? StateChanged;
 
-    /// <inheritdoc cref="OwnMembership.Rejected"/>
+    /// <inheritdoc cref="LocalMembership.Rejected"/>
     public event Action<ConfigurationException> Rejected
     {
         add => _membership.Rejected += value;
@@ -122,7 +122,7 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <summary>This node's replica of the metadata group, or null if it has none.</summary>
     public MetadataReplica? Replica => _client.Replica;
 
-    /// <inheritdoc cref="OwnMembership.Rejection"/>
+    /// <inheritdoc cref="LocalMembership.Rejection"/>
     public ConfigurationException? Rejection => _membership.Rejection;
 
     /// <inheritdoc cref="ClockOffsetWatch.Offset"/>
@@ -228,8 +228,8 @@ internal sealed class MetadataService : IAsyncDisposable
     public ValueTask<ClusterState> WaitForAsync(Func<ClusterState, bool> condition, CancellationToken cancellationToken) =>
         _known.WaitForAsync(condition, cancellationToken);
 
-    /// <inheritdoc cref="KnownClusterState.WaitForNewsAsync"/>
-    public Task WaitForNewsAsync(ulong version, TimeSpan waitMax) => _known.WaitForNewsAsync(version, waitMax);
+    /// <inheritdoc cref="KnownClusterState.WaitForNewerStateAsync"/>
+    public Task WaitForNewerStateAsync(ulong version, TimeSpan waitMax) => _known.WaitForNewerStateAsync(version, waitMax);
 
     /// <inheritdoc cref="TimestampClient.Learn"/>
     public void Learn(Timestamp timestamp) => _timestamps.Learn(timestamp);

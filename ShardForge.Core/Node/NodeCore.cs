@@ -76,7 +76,7 @@ internal sealed class NodeCore
     public DataLocation Location { get; private set; } = null!;
 
     /// <summary>The advertised address at which other nodes reach this one.</summary>
-    public OwnEndPoint? Own { get; private set; }
+    public AdvertisedAddress? Own { get; private set; }
 
     public PeerNetwork Network { get; private set; } = null!;
 
@@ -114,7 +114,7 @@ internal sealed class NodeCore
             Limits = Config.Limits,
             SilenceAlarm = _environment.SilenceAlarm ?? defaults.SilenceAlarm,
         });
-        Own = new OwnEndPoint(Config.Members.GetValueOrDefault(Config.NodeId) ?? Config.AdvertisedEndPoint ?? Network.ListenEndPoint);
+        Own = new AdvertisedAddress(Config.Members.GetValueOrDefault(Config.NodeId) ?? Config.AdvertisedEndPoint ?? Network.ListenEndPoint);
         Directory = await OpenDirectoryAsync().ConfigureAwait(false);
         Resources = new StorageResources(Config.StorageResources) { DiskIsFull = OnDiskFull };
         Raft = new RaftNode(new PeerRaftLink(Network), new RaftNodeOptions
@@ -127,12 +127,12 @@ internal sealed class NodeCore
             HasRoomFor = bytes => Directory.HasRoomFor(bytes),
             Run = Directory.Run,
             LogEnd = () => Directory.Log.DurablePosition,
-            PeerLogReached = policy.NoteLogEnd,
+            PeerLogEndReported = policy.NoteLogEnd,
             SnapshotBytesPerSecond = Config.MoveBytesPerSecond,
             FileSystem = Location.Files,
             Logger = Loggers.CreateLogger("ShardForge.Consensus"),
         });
-        Live.Changed += () => Raft.Transfers.SetRate(Live.MoveBytesPerSecond);
+        Live.Changed += () => Raft.SnapshotRate.SetRate(Live.MoveBytesPerSecond);
         ReloadElectionSlack();
         _metadataLink = new PeerMetadataLink(Network);
         Metadata = await MetadataService.StartAsync(new MetadataOptions

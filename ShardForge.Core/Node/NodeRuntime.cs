@@ -186,7 +186,7 @@ internal sealed class NodeRuntime
         _core.Network.Register(PeerService.Shard,
             new ShardService(Config.NodeId, _replicas, shardLink, metadata.Learn, Config.TimeProvider)
             {
-                DecodeProgram = ProgramCodec.TryDecode,
+                DecodeProgram = PushdownCodec.TryDecode,
             });
         _administration = new NodeAdministration(this, hasFolder: _core.Location.Files is PhysicalFileSystem);
         _core.StartLinks();

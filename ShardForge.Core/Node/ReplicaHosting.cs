@@ -54,7 +54,7 @@ internal sealed class ReplicaHosting(
                 }
 
                 // On shutdown this wait is cancelled before the metadata service stops.
-                await Task.WhenAny(core.Metadata.WaitForNewsAsync(state.Version, faults.UntilNext(s_hostInterval)), localNews)
+                await Task.WhenAny(core.Metadata.WaitForNewerStateAsync(state.Version, faults.UntilNext(s_hostInterval)), localNews)
                     .WaitAsync(core.Stopping).ConfigureAwait(false);
             }
             catch (OperationCanceledException) when (core.Stopping.IsCancellationRequested)

@@ -82,7 +82,7 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
                     if (await core.Metadata.ProposeAsync(new SplitShardCommand(shard, default, default), deadline.Token)
                         .ConfigureAwait(false) == MetadataOutcome.UnknownShard)
                         throw NoSuchShard(shardId);
-                    await core.Metadata.WaitForNewsAsync(state.Version, s_splitPause).WaitAsync(deadline.Token).ConfigureAwait(false);
+                    await core.Metadata.WaitForNewerStateAsync(state.Version, s_splitPause).WaitAsync(deadline.Token).ConfigureAwait(false);
                     continue;
                 }
 
@@ -107,7 +107,8 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
                             + $"at most {MetadataImage.ShardsMax:N0}. Nothing was changed.");
                     case MetadataOutcome.Outdated or MetadataOutcome.UnknownShard:
                         lastWords = $"a replica of shard {shard} is being moved";
-                        await core.Metadata.WaitForNewsAsync(state.Version, s_splitPause).WaitAsync(deadline.Token).ConfigureAwait(false);
+                        await core.Metadata.WaitForNewerStateAsync(state.Version, s_splitPause).WaitAsync(deadline.Token)
+                            .ConfigureAwait(false);
                         break;
                     default:
                         throw new InvariantViolatedException($"The split of shard {shard} ended with {outcome}.");
@@ -184,7 +185,8 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
                 continue;
             }
 
-            await core.Metadata.WaitForNewsAsync(state.Version, Readiness.ProbeLimit).WaitAsync(cancellationToken).ConfigureAwait(false);
+            await core.Metadata.WaitForNewerStateAsync(state.Version, Readiness.ProbeLimit).WaitAsync(cancellationToken)
+                .ConfigureAwait(false);
         }
     }
 

@@ -287,7 +287,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public ValueTask ApplyAsync(ReadOnlyMemory<CommittedEntry> entries, CancellationToken cancellationToken) =>
         _apply.ApplyAsync(entries, cancellationToken);
 
-    public ValueTask<bool> PrepareHandOverAsync(bool canWait, CancellationToken cancellationToken) =>
+    public ValueTask<bool> PrepareLeadershipTransferAsync(bool canWait, CancellationToken cancellationToken) =>
         _lockDrain.RunAsync(canWait, cancellationToken);
 
     public ValueTask<LogIndex> WriteSnapshotAsync(string directory, CancellationToken cancellationToken) =>

@@ -5,7 +5,7 @@ namespace ShardForge.Tests.Cluster.Chaos;
 internal enum FaultKinds
 {
     /// <summary>Kills, power cuts and graceful stops, of one node or of all.</summary>
-    Ends = 1,
+    NodeFailures = 1,
 
     /// <summary>Network partitions, one-way links and delays.</summary>
     Links = 2,
@@ -14,7 +14,7 @@ internal enum FaultKinds
     Clocks = 4,
 
     /// <summary>A node transfers the leadership of all its groups and keeps running.</summary>
-    HandOvers = 8,
+    LeadershipTransfers = 8,
 
     /// <summary>Nodes join, leave and return with an empty disk, so replicas move by snapshots.</summary>
     Members = 16,

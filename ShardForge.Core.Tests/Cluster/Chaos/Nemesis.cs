@@ -46,7 +46,7 @@ internal sealed class Nemesis(
 
     private IEnumerable<Func<int, Task>> PossibleKinds()
     {
-        if (kinds.HasFlag(FaultKinds.Ends))
+        if (kinds.HasFlag(FaultKinds.NodeFailures))
         {
             yield return node => EndAsync(node, "kill", cluster.KillAsync);
             yield return node => EndAsync(node, "power cut", cluster.PowerCutAsync);
@@ -63,7 +63,7 @@ internal sealed class Nemesis(
 
         if (kinds.HasFlag(FaultKinds.Clocks))
             yield return JumpAsync;
-        if (kinds.HasFlag(FaultKinds.HandOvers))
+        if (kinds.HasFlag(FaultKinds.LeadershipTransfers))
             yield return HandOverAsync;
         if (kinds.HasFlag(FaultKinds.Members))
         {

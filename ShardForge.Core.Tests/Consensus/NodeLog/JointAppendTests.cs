@@ -45,22 +45,22 @@ public sealed class JointAppendTests
     {
         await using LogFixture fixture = new(s_small);
         ReplicaLog[] logs = await CreateAsync(fixture);
-        JointEntry[] entries = [.. logs.Select(static _ => new JointEntry(null!, s_term, new byte[100]))];
-        Assert.That(JointAppend.TryAppend(logs, entries), Is.True);
+        AtomicProposalEntry[] entries = [.. logs.Select(static _ => new AtomicProposalEntry(null!, s_term, new byte[100]))];
+        Assert.That(AtomicAppend.TryAppend(logs, entries), Is.True);
         switch (obstacle)
         {
             case Obstacle.OtherTerm:
                 await logs[^1].SetHardStateAsync(new Term(2), default);
                 break;
             case Obstacle.OtherMember:
-                logs[^1].LoneConfiguration = null;
+                logs[^1].SingleMemberConfiguration = null;
                 break;
             case Obstacle.MemberIsBeingAdded:
                 logs[^1].TryAppend(s_term, RaftEntryKind.Configuration, new byte[] { 2 }, out LogIndex index);
                 await logs[^1].WaitDurableAsync(index);
                 break;
             case Obstacle.TooLarge:
-                entries[^1] = entries[^1] with { Payload = new byte[fixture.Log.JointBytesMax - 100] };
+                entries[^1] = entries[^1] with { Payload = new byte[fixture.Log.AtomicBytesMax - 100] };
                 break;
             case Obstacle.Removed:
                 await fixture.Log.RemoveReplicaAsync(logs[^1].Replica);
@@ -71,7 +71,7 @@ public sealed class JointAppendTests
         }
 
         LogIndex[] before = [.. logs.Select(static log => log.LastIndex)];
-        Assert.That(JointAppend.TryAppend(logs, entries), Is.False);
+        Assert.That(AtomicAppend.TryAppend(logs, entries), Is.False);
         Assert.That(logs.Select(static log => log.LastIndex), Is.EqualTo(before));
     }
 
@@ -80,15 +80,15 @@ public sealed class JointAppendTests
     {
         await using LogFixture fixture = new(s_small);
         ReplicaLog[] logs = await CreateAsync(fixture);
-        JointEntry[] entries = [.. logs.Select(static _ => new JointEntry(null!, s_term, new byte[100]))];
+        AtomicProposalEntry[] entries = [.. logs.Select(static _ => new AtomicProposalEntry(null!, s_term, new byte[100]))];
         using ManualResetEventSlim mayWrite = new();
         fixture.Files.BeforeOperation = _ => mayWrite.Wait();
-        logs[0].TryAppend(s_term, RaftEntryKind.Configuration, logs[0].LoneConfiguration = [7], out LogIndex index);
-        bool isAppended = JointAppend.TryAppend(logs, entries);
+        logs[0].TryAppend(s_term, RaftEntryKind.Configuration, logs[0].SingleMemberConfiguration = [7], out LogIndex index);
+        bool isAppended = AtomicAppend.TryAppend(logs, entries);
         mayWrite.Set();
         await logs[0].WaitDurableAsync(index);
 
-        Assert.That((isAppended, JointAppend.TryAppend(logs, entries)), Is.EqualTo((false, true)));
+        Assert.That((isAppended, AtomicAppend.TryAppend(logs, entries)), Is.EqualTo((false, true)));
         fixture.Files.BeforeOperation = null;
     }
 
@@ -109,8 +109,9 @@ public sealed class JointAppendTests
             if (random.Next(4) == 0)
                 logs[random.Next(ReplicaCount)].TryAppend(s_term, RaftEntryKind.Command, new byte[random.Next(12_000) + 1], out _);
             byte mark = (byte)number;
-            JointEntry[] entries = [.. logs.Select(_ => new JointEntry(null!, s_term, Enumerable.Repeat(mark, random.Next(1, 5_000)).ToArray()))];
-            Assert.That(JointAppend.TryAppend(logs, entries), Is.True);
+            AtomicProposalEntry[] entries =
+                [.. logs.Select(_ => new AtomicProposalEntry(null!, s_term, Enumerable.Repeat(mark, random.Next(1, 5_000)).ToArray()))];
+            Assert.That(AtomicAppend.TryAppend(logs, entries), Is.True);
             firstOfEach.Add(logs[0].WaitDurableAsync(entries[0].Index).AsTask());
         }
 
@@ -140,7 +141,7 @@ public sealed class JointAppendTests
         for (int i = 0; i < logs.Length; i++)
         {
             logs[i] = (ReplicaLog)await fixture.CreateAsync((ulong)i + 1);
-            logs[i].LoneConfiguration = logs[i].LastConfiguration.Configuration.ToArray();
+            logs[i].SingleMemberConfiguration = logs[i].LastConfiguration.Configuration.ToArray();
         }
 
         return logs;

@@ -30,7 +30,7 @@ public sealed class LogRuleTests
             torn.AsSpan(37, voteAt - 37), seed, end + 37, 1, LogRecordKind.Entry,
             LogBody.Entry(new(1), new(6), RaftEntryKind.Command, new byte[voteAt - 37 - 34]));
         Record(torn.AsSpan(voteAt, 33), seed, end + voteAt, 1, LogRecordKind.HardState, LogBody.HardState(new(7), new(10)));
-        LogFormat.WritePromise(torn, seed, end, new LogPromise(new LogPoint(1, end), voteAt + 33));
+        LogFormat.WritePromise(torn, seed, end, new LogPromise(new LogPosition(1, end), voteAt + 33));
         torn[100] ^= 1;
         fixture.Write(First, end, torn);
         Assert.That(
@@ -65,7 +65,8 @@ public sealed class LogRuleTests
         byte[] value = new byte[8192];
         int boundary = 4096 - 37 - 34;
         Guid logId = LogFormat.ReadHeader(fixture.ReadAll(First), First).LogId;
-        LogFormat.WritePromise(value.AsSpan(boundary), LogFormat.Seed(logId, 2), start + 4096, new LogPromise(new LogPoint(1, 60_000), 37));
+        LogFormat.WritePromise(
+            value.AsSpan(boundary), LogFormat.Seed(logId, 2), start + 4096, new LogPromise(new LogPosition(1, 60_000), 37));
         log.TryAppend(new(1), RaftEntryKind.Command, value, out LogIndex index);
         await log.WaitDurableAsync(index);
         await fixture.Log.KillAsync();

@@ -16,7 +16,7 @@ public sealed class NodeLogTests
         await using LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
         using SemaphoreSlim rose = new(0);
-        log.DurableRose = () => rose.Release();
+        log.DurableAdvanced = () => rose.Release();
         async Task WaitAsync(long durable)
         {
             while (log.DurableIndex < new LogIndex(durable))
@@ -247,17 +247,17 @@ public sealed class NodeLogTests
         await log.WaitDurableAsync(new(100));
         Assert.That(fixture.Log.CachedBytes, Is.EqualTo(100_000));
 
-        log.LetGoOfBytes(new(60));
+        log.EvictPayloads(new(60));
         Assert.That(fixture.Log.CachedBytes, Is.EqualTo(40_000));
-        log.LetGoOfBytes(new(50));
-        log.LetGoOfBytes(new(1_000));
+        log.EvictPayloads(new(50));
+        log.EvictPayloads(new(1_000));
         Assert.That(fixture.Log.CachedBytes, Is.Zero);
         LogFixture.AssertPayloads(log, 1000);
 
         log.TryAppend(new(1), RaftEntryKind.Command, LogFixture.Payload(101, 1000), out LogIndex last);
         await log.WaitDurableAsync(last);
         log.Compact(new(99));
-        log.LetGoOfBytes(last);
+        log.EvictPayloads(last);
         LogFixture.AssertPayloads(log, 1000);
     }
 

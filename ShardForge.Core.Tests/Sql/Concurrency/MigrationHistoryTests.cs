@@ -29,12 +29,13 @@ public sealed class MigrationHistoryTests
 
     [TestCaseSource(nameof(Seeds))]
     public Task Nothing_is_lost_under_kills_splits_transfers_and_partitions(int seed) => RunAsync(
-        seed, FaultKinds.Ends | FaultKinds.Links | FaultKinds.HandOvers, [Step.ReadCommitted, Step.RepeatableRead, Step.Serializable]);
+        seed, FaultKinds.NodeFailures | FaultKinds.Links | FaultKinds.LeadershipTransfers,
+            [Step.ReadCommitted, Step.RepeatableRead, Step.Serializable]);
 
     [TestCaseSource(nameof(Seeds))]
     public async Task Splits_and_leadership_transfers_cause_no_serialization_failure_at_read_committed(int seed)
     {
-        await RunAsync(seed, FaultKinds.HandOvers, [Step.ReadCommitted]);
+        await RunAsync(seed, FaultKinds.LeadershipTransfers, [Step.ReadCommitted]);
         Assert.That(_states.Keys, Is.SubsetOf(new[] { LedgerWorkload.Done, LedgerWorkload.RolledBack, "40P01", "23503", "23505" }));
     }
 
@@ -46,8 +47,8 @@ public sealed class MigrationHistoryTests
             ShardCount = 2,
 
             // Where only planned changes happen, a busy machine must not cause an election or a timeout.
-            ElectionTimeout = TimeSpan.FromMilliseconds(faults == FaultKinds.HandOvers ? 3_000 : 300),
-            OperationTimeout = TimeSpan.FromSeconds(faults == FaultKinds.HandOvers ? 60 : 5),
+            ElectionTimeout = TimeSpan.FromMilliseconds(faults == FaultKinds.LeadershipTransfers ? 3_000 : 300),
+            OperationTimeout = TimeSpan.FromSeconds(faults == FaultKinds.LeadershipTransfers ? 60 : 5),
         });
         await cluster[0].RunAsync(LedgerWorkload.Tables);
         LedgerWorkload workload = new(levels);

@@ -29,7 +29,7 @@ public sealed class RowSorterTests
         {
             (SqlType Type, string[] Values)[] kinds = random.GetItems(s_kinds, 1 + random.Next(3));
             SortKey[] keys = [.. kinds.Select((kind, i) =>
-                SortKey.OfPlace(kind.Type, i) with { IsDescending = random.Next(2) == 0, IsNullsFirst = random.Next(2) == 0 })];
+                SortKey.OfSlot(kind.Type, i) with { IsDescending = random.Next(2) == 0, IsNullsFirst = random.Next(2) == 0 })];
             string common = random.Next(2) == 0 ? "" : "the same beginning";
             List<SqlValue[]> rows = [.. Enumerable.Range(0, random.Next(1_500)).Select(_ => Array.ConvertAll(kinds, kind =>
                 random.Next(20) == 0 ? SqlValue.Null : kind.Type.Format.Parse(kind.Values.Length > 0 ? random.GetItems(kind.Values, 1)[0]

@@ -48,7 +48,7 @@ public sealed class TableScanTests
             PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
             stored.Select(static key => KeyValuePair.Create(key, Array.Empty<byte>())).ToAsyncEnumerable();
 
-        public IAsyncEnumerable<IScanResult> TryCompute(KeyRange range, IScanPushdown program, CancellationToken cancellationToken)
+        public IAsyncEnumerable<IScanResult> TryPushDown(KeyRange range, IScanPushdown program, CancellationToken cancellationToken)
         {
             ProgramCount++;
             IScanResult page = program.Begin();

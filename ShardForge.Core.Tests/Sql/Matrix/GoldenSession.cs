@@ -74,7 +74,7 @@ internal sealed class GoldenSession(ShardForgeConnection connection, Sending sen
             CatalogImage catalog = await session.Engine.Catalogs.ReadAsync(store, default);
             StatementPlan plan = text.GetPlan(0, catalog, [], session.CreateContext(catalog), session.Settings.View.Key);
             using ScriptRun script = new(session, text, [], default);
-            ShortWays.Keep(session, script, plan, store);
+            FastPathRunner.Keep(session, script, plan, store);
             return plan.FastPaths;
         }
         catch (SqlException)

@@ -71,7 +71,7 @@ public sealed class PlanVerifierTests
         PlanVerifier.Verify(_layout, Ordered(keepsOrder: true), [SortKey.Ascending(_a)]);
         AssertRejected(() => PlanVerifier.Verify(_layout, Ordered(keepsOrder: false), [SortKey.Ascending(_a)]), "claims an order");
 
-        Access Ordered(bool keepsOrder) => new(
+        AccessPath Ordered(bool keepsOrder) => new(
             new HashJoinNode(Sorted(Values(_a, 1), _a), [_a], new JoinSide(Values(_b, 1), [_b], [_right]), []) { KeepsOrder = keepsOrder },
             Rows: 1, Cost: 1)
         { IsOrdered = true };

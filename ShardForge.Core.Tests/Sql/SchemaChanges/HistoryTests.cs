@@ -52,7 +52,7 @@ public sealed class HistoryTests
         await cluster[0].RunAsync(SqlWorkloads.Tables);
         SqlWorkloads workloads = new(level);
         Random random = new(seed);
-        FaultKinds faults = nodes > 1 ? FaultKinds.Ends | FaultKinds.Links : FaultKinds.Ends;
+        FaultKinds faults = nodes > 1 ? FaultKinds.NodeFailures | FaultKinds.Links : FaultKinds.NodeFailures;
         Nemesis nemesis = new(cluster, [], faults, random, calls => GoOnAsync(calls / 2), _events.Enqueue);
         _clients = [.. Enumerable.Range(0, 4).Select(_ => new Random(random.Next()))
             .Select((own, client) => Task.Run(() => ClientAsync(cluster, nemesis, workloads, client, own, kinds: hasFaults ? 4 : 2)))];

@@ -98,7 +98,7 @@ internal sealed class Evaluator(EvaluationContext context)
             case CoalesceExpression coalesce:
                 Result[] values = Unify("COALESCE", coalesce.Arguments);
                 return Array.Find(values, value => !value.Value.IsNull) is { Type: not null } first ? first : values[0];
-            case ExtremeExpression extreme:
+            case GreatestLeastExpression extreme:
                 Result[] all = Unify(extreme.IsGreatest ? "GREATEST" : "LEAST", extreme.Arguments);
                 Result[] known = [.. all.Where(value => !value.Value.IsNull).Order(
                     Comparer<Result>.Create((a, b) => a.Type.Format.Compare(a.Value, b.Value)))];

@@ -81,7 +81,7 @@ internal sealed class BackupCatalog(IObjectStore store)
     public async Task<ReadableChain> ReadReadableAsync(string chain, ChainContent content, CancellationToken cancellationToken)
     {
         List<BackupManifest> backups = [];
-        List<DamagedBackup> damaged = [];
+        List<CorruptBackup> damaged = [];
         foreach (string name in content.Listed)
         {
             try
@@ -90,7 +90,7 @@ internal sealed class BackupCatalog(IObjectStore store)
             }
             catch (CorruptionException error)
             {
-                damaged.Add(new DamagedBackup(name, error));
+                damaged.Add(new CorruptBackup(name, error));
             }
         }
 
@@ -98,7 +98,7 @@ internal sealed class BackupCatalog(IObjectStore store)
     }
 
     /// <summary>Lists a chain's objects and classifies them by name, without reading them.</summary>
-    public async Task<ChainContent> LookAsync(string chain, CancellationToken cancellationToken)
+    public async Task<ChainContent> ListContentAsync(string chain, CancellationToken cancellationToken)
     {
         CheckChain(chain);
         ChainContent content = new();

@@ -21,7 +21,7 @@ internal static class ChainOwnership
         string chain = state.Chain;
         if (await FindOwnerAsync(state, cancellationToken).ConfigureAwait(false) is not { } owner)
         {
-            if (!takesOver && state.Readable.Damaged is [.., { } damaged])
+            if (!takesOver && state.Readable.Corrupt is [.., { } damaged])
                 throw new CorruptionException(damaged.Error.Path, 0, $"it is missing or corrupt, so the cluster and the key of the chain "
                     + $"'{chain}' are not known. {Unchanged} To begin the chain again, make {TakeOver}.", damaged.Error);
             return;
@@ -36,8 +36,9 @@ internal static class ChainOwnership
             throw new ConfigurationException("Chain", $"The chain '{chain}' belongs to another cluster ({owner.Cluster}; this one is "
                 + $"{cluster}). {Unchanged} Restore from it first if this cluster replaces that one, and then take the chain over with "
                 + $"{TakeOver}. Otherwise use another chain.");
-        if (state.Stranger is { } stranger)
-            throw new ConfigurationException("Chain", $"{state.DescribeStranger(stranger)} {Unchanged} To keep it so, make {TakeOver}.");
+        if (state.ForeignBackup is { } stranger)
+            throw new ConfigurationException(
+                "Chain", $"{state.DescribeForeignBackup(stranger)} {Unchanged} To keep it so, make {TakeOver}.");
         if (owner.Key is null && encryption is not null)
             throw new ConfigurationException("Encryption", $"The chain '{chain}' is not encrypted ({owner.Path}), and a passphrase or "
                 + $"key was given. {Unchanged} To encrypt it from now on, make {TakeOver}.");

@@ -49,7 +49,7 @@ internal sealed class ChainState
     /// Older manifests lack <see cref="BackupManifest.FormerClusters"/>. Their cluster is assumed to be a restored successor, unless all
     /// its backups are empty.
     /// </remarks>
-    public BackupManifest? Stranger
+    public BackupManifest? ForeignBackup
     {
         get
         {
@@ -67,7 +67,7 @@ internal sealed class ChainState
         // The markers are listed first. A segment is written before its marker, so a concurrent upload cannot look like a lost segment.
         BackupCatalog.CheckChain(chain);
         List<string> known = await catalog.NamesAsync(chain, BackupCatalog.KnownSegmentsFolder, cancellationToken).ConfigureAwait(false);
-        ChainContent content = await catalog.LookAsync(chain, cancellationToken).ConfigureAwait(false);
+        ChainContent content = await catalog.ListContentAsync(chain, cancellationToken).ConfigureAwait(false);
         ReadableChain readable = await catalog.ReadReadableAsync(chain, content, cancellationToken).ConfigureAwait(false);
 
         // A backup that finished during the listing may be listed only in part.
@@ -75,7 +75,7 @@ internal sealed class ChainState
         return new ChainState(catalog, chain, content, readable, known.Select(ArchiveSpan.OfMarker).OfType<ArchiveSpan>());
     }
 
-    public string DescribeStranger(BackupManifest stranger) =>
+    public string DescribeForeignBackup(BackupManifest stranger) =>
         $"The chain '{Chain}' mixes two clusters: {Chain}/{stranger.Name} is of the cluster {stranger.Cluster}, and the newest backup, "
         + $"{Backups[^1].Name}, is of {Cluster}.";
 
@@ -121,7 +121,7 @@ internal sealed class ChainState
 
     /// <summary>The error for an incremental backup whose base is not among <see cref="Backups"/>.</summary>
     public CorruptionException MissingBaseOf(BackupManifest backup) =>
-        Readable.Damaged.FirstOrDefault(damaged => damaged.Name == backup.Follows)?.Error
+        Readable.Corrupt.FirstOrDefault(damaged => damaged.Name == backup.Follows)?.Error
         ?? new CorruptionException(
             BackupCatalog.ManifestPath(Chain, backup.Follows!), 0, $"this backup is missing or was pruned, and {backup.Name} needs it.");
 

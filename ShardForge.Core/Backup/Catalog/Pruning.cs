@@ -32,7 +32,7 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
             await RefuseAsync(state, cancellationToken).ConfigureAwait(false);
         List<string> leaving = [.. Choose(state.Backups).Select(static backup => backup.Name)];
         if (retention.Force)
-            leaving.AddRange(state.Readable.Damaged.Select(static backup => backup.Name));
+            leaving.AddRange(state.Readable.Corrupt.Select(static backup => backup.Name));
         foreach (string name in leaving)
             await catalog.MarkPrunedAsync(chain, name, now, cancellationToken).ConfigureAwait(false);
         await DeleteAsync(now, cancellationToken).ConfigureAwait(false);
@@ -85,7 +85,7 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
     private async Task RefuseAsync(ChainState state, CancellationToken cancellationToken)
     {
         CorruptionException? fault = _broken.Values.LastOrDefault()
-            ?? (state.Backups is [.., { } newest] ? state.FaultOf(newest) : state.Readable.Damaged is [.., { } last] ? last.Error : null);
+            ?? (state.Backups is [.., { } newest] ? state.FaultOf(newest) : state.Readable.Corrupt is [.., { } last] ? last.Error : null);
         if (fault is null)
             return;
         string[] saved = [.. state.Content.Pruned.Intersect(state.Content.WithManifest, StringComparer.Ordinal)];
@@ -136,7 +136,7 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
 
     private async Task DeleteAsync(DateTimeOffset now, CancellationToken cancellationToken)
     {
-        ChainContent content = await catalog.LookAsync(chain, cancellationToken).ConfigureAwait(false);
+        ChainContent content = await catalog.ListContentAsync(chain, cancellationToken).ConfigureAwait(false);
         foreach (string name in content.Pruned)
         {
             if (retention.Force || await IsOverAsync(name, now, cancellationToken).ConfigureAwait(false))

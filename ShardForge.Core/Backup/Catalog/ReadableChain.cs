@@ -2,8 +2,8 @@ namespace ShardForge.Backup.Catalog;
 
 /// <summary>A chain's backups, split by whether their manifests are readable, so that a corrupt one does not hide the others.</summary>
 /// <param name="Backups">The readable manifests, in name order.</param>
-/// <param name="Damaged">The backups with a corrupt or missing manifest, in name order.</param>
-internal sealed record ReadableChain(IReadOnlyList<BackupManifest> Backups, IReadOnlyList<DamagedBackup> Damaged)
+/// <param name="Corrupt">The backups with a corrupt or missing manifest, in name order.</param>
+internal sealed record ReadableChain(IReadOnlyList<BackupManifest> Backups, IReadOnlyList<CorruptBackup> Corrupt)
 {
     /// <summary>
     /// Returns the full backup and the incremental backups up to <paramref name="last"/>, or null if one of them is missing.
@@ -48,4 +48,4 @@ internal sealed record ReadableChain(IReadOnlyList<BackupManifest> Backups, IRea
 }
 
 /// <summary>A listed backup whose manifest is corrupt or missing, with the <paramref name="Error"/> from reading it.</summary>
-internal sealed record DamagedBackup(string Name, CorruptionException Error);
+internal sealed record CorruptBackup(string Name, CorruptionException Error);

@@ -40,7 +40,7 @@ internal sealed class BackupHold : IAsyncDisposable
     public Timestamp At => _hold.At;
 
     /// <summary>Whether another call may resume the backup if it fails.</summary>
-    public bool MayGoOn { get; set; }
+    public bool IsResumable { get; set; }
 
     private string ChainName => $"backup/{_chain}";
 
@@ -67,7 +67,7 @@ internal sealed class BackupHold : IAsyncDisposable
     public async Task KeepDeletesAsync(BackupManifest made, BackupManifest? before, CancellationToken cancellationToken)
     {
         await EndRenewalAsync().ConfigureAwait(false);
-        MayGoOn = false;
+        IsResumable = false;
 
         // Two stores may have chains with the same name, so a hold with this name may belong to the other store.
         string name = (before is null ? null : Find(before)?.Name)
@@ -85,7 +85,7 @@ internal sealed class BackupHold : IAsyncDisposable
     {
         await EndRenewalAsync().ConfigureAwait(false);
         _ended.Dispose();
-        if (MayGoOn)
+        if (IsResumable)
             await TryAsync(async () => _isKept = await KeepDeletesAsync(
                 UnfinishedName, $"a backup of the chain {_chain} that was interrupted", s_unfinished, CancellationToken.None)
                 .ConfigureAwait(false)).ConfigureAwait(false);

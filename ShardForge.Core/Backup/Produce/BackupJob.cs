@@ -56,7 +56,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
             .ConfigureAwait(false);
         await using (lease.ConfigureAwait(false))
         {
-            hold.MayGoOn = lease.IsHeld;
+            hold.IsResumable = lease.IsHeld;
             BackupDraft? unfinished = lease.IsHeld
                 ? await start.FindUnfinishedAsync(follows, cancellationToken).ConfigureAwait(false)
                 : null;
@@ -96,7 +96,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
             Stored = async (table, token) =>
             {
                 draft = draft.With(table, hold.At);
-                if (hold.MayGoOn)
+                if (hold.IsResumable)
                     await _catalog.NoteProgressAsync(
                         await draft.DescribeAsync(options, source, hold.At, isFinished: false, token).ConfigureAwait(false), token)
                         .ConfigureAwait(false);

@@ -29,7 +29,7 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
     /// <exception cref="HistoryGoneException">The chain never covered the target, or has a gap before it.</exception>
     /// <exception cref="CorruptionException">A file that is needed is missing or corrupt.</exception>
     /// <exception cref="ConfigurationException">The chain has no backup, or is encrypted with another key.</exception>
-    public async Task<PlanReader> FindAsync(RestoreMoment? target, string? last, CancellationToken cancellationToken)
+    public async Task<PlanReader> FindAsync(RestoreTarget? target, string? last, CancellationToken cancellationToken)
     {
         while (true)
         {
@@ -51,8 +51,9 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
     /// <exception cref="ConfigurationException">A later segment has another key, or the chain mixes clusters.</exception>
     public async Task<PlanReader> FindNewestAsync(CancellationToken cancellationToken)
     {
-        if (state.Stranger is { } stranger)
-            throw new ConfigurationException("Chain", $"{state.DescribeStranger(stranger)} Nothing was restored. Name the moment that you "
+        if (state.ForeignBackup is { } stranger)
+            throw new ConfigurationException(
+                "Chain", $"{state.DescribeForeignBackup(stranger)} Nothing was restored. Name the moment that you "
                 + $"want (--at, RestoreOptions.At): the other cluster's backup is of {new Timestamp(stranger.Timestamp).Time:O}.");
         PlanReader found = await FindAsync(target: null, last: null, cancellationToken).ConfigureAwait(false);
         string advice = $"Nothing was restored. The newest moment that restores is {found.Plan.Target.Time:O}: name it to get it "
@@ -70,7 +71,7 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
         ulong reached = plan.Target.Value;
         if (_unusable.Values.FirstOrDefault(part => part.UpTo > reached).Error is { } unusable)
             return unusable;
-        if (state.Readable.Damaged is [.., { } damaged] && string.CompareOrdinal(damaged.Name, BackupCatalog.TimeOf(plan.Target)) > 0)
+        if (state.Readable.Corrupt is [.., { } damaged] && string.CompareOrdinal(damaged.Name, BackupCatalog.TimeOf(plan.Target)) > 0)
             return damaged.Error;
         if (state.Backups.LastOrDefault(backup => backup.Cluster == state.Cluster && backup.Timestamp > reached) is { } later)
             return state.FaultOf(later);
@@ -83,7 +84,7 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
         return null;
     }
 
-    private RestorePlan Choose(RestoreMoment? target, string? last)
+    private RestorePlan Choose(RestoreTarget? target, string? last)
     {
         BackupManifest[] backups = [.. state.Backups.Where(
             backup => !_unusable.ContainsKey(backup.Name) && (target is not null || backup.Cluster == state.Cluster))];
@@ -105,12 +106,12 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
     }
 
     // Returns the error of the lost file that explains why no plan exists, or null.
-    private ShardForgeException? FindCause(RestoreMoment? target)
+    private ShardForgeException? FindCause(RestoreTarget? target)
     {
         if (_unusable.Count > 0)
             return _unusable.Values.First().Error;
         BackupManifest? nearest = state.Backups.LastOrDefault(backup => target is not { } wanted || backup.Timestamp <= wanted.Last.Value);
-        return (nearest is null ? null : state.FaultOf(nearest)) ?? (state.Readable.Damaged is [.., { } damaged] ? damaged.Error : null);
+        return (nearest is null ? null : state.FaultOf(nearest)) ?? (state.Readable.Corrupt is [.., { } damaged] ? damaged.Error : null);
     }
 
     private async Task<PlanTable[]> TablesOfAsync(BackupManifest backup, CancellationToken cancellationToken)

@@ -106,8 +106,8 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
         return (keys, bytes);
     }
 
-    private RestoreMoment? Asked =>
-        options.AtTimestamp is { } exact ? new(exact, exact) : options.At is { } at ? RestoreMoment.Of(at) : null;
+    private RestoreTarget? Asked =>
+        options.AtTimestamp is { } exact ? new(exact, exact) : options.At is { } at ? RestoreTarget.Of(at) : null;
 
     // Whether a stored restore matches this call. A call for the newest state matches even if the chain has grown since.
     private bool IsAskedFor(RestoreNote begun) =>
@@ -117,7 +117,7 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
     private Task<PlanReader> FindPlanAsync(ChainState state, RestoreNote? begun, CancellationToken cancellationToken)
     {
         PlanSearch search = new(state, options.Range, options.Encryption);
-        RestoreMoment? target = begun is null ? Asked : new RestoreMoment(new Timestamp(begun.Target), new Timestamp(begun.Target));
+        RestoreTarget? target = begun is null ? Asked : new RestoreTarget(new Timestamp(begun.Target), new Timestamp(begun.Target));
         return target is null ? search.FindNewestAsync(cancellationToken) : search.FindAsync(target, begun?.Backup, cancellationToken);
     }
 

@@ -20,7 +20,7 @@ internal sealed record RestorePlan(Timestamp Target, IReadOnlyList<BackupManifes
     /// <param name="target">The target, or null for the newest restorable timestamp.</param>
     /// <param name="last">The backup that must be the plan's last, or null for any.</param>
     /// <exception cref="HistoryGoneException">The target is not restorable. The message names the nearest times that are.</exception>
-    public static RestorePlan Find(string chain, IReadOnlyList<BackupManifest> backups, ArchiveSpan[] spans, RestoreMoment? target,
+    public static RestorePlan Find(string chain, IReadOnlyList<BackupManifest> backups, ArchiveSpan[] spans, RestoreTarget? target,
         string? last = null)
     {
         List<RestorePlan> reachable = [];
@@ -66,7 +66,7 @@ internal sealed record RestorePlan(Timestamp Target, IReadOnlyList<BackupManifes
         return covered;
     }
 
-    private static Exception NotReachable(string chain, IReadOnlyList<BackupManifest> backups, ArchiveSpan[] spans, RestoreMoment? target)
+    private static Exception NotReachable(string chain, IReadOnlyList<BackupManifest> backups, ArchiveSpan[] spans, RestoreTarget? target)
     {
         if (backups.Count == 0)
             return new ConfigurationException("Chain", $"The store has no backup of the chain '{chain}'. Nothing was restored.");
@@ -96,9 +96,9 @@ internal sealed record RestorePlan(Timestamp Target, IReadOnlyList<BackupManifes
 /// <summary>The target of a restore. A wall-clock time matches any timestamp in its millisecond, preferably the last.</summary>
 /// <param name="First">The earliest acceptable timestamp.</param>
 /// <param name="Last">The latest acceptable timestamp.</param>
-internal readonly record struct RestoreMoment(Timestamp First, Timestamp Last)
+internal readonly record struct RestoreTarget(Timestamp First, Timestamp Last)
 {
-    public static RestoreMoment Of(DateTimeOffset time)
+    public static RestoreTarget Of(DateTimeOffset time)
     {
         ulong milliseconds = (ulong)Math.Max(0, time.ToUnixTimeMilliseconds());
         return new(new Timestamp(milliseconds << Timestamp.CounterBits), new Timestamp(((milliseconds + 1) << Timestamp.CounterBits) - 1));

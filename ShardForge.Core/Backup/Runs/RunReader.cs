@@ -48,7 +48,7 @@ internal static class RunReader
         CountedContent stored = new(stream);
         await using (stored.ConfigureAwait(false))
         {
-            Stream content = key is null ? stored : new OpeningStream(stored, key, path);
+            Stream content = key is null ? stored : new DecryptingStream(stored, key, path);
             byte[] piece = target is null ? new byte[PieceBytes] : [];
             long offset = 0;
             try

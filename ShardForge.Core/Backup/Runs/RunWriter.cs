@@ -152,7 +152,7 @@ internal sealed class RunWriter : IAsyncDisposable
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         string name = $"tables/{Guid.NewGuid():N}.sst", path = $"{_folder}/{name}";
         Stream plain = new FileContent(files.Open(TablePath, FileOpenMode.Read));
-        CountedContent counted = new(_key is null ? plain : new SealingStream(plain, _key, path));
+        CountedContent counted = new(_key is null ? plain : new EncryptingStream(plain, _key, path));
         await using (counted.ConfigureAwait(false))
         {
             await _store.PutAsync(path, counted, onlyIfAbsent: false, cancellationToken).ConfigureAwait(false);

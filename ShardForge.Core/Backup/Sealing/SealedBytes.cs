@@ -10,7 +10,7 @@ internal static class SealedBytes
         if (key is null)
             return plain;
         using MemoryStream content = new(plain, writable: false);
-        SealingStream sealing = new(content, key, name);
+        EncryptingStream sealing = new(content, key, name);
         await using (sealing.ConfigureAwait(false))
             return await ReadAllAsync(sealing, cancellationToken).ConfigureAwait(false);
     }
@@ -20,7 +20,7 @@ internal static class SealedBytes
     {
         if (key is null)
             return stored;
-        OpeningStream opening = new(new MemoryStream(stored, writable: false), key, name);
+        DecryptingStream opening = new(new MemoryStream(stored, writable: false), key, name);
         await using (opening.ConfigureAwait(false))
             return await ReadAllAsync(opening, cancellationToken).ConfigureAwait(false);
     }

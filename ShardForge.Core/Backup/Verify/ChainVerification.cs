@@ -51,11 +51,11 @@ internal sealed class ChainVerification(ChainState state, BackupCheck check, Bac
 
     private async Task CheckBackupsAsync(CancellationToken cancellationToken)
     {
-        _problems.AddRange(state.Readable.Damaged.Select(static backup => backup.Error.Message));
+        _problems.AddRange(state.Readable.Corrupt.Select(static backup => backup.Error.Message));
         if (state.Backups.Count == 0 && _problems.Count == 0)
             _problems.Add($"The store has no backup of the chain '{state.Chain}'.");
-        if (state.Stranger is { } stranger)
-            _problems.Add(state.DescribeStranger(stranger));
+        if (state.ForeignBackup is { } stranger)
+            _problems.Add(state.DescribeForeignBackup(stranger));
         foreach (BackupManifest backup in state.Backups)
         {
             await CheckObjectsAsync(backup.Folder, backup.Objects, cancellationToken).ConfigureAwait(false);

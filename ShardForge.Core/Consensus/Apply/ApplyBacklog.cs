@@ -21,19 +21,19 @@ internal sealed class ApplyBacklog(RaftGroup group)
     private int _isOver;
 
     /// <summary>Whether acknowledgements are held back.</summary>
-    public bool IsOver => Volatile.Read(ref _isOver) != 0;
+    public bool IsWithholding => Volatile.Read(ref _isOver) != 0;
 
     /// <summary>Accounts for received entries. Call this before acknowledging them.</summary>
-    public void OnTaken(int bytes)
+    public void OnReceived(int bytes)
     {
         if (Interlocked.Add(ref _bytesSinceLook, bytes) < _lookBytes)
             return;
         Volatile.Write(ref _bytesSinceLook, 0);
-        if (!IsTooMuch())
+        if (!IsOverLimit())
             return;
         Interlocked.Exchange(ref _isOver, 1);
         // Check again: the apply loop may have caught up before it could see the flag.
-        if (!IsTooMuch())
+        if (!IsOverLimit())
             Volatile.Write(ref _isOver, 0);
     }
 
@@ -42,14 +42,14 @@ internal sealed class ApplyBacklog(RaftGroup group)
     {
         // Orders the write of the applied index before the read of the flag. Pairs with the second check for received entries above.
         Interlocked.MemoryBarrier();
-        if (!IsOver || IsTooMuch())
+        if (!IsWithholding || IsOverLimit())
             return;
         Volatile.Write(ref _isOver, 0);
         group.Receiver.OnDurable();
     }
 
     /// <summary>Whether the committed, unapplied entries exceed the byte limit.</summary>
-    public bool IsTooMuch()
+    public bool IsOverLimit()
     {
         LogIndex applied = group.Applying.Applied, committed = group.Log.Committed;
         if (committed <= applied || _log.CompactedIndex > applied)

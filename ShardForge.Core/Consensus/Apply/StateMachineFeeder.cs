@@ -51,7 +51,7 @@ internal sealed class StateMachineFeeder(RaftGroup group, LogIndex recovered)
                 }
 
                 // The wait takes no token: closing wakes the loop too, which is cheaper than an exception for each group.
-                if (!await group.Copier.TryWriteNextAsync(stopping).ConfigureAwait(false)
+                if (!await group.SnapshotCreator.TryWriteNextAsync(stopping).ConfigureAwait(false)
                     && !await TryApplyBatchAsync(stopping).ConfigureAwait(false))
                     await _signal.WaitAsync().ConfigureAwait(false);
             }
@@ -66,7 +66,7 @@ internal sealed class StateMachineFeeder(RaftGroup group, LogIndex recovered)
         }
         finally
         {
-            await group.Copier.RefuseAllAsync().ConfigureAwait(false);
+            await group.SnapshotCreator.RefuseAllAsync().ConfigureAwait(false);
         }
     }
 
@@ -106,7 +106,7 @@ internal sealed class StateMachineFeeder(RaftGroup group, LogIndex recovered)
                 Volatile.Write(ref _applied, applied.Value + read.Length);
                 group.Retention.OnApplied(Applied, bytes);
                 group.Log.Waiters.Advance(applied.Next, entries.AsSpan(0, read.Length));
-                group.Retention.LetGoOfBytes(Applied);
+                group.Retention.EvictPayloads(Applied);
                 group.Backlog.OnApplied();
             }
             finally

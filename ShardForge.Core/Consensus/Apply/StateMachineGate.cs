@@ -50,8 +50,8 @@ internal sealed class StateMachineGate(IRaftStateMachine inner) : IRaftStateMach
         }
     }
 
-    public ValueTask<bool> PrepareHandOverAsync(bool canWait, CancellationToken cancellationToken) =>
-        inner.PrepareHandOverAsync(canWait, cancellationToken);
+    public ValueTask<bool> PrepareLeadershipTransferAsync(bool canWait, CancellationToken cancellationToken) =>
+        inner.PrepareLeadershipTransferAsync(canWait, cancellationToken);
 
     public ValueTask<LogIndex> WriteSnapshotAsync(string directory, CancellationToken cancellationToken) =>
         inner.WriteSnapshotAsync(directory, cancellationToken);

@@ -29,7 +29,7 @@ namespace ShardForge.Consensus.OnDotNext;
 /// <para>This class sets three private fields of DotNext: <c>electionTimeout</c> (also the time limit of a vote, and how long votes are
 /// refused after a leader was heard), <c>electionTimeoutProvider</c> (the range of later timeouts) and <c>lastUpdated</c> (when a leader
 /// was last heard). They let a chosen replica start an election at once, and lengthen timeouts while links are slow. Safety depends only on
-/// terms, votes and logs. If a later DotNext lacks the fields, <see cref="CanSteer"/> is false and they are not used.</para>
+/// terms, votes and logs. If a later DotNext lacks the fields, <see cref="CanSetTimers"/> is false and they are not used.</para>
 /// </remarks>
 internal sealed class LeaderElection : RaftCluster<DotNextMember>
 {
@@ -48,12 +48,12 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
         _group = group;
         AuditTrail = DotNextLog.Create(group.Log, group, group.Options.AppendBytesMax);
         LeaderChanged += OnLeaderChanged;
-        if (CanSteer)
+        if (CanSetTimers)
             ForgetLeaderContact();
     }
 
     /// <summary>Whether DotNext has the private fields that this class sets.</summary>
-    public static bool CanSteer { get; } = HasField("electionTimeout", typeof(int))
+    public static bool CanSetTimers { get; } = HasField("electionTimeout", typeof(int))
         && HasField("electionTimeoutProvider", typeof(ElectionTimeout)) && HasField("lastUpdated", typeof(LibraryTimestamp));
 
     /// <summary>The election timeout in milliseconds. The remarks of the class list its other effects.</summary>
@@ -195,7 +195,7 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
     }
 
     /// <summary>Steps down as leader. Returns false if this replica was not the leader.</summary>
-    public ValueTask<bool> GiveUpAsync(CancellationToken cancellationToken) => ResignAsync(cancellationToken);
+    public ValueTask<bool> StepDownAsync(CancellationToken cancellationToken) => ResignAsync(cancellationToken);
 
     /// <summary>
     /// Waits until a majority has answered a replication round that starts after this call. Concurrent callers share a round.
@@ -222,7 +222,7 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
     /// <remarks>
     /// DotNext's SynchronizeAsync sets the same event as its ForceReplicationAsync, without allocating a waiter for each call.
     /// </remarks>
-    public void Kick()
+    public void RequestRound()
     {
         ValueTask<long?> kicked = SynchronizeAsync(-1, CancellationToken.None);
         Invariant.Check(kicked.IsCompleted);
@@ -271,8 +271,9 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
 
     private sealed class Configuration(RaftNodeOptions options) : IClusterMemberConfiguration
     {
-        // The node sends heartbeats for all groups together, and starts rounds where needed (see LeaderPulse). DotNext's per-group timers
-        // would each wake a thread, which is half the cost of an idle node with hundreds of groups, so they are only a slow fallback.
+        // The node sends heartbeats for all groups together, and starts rounds where needed (see LeaderHeartbeats). DotNext's per-group
+        // timers would each wake a thread, which is half the cost of an idle node with hundreds of groups, so they are only a slow
+        // fallback.
         public double HeartbeatThreshold => 100;
 
         public ElectionTimeout ElectionTimeout { get; } = new()

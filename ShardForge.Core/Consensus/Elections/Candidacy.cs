@@ -65,7 +65,7 @@ internal sealed class Candidacy(RaftGroup group)
     /// <summary>Picks a new random election timeout on the first call, and whenever the node's slack has changed.</summary>
     public void ApplySlack()
     {
-        if (!LeaderElection.CanSteer)
+        if (!LeaderElection.CanSetTimers)
             return;
         lock (_gate)
         {
@@ -73,14 +73,14 @@ internal sealed class Candidacy(RaftGroup group)
                 return;
             bool isLess = _slack > group.Node.Slack;
             _slack = group.Node.Slack;
-            group.Election.SetElectionTimeouts(group.Node.Patience, group.Node.PatienceMax);
+            group.Election.SetElectionTimeouts(group.Node.ElectionTimeoutMin, group.Node.ElectionTimeoutMax);
             int drawn = group.Node.DrawElectionTimeout(group.LocalReplica);
             if (_settledElectionTimeout == 0)
                 group.Election.ElectionTimeoutMilliseconds = drawn;
             else
                 _settledElectionTimeout = drawn;
             if (isLess)
-                WaitAnewLocked();
+                RestartTimerLocked();
         }
     }
 
@@ -96,14 +96,14 @@ internal sealed class Candidacy(RaftGroup group)
     {
         lock (_gate)
         {
-            if (term < _promise.Term || IsLetGo(term))
+            if (term < _promise.Term || WasTransferred(term))
                 return;
             _promise = (term, Stopwatch.GetTimestamp());
             EndCampaignLocked();        // an earlier leader's transfer message may have raced with the append
             if (!_isHeldBack)
                 return;
             _isHeldBack = false;
-            WaitAnewLocked();
+            RestartTimerLocked();
         }
     }
 
@@ -121,7 +121,7 @@ internal sealed class Candidacy(RaftGroup group)
     }
 
     /// <summary>Called just before this replica increments its term and votes for itself.</summary>
-    public void OnStands()
+    public void OnBecomingCandidate()
     {
         lock (_gate)
         {
@@ -134,7 +134,7 @@ internal sealed class Candidacy(RaftGroup group)
     /// <summary>
     /// Handles a leadership transfer message, in which the leader steps down and names its successor. See <see cref="LeadershipTransfer"/>.
     /// </summary>
-    public PeerBuffer OnHandOver(RaftHeader header, ReadOnlyMemory<byte> body)
+    public PeerBuffer OnLeadershipTransfer(RaftHeader header, ReadOnlyMemory<byte> body)
     {
         if (body.Length < 8)
             throw new InvalidDataException($"Invalid leadership transfer message: {body.Length} bytes instead of 8.");
@@ -149,20 +149,20 @@ internal sealed class Candidacy(RaftGroup group)
                 TakeOver(term);
         }
 
-        return RaftMessage.Answer(RaftMessageKind.HandOver, RaftAnswerCode.Ok, term);
+        return RaftMessage.Answer(RaftMessageKind.TransferLeadership, RaftAnswerCode.Ok, term);
     }
 
     /// <summary>
     /// Whether the leader of <paramref name="term"/> has transferred its leadership, so that its messages must be ignored.
     /// </summary>
-    public bool IsLetGo(Term term) => Volatile.Read(ref _letGoIn) == term.Value;
+    public bool WasTransferred(Term term) => Volatile.Read(ref _letGoIn) == term.Value;
 
     /// <summary>
     /// Clears DotNext's record of contact with the leader of <paramref name="term"/>, so that this replica may vote at once.
     /// </summary>
     public void ForgetLeader(Term term)
     {
-        if (LeaderElection.CanSteer && group.Log.Stored.Term == term)
+        if (LeaderElection.CanSetTimers && group.Log.Stored.Term == term)
             group.Election.ForgetLeaderContact();
     }
 
@@ -221,7 +221,7 @@ internal sealed class Candidacy(RaftGroup group)
     /// Restarts the election timer with the current timeout. DotNext's timer keeps the timeout with which the replica became a follower, so
     /// a temporarily long timeout would otherwise delay failover for as long as it follows.
     /// </summary>
-    private void WaitAnewLocked()
+    private void RestartTimerLocked()
     {
         TimerRestarted = WaitAsync(TimerRestarted);
 
@@ -256,23 +256,23 @@ internal sealed class Candidacy(RaftGroup group)
     /// </summary>
     private void HoldBackLocked()
     {
-        if (!LeaderElection.CanSteer)
+        if (!LeaderElection.CanSetTimers)
             return;
         _isHeldBack = true;
         _settledElectionTimeout = group.Election.ElectionTimeoutMilliseconds;
-        group.Election.ElectionTimeoutMilliseconds = _settledElectionTimeout + (2 * (int)group.Node.PatienceMax.TotalMilliseconds);
+        group.Election.ElectionTimeoutMilliseconds = _settledElectionTimeout + (2 * (int)group.Node.ElectionTimeoutMax.TotalMilliseconds);
     }
 
     /// <summary>Starts a campaign: elections are retried quickly until there is a leader, or for a limited time.</summary>
     private void BeginCampaignLocked()
     {
-        if (!LeaderElection.CanSteer)
+        if (!LeaderElection.CanSetTimers)
             return;
         if (_settledElectionTimeout == 0)
             _settledElectionTimeout = group.Election.ElectionTimeoutMilliseconds;
         group.Election.ElectionTimeoutMilliseconds = CampaignMilliseconds;
         _campaignSince = Stopwatch.GetTimestamp();
-        _campaignUntil = _campaignSince + Ticks.Of(group.Node.PatienceMax * 4);
+        _campaignUntil = _campaignSince + Ticks.Of(group.Node.ElectionTimeoutMax * 4);
     }
 
     private void EndCampaignLocked()

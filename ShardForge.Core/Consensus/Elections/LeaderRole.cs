@@ -79,7 +79,7 @@ internal sealed class LeaderRole(RaftGroup group)
         LogIndex durable = group.Log.Stored.DurableIndex;
         if (leadership.IsOver || group.IsStopped)
             return;
-        LogIndex held = leadership.HeldByMajority(durable);
+        LogIndex held = leadership.MatchedByMajority(durable);
         if (held >= leadership.Barrier && held > group.Log.Committed)
             group.Log.Commit(held);
     }

@@ -9,8 +9,8 @@ namespace ShardForge.Consensus.Elections;
 
 /// <summary>Leadership transfer: the leader brings a successor up to date, steps down, and tells all members whom to elect.</summary>
 /// <remarks>
-/// Simply stepping down would leave the group without a leader for an election timeout. <see cref="Candidacy.OnHandOver"/> is the receiving
-/// side.
+/// Simply stepping down would leave the group without a leader for an election timeout. <see cref="Candidacy.OnLeadershipTransfer"/> is the
+/// receiving side.
 /// </remarks>
 internal sealed class LeadershipTransfer(RaftGroup group)
 {
@@ -22,7 +22,7 @@ internal sealed class LeadershipTransfer(RaftGroup group)
     {
         if (group.Leader.Current is not { } leadership || group.IsStopped)
             return false;
-        if (target == group.LocalReplica || PickHeir(leadership, target) is not { } heir)
+        if (target == group.LocalReplica || PickSuccessor(leadership, target) is not { } heir)
             return false;
         Follower follower = leadership.Of(heir.Ordinal);
         // A transfer to a chosen replica is only for balance and can wait. Blocking proposals while it catches up would cost clients too
@@ -31,10 +31,10 @@ internal sealed class LeadershipTransfer(RaftGroup group)
             return false;
 
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, group.Stopping);
-        limit.CancelAfter(group.Node.PatienceMax * 2);
+        limit.CancelAfter(group.Node.ElectionTimeoutMax * 2);
         try
         {
-            if (!await group.StateMachine.PrepareHandOverAsync(canWait: target is not null, limit.Token).ConfigureAwait(false))
+            if (!await group.StateMachine.PrepareLeadershipTransferAsync(canWait: target is not null, limit.Token).ConfigureAwait(false))
                 return false;
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
@@ -51,10 +51,10 @@ internal sealed class LeadershipTransfer(RaftGroup group)
                     return false;
             }
 
-            if (!await group.Election.GiveUpAsync(limit.Token).ConfigureAwait(false))
+            if (!await group.Election.StepDownAsync(limit.Token).ConfigureAwait(false))
                 return false;
             // Stepping down has ended the lease for this term, before any message is sent that could help elect another leader (R04).
-            if (LeaderElection.CanSteer)
+            if (LeaderElection.CanSetTimers)
                 await TellAllAsync(leadership.Term, heir, limit.Token).ConfigureAwait(false);
             return await group.Feed.WaitForLeaderAsync(heir.Member.Replica, limit.Token).ConfigureAwait(false);
         }
@@ -68,10 +68,10 @@ internal sealed class LeadershipTransfer(RaftGroup group)
         }
     }
 
-    private RaftPeer? PickHeir(RaftLeadership leadership, ReplicaId? target)
+    private RaftPeer? PickSuccessor(RaftLeadership leadership, ReplicaId? target)
     {
         RaftPeer? best = null;
-        long recently = Stopwatch.GetTimestamp() - Ticks.Of(group.Node.Patience);
+        long recently = Stopwatch.GetTimestamp() - Ticks.Of(group.Node.ElectionTimeoutMin);
         foreach (RaftPeer peer in group.Members.View.Remote)
         {
             bool isCandidate = leadership.Of(peer.Ordinal).AnsweredSend > recently && (target is null || peer.Member.Replica == target);
@@ -89,20 +89,21 @@ internal sealed class LeadershipTransfer(RaftGroup group)
         Task others = Task.WhenAll(group.Members.View.Remote
             .Where(peer => peer != heir)
             .Select(peer => TellAsync(peer, term, heir.Member.Replica, cancellationToken)));
-        await others.WaitAsync(group.Node.Patience / 4, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await others.WaitAsync(group.Node.ElectionTimeoutMin / 4, CancellationToken.None)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         await TellAsync(heir, term, heir.Member.Replica, cancellationToken).ConfigureAwait(false);
         await others.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     private async Task TellAsync(RaftPeer peer, Term term, ReplicaId heir, CancellationToken cancellationToken)
     {
-        PeerBuffer message = RaftMessage.Create(peer.Header(RaftMessageKind.HandOver, term), 8);
+        PeerBuffer message = RaftMessage.Create(peer.Header(RaftMessageKind.TransferLeadership, term), 8);
         RaftMessage.Write(message, (long)heir.Value);
         try
         {
             using PeerBuffer reply = await peer.RequestAsync(
-                message, bulk: false, group.Node.Patience / 2, cancellationToken).ConfigureAwait(false);
-            peer.Read(reply, RaftMessageKind.HandOver, bodyBytes: 0);
+                message, bulk: false, group.Node.ElectionTimeoutMin / 2, cancellationToken).ConfigureAwait(false);
+            peer.Read(reply, RaftMessageKind.TransferLeadership, bodyBytes: 0);
         }
         catch (ReplicaUnavailableException)
         {

@@ -33,7 +33,7 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
     /// <summary>Whether the leader is the only voter. Nobody else can be elected then, so the lease needs no clock.</summary>
     public bool LeadsAlone => Voters.Length == 0 && !IsOver;
 
-    public bool TakesProposals => !_proposalsClosed && !IsOver;
+    public bool AcceptsProposals => !_proposalsClosed && !IsOver;
 
     /// <summary>
     /// Sets the ordinals of the voting members other than the leader. The progress of non-voters is kept, in case they become members.
@@ -56,7 +56,7 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
     /// <summary>
     /// The highest index that is durable on a majority that includes the leader, whose durable index is <paramref name="own"/>.
     /// </summary>
-    public LogIndex HeldByMajority(LogIndex own)
+    public LogIndex MatchedByMajority(LogIndex own)
     {
         Follower[] voters = Voters;
         int needed = NeededOf(voters);

@@ -53,7 +53,7 @@ internal sealed class Votes(RaftGroup group)
             RaftMessage.Write(message, lastTerm);
             // A vote that does not arrive within the minimum election timeout counts as refused.
             Task<PeerBuffer> asking = group.Link.RequestAsync(
-                peer.Member.NodeId, message, bulk: false, group.Node.Patience, limit.Token).AsTask();
+                peer.Member.NodeId, message, bulk: false, group.Node.ElectionTimeoutMin, limit.Token).AsTask();
             await ((Task)asking).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (!asking.IsCompletedSuccessfully)
             {

@@ -37,12 +37,12 @@ internal sealed class EntryReceiver(RaftGroup group)
         try
         {
             // The leader sent this before it transferred leadership. This replica may already be voting or campaigning.
-            if (group.Candidacy.IsLetGo(header.Term))
+            if (group.Candidacy.WasTransferred(header.Term))
                 return Answer(_log.Term, RaftAppendResult.Rejected, group.Log.Committed);
             if (header.Term >= _log.Term)
                 group.Candidacy.EndCampaign();
 
-            if (count > 0 && group.Backlog.IsTooMuch())
+            if (count > 0 && group.Backlog.IsOverLimit())
             {
                 // Treat the request as a heartbeat: keep following the leader, but drop its entries for now.
                 await Task.Delay(s_backlogPause, group.Stopping).ConfigureAwait(false);
@@ -68,7 +68,7 @@ internal sealed class EntryReceiver(RaftGroup group)
                 group.Retention.SetHeldByAll(head.KeptFrom);
                 group.Feed.OnLeaderHeard(header.Sender, header.Term);
                 if (outcome.Result != RaftAppendResult.Rejected)
-                    HearOfCommit(head, count);
+                    OnLeaderCommit(head, count);
             }
 
             if (outcome.Result == RaftAppendResult.Rejected)
@@ -94,11 +94,12 @@ internal sealed class EntryReceiver(RaftGroup group)
     }
 
     /// <summary>Appends pipelined entries from the leader. <paramref name="bytes"/> is their total encoded size.</summary>
-    public void Take(in RaftHeader header, string nodeId, in RaftAppendHead head, ReadOnlyMemory<ReplicaLogEntry> entries, int bytes)
+    public void OnPipelinedEntries(
+        in RaftHeader header, string nodeId, in RaftAppendHead head, ReadOnlyMemory<ReplicaLogEntry> entries, int bytes)
     {
         if (!TryTake(header, head, entries))
         {
-            AnswerTaken(header, nodeId, default);
+            SendAck(header, nodeId, default);
             return;
         }
 
@@ -115,8 +116,8 @@ internal sealed class EntryReceiver(RaftGroup group)
         }
 
         group.Retention.SetHeldByAll(head.KeptFrom);
-        group.Backlog.OnTaken(bytes);
-        HearOfCommit(head, entries.Length);
+        group.Backlog.OnReceived(bytes);
+        OnLeaderCommit(head, entries.Length);
         RefreshElectionTimer(header);
     }
 
@@ -127,7 +128,7 @@ internal sealed class EntryReceiver(RaftGroup group)
     /// <param name="nodeId">The leader's node.</param>
     /// <param name="sentAt">The leader's send time, which the response echoes.</param>
     /// <param name="commit">A committed index that the leader knows, in its term, to be durable on this replica.</param>
-    public void OnBeat(in RaftHeader header, string nodeId, long sentAt, LogIndex commit)
+    public void OnHeartbeat(in RaftHeader header, string nodeId, long sentAt, LogIndex commit)
     {
         if (!IsFromLeader(header))
             return;
@@ -159,7 +160,7 @@ internal sealed class EntryReceiver(RaftGroup group)
             Term term = _log.Term;
             commit = Math.Min(_toldCommit, durable);
             last = _owed.Term == term ? Math.Min(_owed.Last, durable) : 0;
-            if (last <= _owed.Answered || group.Backlog.IsOver)
+            if (last <= _owed.Answered || group.Backlog.IsWithholding)
                 last = 0;
             else
                 _owed.Answered = last;
@@ -177,13 +178,13 @@ internal sealed class EntryReceiver(RaftGroup group)
         if (commit > group.Log.Committed.Value)
             group.Log.Commit(new LogIndex(commit));
         if (last > 0)
-            AnswerTaken(header, nodeId, new LogIndex(last));
+            SendAck(header, nodeId, new LogIndex(last));
     }
 
     /// <summary>
     /// Records the leader's commit index, capped at the message's last entry, up to which the two logs are known to match.
     /// </summary>
-    private void HearOfCommit(in RaftAppendHead head, int count)
+    private void OnLeaderCommit(in RaftAppendHead head, int count)
     {
         lock (_gate)
             _toldCommit = Math.Max(_toldCommit, Math.Min(head.Commit.Value, head.Previous.Value + count));
@@ -214,7 +215,8 @@ internal sealed class EntryReceiver(RaftGroup group)
     private void RefreshElectionTimer(in RaftHeader header)
     {
         long now = Stopwatch.GetTimestamp(), before = Volatile.Read(ref _timerRefreshedAt);
-        if (now - before >= Ticks.Of(group.Node.Patience / 8) && Interlocked.CompareExchange(ref _timerRefreshedAt, now, before) == before)
+        if (now - before >= Ticks.Of(group.Node.ElectionTimeoutMin / 8)
+            && Interlocked.CompareExchange(ref _timerRefreshedAt, now, before) == before)
             _ = HearAsync(header, nodeId: null, 0);             // ends soon, and never fails
     }
 
@@ -224,7 +226,7 @@ internal sealed class EntryReceiver(RaftGroup group)
         {
             Term term = await group.Election.OnHeartbeatAsync(header.Sender, header.Term, group.Stopping).ConfigureAwait(false);
             // The leader transferred its leadership meanwhile, so this heartbeat must not block votes.
-            if (group.Candidacy.IsLetGo(header.Term))
+            if (group.Candidacy.WasTransferred(header.Term))
                 group.Candidacy.ForgetLeader(header.Term);
             else if (nodeId is not null && term <= header.Term)
                 AnswerBeat(header, nodeId, sentAt);
@@ -246,17 +248,17 @@ internal sealed class EntryReceiver(RaftGroup group)
         if (_log.Term <= header.Term)
         {
             RaftHeader answer = header with { Sender = group.LocalReplica, Target = header.Sender };
-            group.Node.Shipping.AddBeat(new BeatNote(nodeId, ShipmentTag.Heard, answer, sentAt, new LogIndex(taken)));
+            group.Node.Shipping.AddHeartbeat(new HeartbeatItem(nodeId, ShipmentTag.HeartbeatAck, answer, sentAt, new LogIndex(taken)));
         }
     }
 
     private bool IsFromLeader(in RaftHeader header) =>
-        !group.IsStopped && !group.Candidacy.IsLetGo(header.Term) && group.Feed.IsLeader(header.Sender, header.Term);
+        !group.IsStopped && !group.Candidacy.WasTransferred(header.Term) && group.Feed.IsLeader(header.Sender, header.Term);
 
-    private void AnswerTaken(in RaftHeader asked, string nodeId, LogIndex last) =>
-        group.Node.Shipping.AddTaken(
-            new TakenNote(nodeId, asked with { Sender = group.LocalReplica, Target = asked.Sender }, last, group.Options.HasRoom()));
+    private void SendAck(in RaftHeader asked, string nodeId, LogIndex last) =>
+        group.Node.Shipping.AddAck(
+            new AppendAck(nodeId, asked with { Sender = group.LocalReplica, Target = asked.Sender }, last, group.Options.HasRoom()));
 
     private PeerBuffer Answer(Term term, RaftAppendResult result, LogIndex last) =>
-        RaftMessage.AppendAnswer(term, result, last, group.Options.HasRoom(), group.Options.Reach);
+        RaftMessage.AppendAnswer(term, result, last, group.Options.HasRoom(), group.Options.DurableLogEnd);
 }

@@ -15,9 +15,9 @@ namespace ShardForge.Consensus.Entries;
 ///                              └─► RaftShipping ─► Ship ═╗                              ╔═► ack ─────┘
 /// follower                       EntryReceiver ◄═════════╝ ─► log ─► (fsync) ─► answer ═╝
 /// </code>
-/// <para>New leaders, lagging followers and membership changes use DotNext's replication rounds (<see cref="FollowerRounds"/>), which carry
-/// no entries for a follower in state <see cref="FollowerState.Replicating"/>. Only heartbeats and rounds renew the lease; a pipelined
-/// append promises nothing.</para>
+/// <para>New leaders, lagging followers and membership changes use DotNext's replication rounds (<see cref="ReplicationRounds"/>), which
+/// carry no entries for a follower in state <see cref="FollowerState.Replicating"/>. Only heartbeats and rounds renew the lease; a
+/// pipelined append promises nothing.</para>
 /// <para>Pipelining is safe for four reasons. (1) A follower accepts entries only in the sender's term, checked in the same critical
 /// section as the append. A vote raises the term before it reads the end of the log, so the candidate is compared with every accepted
 /// entry. (2) A follower accepts only entries that extend its log or are already in it, and never truncates. (3) A follower acknowledges a
@@ -35,10 +35,10 @@ internal sealed class EntrySender(RaftGroup group)
     private int _isDue;                     // 1 while queued for the next send pass of RaftShipping
 
     /// <summary>The highest commit index that was sent to a follower.</summary>
-    public LogIndex ToldCommit => new(Volatile.Read(ref _toldCommit));
+    public LogIndex SentCommit => new(Volatile.Read(ref _toldCommit));
 
     /// <summary>Marks the group as queued for the next send pass. Returns false if it was already queued.</summary>
-    public bool TryBecomeDue() => Interlocked.Exchange(ref _isDue, 1) == 0;
+    public bool TryMarkQueued() => Interlocked.Exchange(ref _isDue, 1) == 0;
 
     /// <summary>
     /// Sends new entries to the pipelined followers, and starts a replication round for the others. Called in a send pass of
@@ -64,7 +64,7 @@ internal sealed class EntrySender(RaftGroup group)
             }
 
             if (needsRound)
-                group.Election.Kick();
+                group.Election.RequestRound();
         }
         catch (OutOfMemoryException)
         {
@@ -80,7 +80,7 @@ internal sealed class EntrySender(RaftGroup group)
     /// <summary>
     /// Handles a follower's acknowledgement. <paramref name="last"/> is its durable index, or 0 if it rejected the entries.
     /// </summary>
-    public void OnTaken(in RaftHeader header, LogIndex last, bool hasRoom)
+    public void OnAck(in RaftHeader header, LogIndex last, bool hasRoom)
     {
         if (group.Leader.Current is not { } leadership || leadership.Term != header.Term
             || group.Members.View.FindRemote(header.Sender) is not { } peer)
@@ -92,7 +92,7 @@ internal sealed class EntrySender(RaftGroup group)
             if (!follower.IsReplicating)
                 return;
             follower.Probe();
-            group.Election.Kick();
+            group.Election.RequestRound();
             return;
         }
 

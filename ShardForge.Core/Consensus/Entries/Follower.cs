@@ -124,11 +124,11 @@ internal sealed class Follower
         }
     }
 
-    /// <inheritdoc cref="FollowerProgress.OnTaken"/>
-    public void OnTaken(LogIndex taken, long now)
+    /// <inheritdoc cref="FollowerProgress.OnReceived"/>
+    public void OnReceived(LogIndex taken, long now)
     {
         lock (_gate)
-            _progress.OnTaken(taken, now);
+            _progress.OnReceived(taken, now);
     }
 
     private void PublishLocked()

@@ -141,7 +141,7 @@ internal sealed class FollowerProgress
     /// Records the last entry that the follower has received but not yet made durable. If that index has advanced, or covers everything
     /// sent, the follower's disk is merely slow and the pipeline does not count as stalled.
     /// </summary>
-    public void OnTaken(LogIndex taken, long now)
+    public void OnReceived(LogIndex taken, long now)
     {
         if (State != FollowerState.Replicating || (taken <= _taken && taken.Next < Next))
             return;

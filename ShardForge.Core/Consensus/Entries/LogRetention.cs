@@ -48,10 +48,10 @@ internal sealed class LogRetention(RaftGroup group)
     /// Releases the cached payloads of applied entries that all members have. Kept longer, they would survive garbage collections and
     /// lengthen the pauses.
     /// </summary>
-    public void LetGoOfBytes(LogIndex applied)
+    public void EvictPayloads(LogIndex applied)
     {
         LogIndex held = HeldByAll;
-        _log.LetGoOfBytes(applied < held ? applied : held);
+        _log.EvictPayloads(applied < held ? applied : held);
     }
 
     /// <summary>
@@ -98,7 +98,7 @@ internal sealed class LogRetention(RaftGroup group)
         lock (_gate)
         {
             if (_pins.TryGetValue(name, out Pin pin))      // a concurrent catch-up of the replica may have ended it
-                _pins[name] = pin with { Until = Stopwatch.GetTimestamp() + Ticks.Of(group.Node.PatienceMax * 10) };
+                _pins[name] = pin with { Until = Stopwatch.GetTimestamp() + Ticks.Of(group.Node.ElectionTimeoutMax * 10) };
         }
     }
 

@@ -54,9 +54,9 @@ internal sealed class GroupMembers
     /// too, because a lagging replica may not have the entry that added the leader or a candidate. Only a leadership transfer must come
     /// from a known member.
     /// </summary>
-    public bool MayHear(in RaftHeader header, string nodeId) => _view.Find(header.Sender) is { } member
+    public bool AcceptsMessage(in RaftHeader header, string nodeId) => _view.Find(header.Sender) is { } member
         ? string.Equals(member.NodeId, nodeId, StringComparison.Ordinal)
-        : header.Kind != RaftMessageKind.HandOver;
+        : header.Kind != RaftMessageKind.TransferLeadership;
 
     /// <summary>
     /// Creates the leadership for the current members. This is atomic with membership changes, so whichever comes second sees the other.
@@ -96,7 +96,7 @@ internal sealed class GroupMembers
         await _turn.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
-            await _group.Election.SwitchMembersAsync(WorkOutSwitch, cancellationToken).ConfigureAwait(false);
+            await _group.Election.SwitchMembersAsync(ComputeSwitch, cancellationToken).ConfigureAwait(false);
         }
         finally
         {
@@ -145,7 +145,7 @@ internal sealed class GroupMembers
     private bool IsStranger(ReplicaId sender) => _view.Find(sender) is null && _group.Leader.Current is null;
 
     /// <summary>Computes the members to add and remove. Runs under DotNext's lock, so that no round appends entries meanwhile.</summary>
-    private (IReadOnlyList<RaftPeer> Added, IReadOnlyList<RaftPeer> Removed) WorkOutSwitch()
+    private (IReadOnlyList<RaftPeer> Added, IReadOnlyList<RaftPeer> Removed) ComputeSwitch()
     {
         lock (_gate)
         {
@@ -161,7 +161,7 @@ internal sealed class GroupMembers
         }
     }
 
-    private void TellLog(RaftMembers view) => _log.LoneConfiguration = view.IsAlone ? view.Configuration.ToArray() : null;
+    private void TellLog(RaftMembers view) => _log.SingleMemberConfiguration = view.IsAlone ? view.Configuration.ToArray() : null;
 
     private RaftMembers ReadLocked(ReadOnlyMemory<byte> configuration, RaftMembers? before)
     {

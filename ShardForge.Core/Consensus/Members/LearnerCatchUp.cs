@@ -102,9 +102,9 @@ internal sealed class LearnerCatchUp(RaftGroup group)
 
     private async ValueTask<LogIndex?> SendSnapshotAsync(RaftPeer learner, Term term, CancellationToken cancellationToken)
     {
-        if (!await group.SnapshotsOut.WouldTakeOneAsync(learner, term, cancellationToken).ConfigureAwait(false))
+        if (!await group.SnapshotsOut.WouldAcceptSnapshotAsync(learner, term, cancellationToken).ConfigureAwait(false))
             throw new ReplicaUnavailableException($"{learner} does not answer yet.");
-        RaftSnapshot snapshot = await group.Copier.CopyAsync(cancellationToken).ConfigureAwait(false);
+        RaftSnapshot snapshot = await group.SnapshotCreator.CopyAsync(cancellationToken).ConfigureAwait(false);
         try
         {
             (Term answered, SnapshotResult result) = await group.SnapshotsOut.SendAsync(
@@ -117,7 +117,7 @@ internal sealed class LearnerCatchUp(RaftGroup group)
         }
         finally
         {
-            await group.Copier.RemoveAsync(snapshot.Directory).ConfigureAwait(false);
+            await group.SnapshotCreator.RemoveAsync(snapshot.Directory).ConfigureAwait(false);
         }
     }
 }

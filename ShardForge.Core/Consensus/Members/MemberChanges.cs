@@ -71,7 +71,7 @@ internal sealed class MemberChanges(RaftGroup group)
         }
 
         _heldBack = default;
-        if (!leadership.TakesProposals || !ReferenceEquals(view, group.Members.View)
+        if (!leadership.AcceptsProposals || !ReferenceEquals(view, group.Members.View)
             || !TryAppend(leadership.Term, new RaftConfiguration(members).Encode(), out LogIndex index))
         {
             return false;
@@ -95,10 +95,10 @@ internal sealed class MemberChanges(RaftGroup group)
         long begun = Stopwatch.GetTimestamp();
         while (true)
         {
-            long recently = Stopwatch.GetTimestamp() - Ticks.Of(group.Node.Patience);
+            long recently = Stopwatch.GetTimestamp() - Ticks.Of(group.Node.ElectionTimeoutMin);
             if (members.Count(Answers) > members.Count / 2)
                 return true;
-            if (Stopwatch.GetElapsedTime(begun) > group.Node.PatienceMax * 2)
+            if (Stopwatch.GetElapsedTime(begun) > group.Node.ElectionTimeoutMax * 2)
                 return false;
             await Task.Delay(LearnerCatchUp.RetryDelay, cancellationToken).ConfigureAwait(false);
 

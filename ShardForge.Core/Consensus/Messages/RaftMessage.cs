@@ -94,7 +94,7 @@ internal static class RaftMessage
         return buffer;
     }
 
-    public static PeerBuffer AppendAnswer(Term term, RaftAppendResult result, LogIndex last, bool hasRoom, LogReach reach)
+    public static PeerBuffer AppendAnswer(Term term, RaftAppendResult result, LogIndex last, bool hasRoom, DurableLogEnd reach)
     {
         PeerBuffer buffer = Answer(RaftMessageKind.Append, RaftAnswerCode.Ok, term, AppendAnswerBytes);
         Span<byte> body = buffer.GetSpan(AppendAnswerBytes);
@@ -231,7 +231,7 @@ internal enum RaftMessageKind : byte
     Vote = 1,
     PreVote = 2,
     Append = 3,
-    HandOver = 4,
+    TransferLeadership = 4,
     SnapshotBegin = 5,
     SnapshotChunk = 6,
     SnapshotInstall = 7,

@@ -24,7 +24,7 @@ namespace ShardForge.Consensus.Messages;
 /// </remarks>
 internal static class RaftShipment
 {
-    public const int HeaderBytes = 4 + LogReach.Bytes, PartHeaderBytes = 29, TakenBytes = 9, BeatBytes = 16;
+    public const int HeaderBytes = 4 + DurableLogEnd.Bytes, PartHeaderBytes = 29, AckBytes = 9, BeatBytes = 16;
     private const int KindAt = 1, ReachAt = 4, ShardAt = 1, SenderAt = 5, TargetAt = 13, TermAt = 21;
 
     public static bool Is(ReadOnlySpan<byte> message) =>
@@ -33,7 +33,7 @@ internal static class RaftShipment
     /// <summary>Creates a message buffer and writes its header.</summary>
     /// <param name="capacityBytes">The expected size of the parts, used to size the buffer.</param>
     /// <param name="reach">The durable end of this node's log, read after the acknowledged entries became durable.</param>
-    public static PeerBuffer Create(int capacityBytes, LogReach reach)
+    public static PeerBuffer Create(int capacityBytes, DurableLogEnd reach)
     {
         PeerBuffer buffer = new(HeaderBytes + capacityBytes);
         Span<byte> target = buffer.GetSpan(HeaderBytes)[..HeaderBytes];
@@ -46,7 +46,7 @@ internal static class RaftShipment
         return buffer;
     }
 
-    public static LogReach ReadReach(ReadOnlySpan<byte> message) => LogReach.Read(message[ReachAt..]);
+    public static DurableLogEnd ReadReach(ReadOnlySpan<byte> message) => DurableLogEnd.Read(message[ReachAt..]);
 
     /// <summary>The encoded size of a part with these entries.</summary>
     public static int BytesOf(ReadOnlySpan<ReplicaLogEntry> entries) => checked(PartHeaderBytes + (int)RaftMessage.AppendBytes(entries));
@@ -57,18 +57,18 @@ internal static class RaftShipment
         RaftMessage.WriteAppend(buffer, head, entries);
     }
 
-    public static void WriteTaken(PeerBuffer buffer, in RaftHeader header, LogIndex last, bool hasRoom)
+    public static void WriteAck(PeerBuffer buffer, in RaftHeader header, LogIndex last, bool hasRoom)
     {
-        WriteHeader(buffer, ShipmentTag.Taken, header);
-        Span<byte> body = buffer.GetSpan(TakenBytes);
+        WriteHeader(buffer, ShipmentTag.Ack, header);
+        Span<byte> body = buffer.GetSpan(AckBytes);
         BinaryPrimitives.WriteInt64LittleEndian(body, last.Value);
         body[8] = hasRoom ? (byte)0 : (byte)1;
-        Invariant.Check(ReadTaken(body, out bool readRoom) == last && readRoom == hasRoom);
-        buffer.Advance(TakenBytes);
+        Invariant.Check(ReadAck(body, out bool readRoom) == last && readRoom == hasRoom);
+        buffer.Advance(AckBytes);
     }
 
     /// <summary>Writes a heartbeat or a heartbeat response.</summary>
-    public static void WriteBeat(PeerBuffer buffer, in BeatNote note)
+    public static void WriteBeat(PeerBuffer buffer, in HeartbeatItem note)
     {
         WriteHeader(buffer, note.Tag, note.Header);
         Span<byte> body = buffer.GetSpan(BeatBytes);
@@ -96,10 +96,10 @@ internal static class RaftShipment
     }
 
     /// <exception cref="InvalidDataException">The body is truncated.</exception>
-    public static LogIndex ReadTaken(ReadOnlySpan<byte> body, out bool hasRoom)
+    public static LogIndex ReadAck(ReadOnlySpan<byte> body, out bool hasRoom)
     {
-        if (body.Length < TakenBytes)
-            throw new InvalidDataException($"A shipment ends inside an acknowledgement: {body.Length} of {TakenBytes} bytes.");
+        if (body.Length < AckBytes)
+            throw new InvalidDataException($"A shipment ends inside an acknowledgement: {body.Length} of {AckBytes} bytes.");
         hasRoom = body[8] == 0;
         return new LogIndex(BinaryPrimitives.ReadInt64LittleEndian(body));
     }
@@ -128,9 +128,9 @@ internal enum ShipmentTag : byte
 {
     None = 0,
     Entries = 1,
-    Taken = 2,
-    Beat = 3,
-    Heard = 4,
+    Ack = 2,
+    Heartbeat = 3,
+    HeartbeatAck = 4,
 }
 
 /// <summary>A queued heartbeat, or a queued response to one.</summary>
@@ -141,7 +141,7 @@ internal enum ShipmentTag : byte
 /// <param name="Commit">In a heartbeat, the commit index capped at the follower's match index. In a response, the last entry that the
 /// follower has received but not acknowledged, or 0.</param>
 [StructLayout(LayoutKind.Auto)]
-internal readonly record struct BeatNote(string NodeId, ShipmentTag Tag, RaftHeader Header, long SentAt, LogIndex Commit = default);
+internal readonly record struct HeartbeatItem(string NodeId, ShipmentTag Tag, RaftHeader Header, long SentAt, LogIndex Commit = default);
 
 /// <summary>A follower's queued acknowledgement of pipelined entries.</summary>
 /// <param name="NodeId">The leader's node.</param>
@@ -149,4 +149,4 @@ internal readonly record struct BeatNote(string NodeId, ShipmentTag Tag, RaftHea
 /// <param name="Last">The follower's durable match index, or 0 if it rejected the entries.</param>
 /// <param name="HasRoom">Whether the follower's disk has space (R34).</param>
 [StructLayout(LayoutKind.Auto)]
-internal readonly record struct TakenNote(string NodeId, RaftHeader Header, LogIndex Last, bool HasRoom);
+internal readonly record struct AppendAck(string NodeId, RaftHeader Header, LogIndex Last, bool HasRoom);

@@ -27,20 +27,20 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
     private readonly Lock _gate = new();
     private readonly Dictionary<string, PeerBuffer> _open = new(StringComparer.Ordinal);       // by node, during a pass
     private List<EntrySender> _senders = [], _sendersNow = [];
-    private List<TakenNote> _taken = [], _takenNow = [];
-    private List<BeatNote> _beats = [], _beatsNow = [];
+    private List<AppendAck> _taken = [], _takenNow = [];
+    private List<HeartbeatItem> _beats = [], _beatsNow = [];
     private bool _isQueued;
 
     /// <summary>Queues a leader that may have something to send. The leader is visited once in a pass, however often it is added.</summary>
     public void Add(EntrySender sender)
     {
-        if (sender.TryBecomeDue())
+        if (sender.TryMarkQueued())
             AddTo(ref _senders, sender);
     }
 
-    public void AddTaken(in TakenNote note) => AddTo(ref _taken, note);
+    public void AddAck(in AppendAck note) => AddTo(ref _taken, note);
 
-    public void AddBeat(in BeatNote note) => AddTo(ref _beats, note);
+    public void AddHeartbeat(in HeartbeatItem note) => AddTo(ref _beats, note);
 
     void IThreadPoolWorkItem.Execute()
     {
@@ -79,12 +79,12 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
     private void SendAll()
     {
         // Send heartbeats first and in their own messages. Behind other traffic they could be late enough to cause needless elections.
-        foreach (BeatNote note in _beatsNow)
+        foreach (HeartbeatItem note in _beatsNow)
             RaftShipment.WriteBeat(For(note.NodeId, RaftShipment.PartHeaderBytes + RaftShipment.BeatBytes, isUrgent: true), note);
         SendOpen(isUrgent: true);
-        foreach (TakenNote note in _takenNow)
-            RaftShipment.WriteTaken(
-                For(note.NodeId, RaftShipment.PartHeaderBytes + RaftShipment.TakenBytes), note.Header, note.Last, note.HasRoom);
+        foreach (AppendAck note in _takenNow)
+            RaftShipment.WriteAck(
+                For(note.NodeId, RaftShipment.PartHeaderBytes + RaftShipment.AckBytes), note.Header, note.Last, note.HasRoom);
         foreach (EntrySender sender in _sendersNow)
             sender.Ship(this);
         SendOpen(isUrgent: false);
@@ -118,7 +118,7 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
             Send(nodeId, message, isUrgent);
         }
 
-        return _open[nodeId] = RaftShipment.Create(partBytes, options.Reach);
+        return _open[nodeId] = RaftShipment.Create(partBytes, options.DurableLogEnd);
     }
 
     private void SendOpen(bool isUrgent)

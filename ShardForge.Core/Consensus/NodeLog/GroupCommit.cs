@@ -64,7 +64,7 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
             }
 
             bool followsOwn = DeferredWakes.Holds(this);
-            _companionCount += followsOwn ? records.Length : records is [{ JointCount: > 0 }, ..] ? records.Length - 1 : 0;
+            _companionCount += followsOwn ? records.Length : records is [{ AtomicGroupCount: > 0 }, ..] ? records.Length - 1 : 0;
             _writerCount = _waiting.Count - _companionCount;
             if (!followsOwn && !DeferredWakes.TryDefer(this))
                 WakeForWorkLocked();

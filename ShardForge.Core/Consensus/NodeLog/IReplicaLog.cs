@@ -91,7 +91,7 @@ internal interface IReplicaLog
 
     /// <summary>
     /// The follower's fast path for pipelined entries: atomically checks term and position, and appends copies of the entries that are new.
-    /// The call never truncates or waits; <see cref="DurableRose"/> reports durability.
+    /// The call never truncates or waits; <see cref="DurableAdvanced"/> reports durability.
     /// </summary>
     /// <param name="term">The sending leader's term.</param>
     /// <param name="previous">The index of the entry before the new ones.</param>
@@ -104,10 +104,10 @@ internal interface IReplicaLog
     /// Called on the log thread after each fsync that made records of this replica durable, and must return quickly. Set it once, before
     /// the first append.
     /// </summary>
-    Action? DurableRose { get; set; }
+    Action? DurableAdvanced { get; set; }
 
     /// <summary>The current configuration if this replica is its only member, or null otherwise. The group keeps it up to date.</summary>
-    byte[]? LoneConfiguration { get; set; }
+    byte[]? SingleMemberConfiguration { get; set; }
 
     /// <summary>Completes when everything up to <paramref name="index"/> is durable.</summary>
     ValueTask WaitDurableAsync(LogIndex index, CancellationToken cancellationToken = default);
@@ -123,7 +123,7 @@ internal interface IReplicaLog
     /// Evicts the cached payloads of durable entries up to <paramref name="index"/>, which are unlikely to be read again. They remain
     /// readable from disk.
     /// </summary>
-    void LetGoOfBytes(LogIndex index);
+    void EvictPayloads(LogIndex index);
 
     /// <summary>
     /// Counts the entries from <paramref name="first"/> up to <paramref name="last"/> that fit both limits, but at least one. Throws like

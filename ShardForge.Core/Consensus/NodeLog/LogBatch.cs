@@ -13,7 +13,7 @@ internal sealed class LogBatch
     private byte[] _buffer = new byte[16 * LogFormat.BlockBytes];
     private LogSegment? _segment;
     private long _offset;
-    private LogPoint _durable;
+    private LogPosition _durable;
     private int _bytes, _bytesMax;
 
     /// <summary>The records that this batch completes, in disk order. A fragmented record is listed with its last fragment.</summary>
@@ -28,7 +28,7 @@ internal sealed class LogBatch
     public long SegmentRoomBytes => _segment!.Bytes - _offset - _bytes;
 
     /// <summary>Starts a batch at a block boundary that has room for at least one block.</summary>
-    public void Begin(LogSegment segment, long offset, LogPoint durable, int bytesMax)
+    public void Begin(LogSegment segment, long offset, LogPosition durable, int bytesMax)
     {
         Invariant.Require(offset % LogFormat.BlockBytes == 0 && offset + LogFormat.BlockBytes <= segment.Bytes);
         // Recovery zeroes only this many bytes after the start of a torn batch.
@@ -87,11 +87,11 @@ internal sealed class LogBatch
         return _buffer.AsSpan(0, padded);
     }
 
-    private LogPlace Seal(Span<byte> target, ReplicaId replica, LogRecordKind kind)
+    private RecordLocation Seal(Span<byte> target, ReplicaId replica, LogRecordKind kind)
     {
         long at = _offset + _bytes - target.Length;
         LogFormat.SealRecord(target, _segment!.Seed, at, replica, kind);
-        return new LogPlace(_segment, at, target.Length);
+        return new RecordLocation(_segment, at, target.Length);
     }
 
     private Span<byte> Reserve(int bytes)

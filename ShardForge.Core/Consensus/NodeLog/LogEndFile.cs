@@ -18,7 +18,7 @@ internal static class LogEndFile
     private const ulong Magic = 0x0144_4E45_4B52_4853;                      // "SHRKEND" 1
     private const int Version = 1, FileBytes = 48, CrcAt = 12;
 
-    public static void Write(IFileSystem files, string directory, Guid logId, LogPoint end)
+    public static void Write(IFileSystem files, string directory, Guid logId, LogPosition end)
     {
         Span<byte> bytes = stackalloc byte[FileBytes];
         BinaryPrimitives.WriteUInt64LittleEndian(bytes, Magic);
@@ -39,7 +39,7 @@ internal static class LogEndFile
     }
 
     /// <summary>Returns the recorded end of the log, or null if the log was not closed cleanly.</summary>
-    public static LogPoint? Read(IFileSystem files, string directory, Guid logId)
+    public static LogPosition? Read(IFileSystem files, string directory, Guid logId)
     {
         string path = Path.Combine(directory, Name);
         if (!files.FileExists(path))
@@ -61,7 +61,7 @@ internal static class LogEndFile
         Guid id = new(bytes.Slice(16, 16), bigEndian: true);
         if (id != logId)
             throw new CorruptionException(path, 16, $"it belongs to log {id}, but the segments belong to log {logId}.");
-        return new LogPoint(BinaryPrimitives.ReadInt64LittleEndian(bytes[32..]), BinaryPrimitives.ReadInt64LittleEndian(bytes[40..]));
+        return new LogPosition(BinaryPrimitives.ReadInt64LittleEndian(bytes[32..]), BinaryPrimitives.ReadInt64LittleEndian(bytes[40..]));
     }
 
     public static bool Exists(IFileSystem files, string directory) => files.FileExists(Path.Combine(directory, Name));

@@ -31,21 +31,21 @@ internal sealed class LogEntry(ReplicaLog owner)
     public long Ticket { get; private set; }
 
     /// <summary>The disk position of the entry's record, or of its first fragment.</summary>
-    public LogPlace Place { get; private set; }
+    public RecordLocation Place { get; private set; }
 
     /// <summary>The positions of all fragments (R36), or null if the entry is a single record.</summary>
-    public LogPlace[]? Parts { get; private set; }
+    public RecordLocation[]? Parts { get; private set; }
 
     public int BodyBytes => LogFormat.EntryHeadBytes + PayloadBytes;
 
     /// <summary>Initializes a preallocated entry. Call this once, before the entry is shared.</summary>
-    public LogEntry Become(LogIndex index, Term term, RaftEntryKind kind, int payloadBytes, long ticket)
+    public LogEntry Initialize(LogIndex index, Term term, RaftEntryKind kind, int payloadBytes, long ticket)
     {
         (Index, Term, Kind, PayloadBytes, Ticket) = (index, term, kind, payloadBytes, ticket);
         return this;
     }
 
-    public void SetPlace(LogPlace place, LogPlace[]? parts)
+    public void SetPlace(RecordLocation place, RecordLocation[]? parts)
     {
         Place = place;
         Parts = parts;
@@ -75,7 +75,7 @@ internal sealed class LogEntry(ReplicaLog owner)
             return false;
         if (Parts is null)
             return ReferenceEquals(Place.Segment, segment);
-        foreach (LogPlace part in Parts)
+        foreach (RecordLocation part in Parts)
         {
             if (ReferenceEquals(part.Segment, segment))
                 return true;
@@ -87,7 +87,7 @@ internal sealed class LogEntry(ReplicaLog owner)
     // Hold and Release maintain the live counts of the entry's segments. Only the log thread calls them.
     public void Hold()
     {
-        foreach (LogPlace part in Parts ?? [Place])
+        foreach (RecordLocation part in Parts ?? [Place])
         {
             part.Segment.LiveEntryCount++;
             part.Segment.LiveBytes += part.RecordBytes;
@@ -96,7 +96,7 @@ internal sealed class LogEntry(ReplicaLog owner)
 
     public void Release()
     {
-        foreach (LogPlace part in Parts ?? [Place])
+        foreach (RecordLocation part in Parts ?? [Place])
         {
             part.Segment.LiveEntryCount--;
             part.Segment.LiveBytes -= part.RecordBytes;
@@ -125,16 +125,16 @@ internal struct PendingRecord
     public IReadOnlyList<LogEntry>? Released { get; init; }
 
     /// <summary>On the first record of an atomic group, the number of records that must share one batch (R57). Otherwise 0.</summary>
-    public int JointCount { get; set; }
+    public int AtomicGroupCount { get; set; }
 
     /// <summary>The bytes of the body that were already placed as fragments.</summary>
     public int FragmentedBytes { get; set; }
 
     /// <summary>The disk positions of the fragments placed so far.</summary>
-    public List<LogPlace>? Parts { get; set; }
+    public List<RecordLocation>? Parts { get; set; }
 
     /// <summary>The record's disk position, once it is placed in a batch.</summary>
-    public LogPlace Place { get; set; }
+    public RecordLocation Place { get; set; }
 
     public readonly int BodyBytes => Body?.Length ?? Entry!.BodyBytes;
 

@@ -116,7 +116,7 @@ internal static class LogFormat
             return false;
         if (!TryReadRecord(bytes[..PromiseBytes], seed, offset, out LogRecordView record, out _))
             return false;
-        promise = new LogPromise(new LogPoint(
+        promise = new LogPromise(new LogPosition(
             BinaryPrimitives.ReadInt64LittleEndian(record.Body), BinaryPrimitives.ReadInt64LittleEndian(record.Body[8..])),
             BinaryPrimitives.ReadInt32LittleEndian(record.Body[16..]));
         return promise.BatchBytes >= PromiseBytes;
@@ -201,21 +201,21 @@ internal readonly ref struct LogRecordView(ReplicaId replica, LogRecordKind kind
 }
 
 /// <summary>A position in the log: a segment number and the offset of a batch boundary.</summary>
-internal readonly record struct LogPoint(long Segment, long Offset) : IComparable<LogPoint>
+internal readonly record struct LogPosition(long Segment, long Offset) : IComparable<LogPosition>
 {
-    public int CompareTo(LogPoint other) => Segment != other.Segment ? Segment.CompareTo(other.Segment) : Offset.CompareTo(other.Offset);
+    public int CompareTo(LogPosition other) => Segment != other.Segment ? Segment.CompareTo(other.Segment) : Offset.CompareTo(other.Offset);
 
-    public static bool operator <(LogPoint left, LogPoint right) => left.CompareTo(right) < 0;
+    public static bool operator <(LogPosition left, LogPosition right) => left.CompareTo(right) < 0;
 
-    public static bool operator >(LogPoint left, LogPoint right) => left.CompareTo(right) > 0;
+    public static bool operator >(LogPosition left, LogPosition right) => left.CompareTo(right) > 0;
 
-    public static bool operator <=(LogPoint left, LogPoint right) => left.CompareTo(right) <= 0;
+    public static bool operator <=(LogPosition left, LogPosition right) => left.CompareTo(right) <= 0;
 
-    public static bool operator >=(LogPoint left, LogPoint right) => left.CompareTo(right) >= 0;
+    public static bool operator >=(LogPosition left, LogPosition right) => left.CompareTo(right) >= 0;
 }
 
 /// <summary>A batch header: the log's durable end when the batch was started, and the batch's length without padding.</summary>
-internal readonly record struct LogPromise(LogPoint Durable, int BatchBytes);
+internal readonly record struct LogPromise(LogPosition Durable, int BatchBytes);
 
 /// <summary>The contents of a segment's first block.</summary>
 internal readonly record struct LogSegmentHeader(Guid LogId, long Number, long Bytes, long StartPosition, int BatchBytesMax);

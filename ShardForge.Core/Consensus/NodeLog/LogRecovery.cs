@@ -45,13 +45,13 @@ internal sealed class LogRecovery : IDisposable
     public bool EndsWhereClosed { get; private set; }
 
     /// <summary>The position of the next batch.</summary>
-    public LogPoint End { get; private set; }
+    public LogPosition End { get; private set; }
 
     /// <summary>The end of the last batch. This equals the next batch's position, unless that is at the start of a new segment.</summary>
-    public LogPoint Durable { get; private set; }
+    public LogPosition Durable { get; private set; }
 
     /// <summary>The start of the last batch, which no later promise confirms as durable, or null if there is no such batch.</summary>
-    public LogPoint? Unpromised { get; private set; }
+    public LogPosition? Unpromised { get; private set; }
 
     public byte[] UnpromisedBytes { get; private set; } = [];
 
@@ -73,7 +73,7 @@ internal sealed class LogRecovery : IDisposable
 
         try
         {
-            LogPoint? end = LogEndFile.Read(store.Files, store.Directory, segments[0].LogId);
+            LogPosition? end = LogEndFile.Read(store.Files, store.Directory, segments[0].LogId);
             recovery.HasEndFile = end is not null;
             recovery.ReadBatches(segments, end);
             foreach (RecoveredReplica replica in recovery._replicas.Values)
@@ -95,7 +95,7 @@ internal sealed class LogRecovery : IDisposable
         Surplus.ForEach(static segment => segment.Dispose());
     }
 
-    private void ReadBatches(List<LogSegment> segments, LogPoint? end)
+    private void ReadBatches(List<LogSegment> segments, LogPosition? end)
     {
         int at = 0;
         Durable = new(segments[0].Number, LogFormat.HeaderBytes);
@@ -110,14 +110,14 @@ internal sealed class LogRecovery : IDisposable
         }
 
         if (End < end)
-            throw Damage(segments[at], End, $"the log was closed at offset {end.Value.Offset:N0} of segment {end.Value.Segment}");
+            throw Corruption(segments[at], End, $"the log was closed at offset {end.Value.Offset:N0} of segment {end.Value.Segment}");
         // An end file that matches the break may still be stale, with a corrupt batch after it. The following batch then starts within the
         // maximum batch size or at the start of the next segment. Search no further, so that a start after a clean close is fast.
         EndsWhereClosed = End == end;
         if (EndsWhereClosed)
             Unpromised = null;
         if (FindPromiseBeyond(segments, at, End, EndsWhereClosed ? LogFormat.AlignUp(segments[at].BatchBytesMax) : long.MaxValue) is { } later)
-            throw Damage(
+            throw Corruption(
                 segments[at], End, $"the batch at offset {later.Offset:N0} of segment {later.Segment} promises that it was durable");
 
         Segments = segments.GetRange(0, at + 1);
@@ -128,10 +128,10 @@ internal sealed class LogRecovery : IDisposable
     }
 
     // Replays the batches of a segment, and returns the boundary after the last valid one.
-    private LogPoint ReadSegment(LogBatchReader reader, bool isFirst)
+    private LogPosition ReadSegment(LogBatchReader reader, bool isFirst)
     {
         LogSegment segment = reader.Segment;
-        LogPoint at = new(segment.Number, LogFormat.HeaderBytes);
+        LogPosition at = new(segment.Number, LogFormat.HeaderBytes);
         Unpromised = null;
         while (reader.TryReadBatch(at.Offset, out LogPromise promise, out ReadOnlySpan<byte> batch))
         {
@@ -142,7 +142,7 @@ internal sealed class LogRecovery : IDisposable
                     segment.Path, at.Offset, $"the batch expects the log before it to end at {promise.Durable}, but it ends at {Durable}.");
             Apply(segment, at.Offset, batch);
             Unpromised = at;
-            at = Durable = new LogPoint(segment.Number, at.Offset + LogFormat.AlignUp(promise.BatchBytes));
+            at = Durable = new LogPosition(segment.Number, at.Offset + LogFormat.AlignUp(promise.BatchBytes));
         }
 
         return at;
@@ -153,7 +153,7 @@ internal sealed class LogRecovery : IDisposable
         for (int at = LogFormat.PromiseBytes; at < batch.Length;)
         {
             LogFormat.TryReadRecord(batch[at..], segment.Seed, offset + at, out LogRecordView record, out _);
-            LogPlace place = new(segment, offset + at, record.RecordBytes);
+            RecordLocation place = new(segment, offset + at, record.RecordBytes);
             if (record.Kind == LogRecordKind.RemovedIds && record.Replica.IsNone)
                 ApplyRemovedIds(record, place);
             else
@@ -162,7 +162,7 @@ internal sealed class LogRecovery : IDisposable
         }
     }
 
-    private void ApplyRecord(in LogRecordView record, LogPlace place)
+    private void ApplyRecord(in LogRecordView record, RecordLocation place)
     {
         if (!_replicas.TryGetValue(record.Replica, out RecoveredReplica? replica))
             _replicas.Add(record.Replica, replica = new RecoveredReplica(record.Replica));
@@ -171,7 +171,7 @@ internal sealed class LogRecovery : IDisposable
             RemovedIds[record.Replica] = replica.StateSegment!;
     }
 
-    private void ApplyRemovedIds(in LogRecordView record, LogPlace place)
+    private void ApplyRemovedIds(in LogRecordView record, RecordLocation place)
     {
         if (record.Body.Length % 8 != 0)
             throw new CorruptionException(
@@ -180,7 +180,7 @@ internal sealed class LogRecovery : IDisposable
             RemovedIds[LogBody.ReadRemovedId(record.Body, i)] = place.Segment;
     }
 
-    private static LogPoint? FindPromiseBeyond(List<LogSegment> segments, int at, LogPoint broken, long bytesMax)
+    private static LogPosition? FindPromiseBeyond(List<LogSegment> segments, int at, LogPosition broken, long bytesMax)
     {
         for (; at < segments.Count; at++)
         {
@@ -193,14 +193,14 @@ internal sealed class LogRecovery : IDisposable
             for (long offset = first; offset < end; offset += LogFormat.BlockBytes)
             {
                 if (reader.TryReadPromise(offset, out LogPromise promise) && promise.Durable > broken)
-                    return new LogPoint(segment.Number, offset);
+                    return new LogPosition(segment.Number, offset);
             }
         }
 
         return null;
     }
 
-    private CorruptionException Damage(LogSegment segment, LogPoint broken, string why) => new(segment.Path, broken.Offset,
+    private CorruptionException Corruption(LogSegment segment, LogPosition broken, string why) => new(segment.Path, broken.Offset,
         $"there is no valid batch here, but {why}. The node log in {_directory} was left as it is: restore the disk, "
         + "or let the node join again as a replacement.");
 }

@@ -48,4 +48,4 @@ internal sealed class LogSegment(string path, IFile file, in LogSegmentHeader he
 }
 
 /// <summary>The disk position and size of a record.</summary>
-internal readonly record struct LogPlace(LogSegment Segment, long Offset, int RecordBytes);
+internal readonly record struct RecordLocation(LogSegment Segment, long Offset, int RecordBytes);

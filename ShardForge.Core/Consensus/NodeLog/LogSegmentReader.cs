@@ -31,7 +31,7 @@ internal static class LogSegmentReader
             long runEnd = request.Place.Offset + request.Place.RecordBytes;
             for (; end < requests.Count && requests[end].Parts is null; end++)
             {
-                LogPlace next = requests[end].Place;
+                RecordLocation next = requests[end].Place;
                 if (!ReferenceEquals(next.Segment, request.Place.Segment) || next.Offset < runEnd || next.Offset > runEnd + GapBytesMax ||
                     next.Offset + next.RecordBytes - request.Place.Offset > RunBytesMax)
                     break;
@@ -41,7 +41,7 @@ internal static class LogSegmentReader
             byte[] run = ReadBytes(request.Place.Segment, request.Place.Offset, (int)(runEnd - request.Place.Offset));
             for (; i < end; i++)
             {
-                LogPlace place = requests[i].Place;
+                RecordLocation place = requests[i].Place;
                 Memory<byte> record = run.AsMemory((int)(place.Offset - request.Place.Offset), place.RecordBytes);
                 LogRecordView view = Check(record.Span, place, requests[i].Entry.Owner.Replica);
                 CheckEntry(view.Kind, view.Body, requests[i].Entry, place);
@@ -55,7 +55,7 @@ internal static class LogSegmentReader
         byte[] body = new byte[request.Entry.BodyBytes];
         LogRecordKind kind = default;
         int done = 0;
-        foreach (LogPlace place in request.Parts!)
+        foreach (RecordLocation place in request.Parts!)
         {
             byte[] record = ReadBytes(place.Segment, place.Offset, place.RecordBytes);
             LogRecordView view = Check(record, place, request.Entry.Owner.Replica);
@@ -79,7 +79,7 @@ internal static class LogSegmentReader
         return read == bytes ? buffer : throw new CorruptionException(segment.Path, offset + read, "the file ends inside a record.");
     }
 
-    private static LogRecordView Check(ReadOnlySpan<byte> record, LogPlace place, ReplicaId replica)
+    private static LogRecordView Check(ReadOnlySpan<byte> record, RecordLocation place, ReplicaId replica)
     {
         if (!LogFormat.TryReadRecord(record, place.Segment.Seed, place.Offset, out LogRecordView view, out LogRecordFault fault))
             throw new CorruptionException(
@@ -93,7 +93,7 @@ internal static class LogSegmentReader
         return view;
     }
 
-    private static void CheckEntry(LogRecordKind kind, ReadOnlySpan<byte> body, LogEntry entry, LogPlace place)
+    private static void CheckEntry(LogRecordKind kind, ReadOnlySpan<byte> body, LogEntry entry, RecordLocation place)
     {
         if (kind is not (LogRecordKind.Entry or LogRecordKind.RewrittenEntry) || !LogBody.TryReadEntry(
             body, out LogIndex index, out Term term, out _) ||
@@ -105,4 +105,4 @@ internal static class LogSegmentReader
 }
 
 /// <summary>An entry to read, with its disk positions as captured under the replica's lock.</summary>
-internal readonly record struct LogReadRequest(LogEntry Entry, LogPlace Place, LogPlace[]? Parts, int Position);
+internal readonly record struct LogReadRequest(LogEntry Entry, RecordLocation Place, RecordLocation[]? Parts, int Position);

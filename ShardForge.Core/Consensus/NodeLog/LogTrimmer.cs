@@ -177,7 +177,7 @@ internal sealed partial class LogWriter
         _askedFor = Math.Max(_askedFor, lastSegment);
         foreach (ReplicaLog replica in _log.AllReplicas())
         {
-            if (replica.AskFor(lastSegment, givesUp) is { } upTo)
+            if (replica.LastEntryInSegments(lastSegment, givesUp) is { } upTo)
                 _log.WantCompaction(new WantedCompaction(replica.Replica, upTo));
         }
     }

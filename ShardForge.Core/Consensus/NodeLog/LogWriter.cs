@@ -9,8 +9,8 @@ namespace ShardForge.Consensus.NodeLog;
 /// <remarks>
 /// The durable position is the end of the last fsynced batch and never decreases. The log rolls to a new segment only when its last batch
 /// is durable, so each batch's promise can cover everything before it (R29).
-/// <para>With many writers, the thread pauses briefly to collect more records (<see cref="FlushPace"/>). Single-member groups send no
-/// responses that could be batched, so for them it waits for <see cref="ReturningWriters"/> instead.</para>
+/// <para>With many writers, the thread pauses briefly to collect more records (<see cref="GroupCommitDelay"/>). Single-member groups send
+/// no responses that could be batched, so for them it waits for <see cref="ReturningWriters"/> instead.</para>
 /// <para>A write that finds the disk full is retried, and appends are refused meanwhile (R34). Any other write error, and any fsync error,
 /// stops the log (R35): the kernel may have dropped the dirty pages, and a second fsync could succeed without them.</para>
 /// </remarks>
@@ -30,7 +30,7 @@ internal sealed partial class LogWriter
     private readonly Queue<LogEntry> _cached = [];                          // durable entries in memory, oldest first
     private readonly List<TaskCompletionSource> _due = [];
     private readonly LogBatch _batch = new();
-    private readonly FlushPace _pace;
+    private readonly GroupCommitDelay _pace;
     private readonly ReturningWriters _returning = new();
     private readonly Thread _thread;
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -38,7 +38,7 @@ internal sealed partial class LogWriter
     private List<PendingRecord> _work = [], _rest = [];
     private LogSegment _current;
     private long _offset, _batchNumber;
-    private LogPoint _durable;
+    private LogPosition _durable;
     private bool _owesPromise, _hasEndFile, _isStuck;
     private volatile bool _isOutOfRoom;
     private long _durablePosition, _retainedBytes, _flushCount;
@@ -57,7 +57,7 @@ internal sealed partial class LogWriter
         _durablePosition = _current.StartPosition + _offset;
         _removedIds = recovered.RemovedIds;
         _retainedBytes = RetainedNow();
-        _pace = new FlushPace(ShortSleep.IsSupported ? options.GatherPause : TimeSpan.Zero, Stopwatch.Frequency);
+        _pace = new GroupCommitDelay(ShortSleep.IsSupported ? options.GatherPause : TimeSpan.Zero, Stopwatch.Frequency);
         _supply = new LogSegmentSupply(store, options, recovered.Ready, queue.Wake);
         _thread = new Thread(Run) { Name = $"shardforge-log {options.NodeName}", IsBackground = true };
     }
@@ -76,7 +76,7 @@ internal sealed partial class LogWriter
         : long.MaxValue;
 
     /// <summary>The size limit of an atomic group of records, which must fit into one batch and into any later empty segment.</summary>
-    public int JointBytesMax =>
+    public int AtomicBytesMax =>
         (int)Math.Min(BatchBytesMax - LogFormat.PromiseBytes, Math.Min(Volatile.Read(ref _current).Bytes, _options.SegmentBytes) / 4);
 
     public void Start()
@@ -141,7 +141,7 @@ internal sealed partial class LogWriter
 
             bool idles = _owesPromise && _options.IdleDelay != Timeout.InfiniteTimeSpan;
             bool came = _queue.Take(_work, _work.Count > 0 ? TimeSpan.Zero : idles ? _options.IdleDelay : Timeout.InfiniteTimeSpan);
-            if (came && _pace.Gathers(_work.Count) && HasReplicatedWork())
+            if (came && _pace.ShouldPause(_work.Count) && HasReplicatedWork())
             {
                 ShortSleep.For(_pace.Pause);
                 _queue.Take(_work, TimeSpan.Zero);
@@ -162,7 +162,7 @@ internal sealed partial class LogWriter
         }
     }
 
-    private bool HasReplicatedWork() => _work.Exists(static record => record.Owner.LoneConfiguration is null);
+    private bool HasReplicatedWork() => _work.Exists(static record => record.Owner.SingleMemberConfiguration is null);
 
     private void WriteBatch()
     {
@@ -207,10 +207,11 @@ internal sealed partial class LogWriter
         {
             PendingRecord record = _work[i];
             ReplicaLog owner = record.Owner;
-            if (record.JointCount > 0)
+            if (record.AtomicGroupCount > 0)
             {
-                segmentIsFull |= !PlaceJoint(CollectionsMarshal.AsSpan(_work).Slice(i, record.JointCount), reserved) && endsInSegment;
-                i += record.JointCount - 1;
+                segmentIsFull |= !PlaceAtomicGroup(CollectionsMarshal.AsSpan(_work).Slice(i, record.AtomicGroupCount), reserved)
+                    && endsInSegment;
+                i += record.AtomicGroupCount - 1;
                 continue;
             }
 
@@ -250,7 +251,7 @@ internal sealed partial class LogWriter
     }
 
     // R57: places all of the records or defers them all. Returns false if they were deferred because the batch is full.
-    private bool PlaceJoint(ReadOnlySpan<PendingRecord> records, long reserved)
+    private bool PlaceAtomicGroup(ReadOnlySpan<PendingRecord> records, long reserved)
     {
         long bytes = 0;
         bool isTheirTurn = true;
@@ -290,7 +291,7 @@ internal sealed partial class LogWriter
         _current.File.Flush();
         Interlocked.Add(ref _offset, bytes.Length);
         Volatile.Write(ref _flushCount, _flushCount + 1);
-        _durable = new LogPoint(_current.Number, _offset);
+        _durable = new LogPosition(_current.Number, _offset);
         Volatile.Write(ref _durablePosition, _current.StartPosition + _offset);
     }
 
@@ -343,7 +344,7 @@ internal sealed partial class LogWriter
             waiter.TrySetResult();
         _due.Clear();
         foreach (PendingRecord record in _batch.Placed)
-            record.Owner.TellDurable();
+            record.Owner.NotifyDurable();
     }
 
     private void EvictOld()

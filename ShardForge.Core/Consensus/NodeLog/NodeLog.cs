@@ -82,7 +82,7 @@ internal sealed class NodeLog : INodeLog
     public bool HasRoomForElections => _writer.RoomBytes > _writer.CommandReserveBytes / 2;
 
     /// <summary>The size limit of records that must share one batch (R57). The limit grows with the segment size.</summary>
-    public int JointBytesMax => _writer.JointBytesMax;
+    public int AtomicBytesMax => _writer.AtomicBytesMax;
 
     public Exception? Failure => _queue.Failure;
 

@@ -59,7 +59,8 @@ internal sealed record NodeLogOptions
     /// </summary>
     public TimeSpan IdleDelay { get; init; } = TimeSpan.FromMilliseconds(10);
 
-    /// <summary>The shortest pause in which a busy log collects more records; see <see cref="FlushPace"/>. The default is 100 µs.</summary>
+    /// <summary>The shortest pause in which a busy log collects more records; see <see cref="GroupCommitDelay"/>. The default is 100
+    /// µs.</summary>
     public TimeSpan GatherPause { get; init; } = TimeSpan.FromMicroseconds(100);
 
     /// <summary>The delay before a write is retried on a full disk. The default is 100 ms.</summary>

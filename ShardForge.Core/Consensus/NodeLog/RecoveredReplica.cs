@@ -39,7 +39,7 @@ internal sealed class RecoveredReplica(ReplicaId replica)
     public Dictionary<long, RecoveredEntry> Entries { get; } = [];
 
     /// <summary>Replays a record. Throws <see cref="CorruptionException"/> if it contradicts the earlier ones.</summary>
-    public void Apply(in LogRecordView record, LogPlace place)
+    public void Apply(in LogRecordView record, RecordLocation place)
     {
         if (record.Kind == LogRecordKind.Fragment)
         {
@@ -71,9 +71,9 @@ internal sealed class RecoveredReplica(ReplicaId replica)
                 directory, 0, $"the last entry of replica {replica} has term {Entries[LastIndex].Term}, above the replica's term {Term}.");
     }
 
-    private static CorruptionException Wrong(LogPlace place, string reason) => new(place.Segment.Path, place.Offset, reason);
+    private static CorruptionException Wrong(RecordLocation place, string reason) => new(place.Segment.Path, place.Offset, reason);
 
-    private void ApplyFragment(in LogRecordView record, LogPlace place)
+    private void ApplyFragment(in LogRecordView record, RecordLocation place)
     {
         if (!LogBody.TryReadFragment(record.Body, out int totalBytes, out int at, out LogRecordKind kind))
             throw Wrong(place, $"a fragment of a record of {replica} cannot be read.");
@@ -91,7 +91,7 @@ internal sealed class RecoveredReplica(ReplicaId replica)
         Apply(kind, whole.Body, whole.Parts[0], [.. whole.Parts]);
     }
 
-    private void Apply(LogRecordKind kind, ReadOnlySpan<byte> body, LogPlace place, LogPlace[]? parts)
+    private void Apply(LogRecordKind kind, ReadOnlySpan<byte> body, RecordLocation place, RecordLocation[]? parts)
     {
         bool isRead;
         if (IsRemoved)
@@ -175,7 +175,7 @@ internal sealed class RecoveredReplica(ReplicaId replica)
     }
 
     // R30: the highest term wins, and a vote in that term is never cleared.
-    private void RaiseHardState(Term term, ReplicaId votedFor, LogPlace place)
+    private void RaiseHardState(Term term, ReplicaId votedFor, RecordLocation place)
     {
         if (term < Term)
             return;
@@ -186,7 +186,7 @@ internal sealed class RecoveredReplica(ReplicaId replica)
         Term = term;
     }
 
-    private void Truncate(long lastKept, LogPlace place)
+    private void Truncate(long lastKept, RecordLocation place)
     {
         if (lastKept < CompactedIndex)
             throw Wrong(place, $"replica {replica} is truncated to {lastKept}, below its compaction mark {CompactedIndex}.");
@@ -206,7 +206,7 @@ internal sealed class RecoveredReplica(ReplicaId replica)
         _last = _last is { } last ? Math.Max(last, index) : null;
     }
 
-    private void Create(byte[] descriptor, byte[] configuration, LogPlace place)
+    private void Create(byte[] descriptor, byte[] configuration, RecordLocation place)
     {
         if (_isTold || _last is not null)
             throw Wrong(place, $"replica {replica} is created twice.");
@@ -234,7 +234,7 @@ internal sealed class RecoveredReplica(ReplicaId replica)
             _last = index;
     }
 
-    private void Carry(in LogCarriedState state, LogPlace place)
+    private void Carry(in LogCarriedState state, RecordLocation place)
     {
         RaiseHardState(state.Term, state.VotedFor, place);
         if (_last is not null && _last != state.LastIndex.Value)
@@ -270,20 +270,20 @@ internal sealed class RecoveredReplica(ReplicaId replica)
 
 /// <summary>An entry found during recovery, with its disk position.</summary>
 internal readonly record struct RecoveredEntry(
-    Term Term, RaftEntryKind Kind, int PayloadBytes, LogPlace Place, LogPlace[]? Parts, byte[]? Configuration);
+    Term Term, RaftEntryKind Kind, int PayloadBytes, RecordLocation Place, RecordLocation[]? Parts, byte[]? Configuration);
 
 /// <summary>Reassembles the fragments of one record.</summary>
 internal sealed class LogFragments(int totalBytes, LogRecordKind kind)
 {
     private readonly ArrayBufferWriter<byte> _body = new();
 
-    public List<LogPlace> Parts { get; } = [];
+    public List<RecordLocation> Parts { get; } = [];
 
     public ReadOnlySpan<byte> Body => _body.WrittenSpan;
 
     public bool IsComplete => _body.WrittenCount == totalBytes;
 
-    public bool TryAdd(int total, int at, LogRecordKind partKind, ReadOnlySpan<byte> part, LogPlace place)
+    public bool TryAdd(int total, int at, LogRecordKind partKind, ReadOnlySpan<byte> part, RecordLocation place)
     {
         if (total != totalBytes || partKind != kind || at != _body.WrittenCount)
             return false;

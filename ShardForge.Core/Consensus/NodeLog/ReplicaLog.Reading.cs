@@ -44,7 +44,7 @@ internal sealed partial class ReplicaLog
         }
     }
 
-    public void LetGoOfBytes(LogIndex index)
+    public void EvictPayloads(LogIndex index)
     {
         lock (_gate)
         {
@@ -76,7 +76,7 @@ internal sealed partial class ReplicaLog
     {
         foreach (LogReadRequest request in requests)
         {
-            foreach (LogPlace part in request.Parts ?? [request.Place])
+            foreach (RecordLocation part in request.Parts ?? [request.Place])
                 pin(part.Segment);
         }
     }

@@ -68,12 +68,12 @@ internal sealed partial class ReplicaLog
     }
 
     /// <summary>Calls the durability callback once for each batch. The log thread calls this outside all locks.</summary>
-    public void TellDurable()
+    public void NotifyDurable()
     {
         if (_toldTicket == _durableTicket)
             return;
         _toldTicket = _durableTicket;
-        DurableRose?.Invoke();
+        DurableAdvanced?.Invoke();
     }
 
     /// <summary>Evicts a durable entry's payload from the cache. Live configuration entries are never evicted.</summary>
@@ -130,7 +130,7 @@ internal sealed partial class ReplicaLog
     /// <summary>Returns this replica's last entry in the segments that exceed the log's budget, or null if it has none there.</summary>
     /// <param name="lastSegment">The number of the last segment that should be freed.</param>
     /// <param name="givesUp">Whether to stop retaining those entries for lagging members.</param>
-    public LogIndex? AskFor(long lastSegment, bool givesUp)
+    public LogIndex? LastEntryInSegments(long lastSegment, bool givesUp)
     {
         lock (_gate)
         {

@@ -20,7 +20,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
     private readonly LogEntryQueue _entries = new();                        // [compacted + 1, last]
     private readonly List<PendingRecord> _outgoing = [];                    // empty between calls
     private readonly List<LogEntry> _configurations = [];                   // configuration entries among them, with cached payloads
-    private BlankEntries _blanks;
+    private LogEntryAllocator _blanks;
     private Term _term;                                                     // the last term queued, durable or not
     private ReplicaId _votedFor;
     private long _visibleTerm, _lastIndex, _durableIndex, _compactedIndex, _givenUpIndex, _entryBytes, _generation;
@@ -59,7 +59,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
         for (long index = _compactedIndex + 1; index <= _lastIndex; index++)
         {
             RecoveredEntry found = recovered.Entries[index];
-            LogEntry entry = new LogEntry(this) { IsDurable = true }.Become(new(index), found.Term, found.Kind, found.PayloadBytes, 0);
+            LogEntry entry = new LogEntry(this) { IsDurable = true }.Initialize(new(index), found.Term, found.Kind, found.PayloadBytes, 0);
             entry.SetPlace(found.Place, found.Parts);
             entry.Hold();
             _entries.Add(entry);
@@ -102,13 +102,13 @@ internal sealed partial class ReplicaLog : IReplicaLog
 
     public bool HasRoomForElections => _log.HasRoomForElections;
 
-    public Action? DurableRose { get; set; }
+    public Action? DurableAdvanced { get; set; }
 
-    public byte[]? LoneConfiguration { get; set; }
+    public byte[]? SingleMemberConfiguration { get; set; }
 
     public NodeLog Node => _log;
 
-    /// <summary>The replica's lock, for <see cref="JointAppend"/>, which holds the locks of several replicas.</summary>
+    /// <summary>The replica's lock, for <see cref="AtomicAppend"/>, which holds the locks of several replicas.</summary>
     public Lock Gate => _gate;
 
     public Term LastTerm
@@ -202,7 +202,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
     public bool TryPrepareAloneLocked(Term term, ReadOnlyMemory<byte> payload, out PendingRecord record)
     {
         record = default;
-        if (_isRemoved || term != _term || LoneConfiguration is not { } lone || _configurations is [.., { IsDurable: false }]
+        if (_isRemoved || term != _term || SingleMemberConfiguration is not { } lone || _configurations is [.., { IsDurable: false }]
             || !ConfigurationAtLocked(_lastIndex).Span.SequenceEqual(lone))
         {
             return false;
@@ -465,7 +465,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
     private PendingRecord RecordOf(long index, Term term, RaftEntryKind kind, ReadOnlyMemory<byte> payload, long ticket)
     {
         Invariant.Require(term <= _term);
-        LogEntry entry = _blanks.Take(this).Become(new(index), term, kind, payload.Length, ticket);
+        LogEntry entry = _blanks.Take(this).Initialize(new(index), term, kind, payload.Length, ticket);
         entry.Cache(payload);
         if (kind == RaftEntryKind.Configuration)
             _configurations.EnsureCapacity(_configurations.Count + _outgoing.Count + 1);

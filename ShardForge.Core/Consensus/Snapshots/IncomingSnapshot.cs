@@ -5,7 +5,7 @@ namespace ShardForge.Consensus.Snapshots;
 /// <summary>Writes a snapshot that arrives in chunks into the directory of a generation that is not current yet.</summary>
 /// <remarks>
 /// Chunks arrive in order, one file after another. A chunk is repeated at once if its response was lost. All methods run on the thread of
-/// <see cref="SnapshotFiles"/>. A crash leaves a directory that no log record names, which the next open removes (R33).
+/// <see cref="SnapshotFileThread"/>. A crash leaves a directory that no log record names, which the next open removes (R33).
 /// </remarks>
 internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex index, Term term, long generation, string directory)
 {

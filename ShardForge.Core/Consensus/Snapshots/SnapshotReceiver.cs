@@ -33,16 +33,16 @@ internal sealed class SnapshotReceiver(RaftGroup group)
         {
             // Discard a partial snapshot when a new transfer begins, or when an inquiry finds too little space. An inquiring leader has no
             // transfer in progress.
-            if (transfer != SnapshotSender.WouldTakeOne || !group.Options.HasRoomFor(bytes))
+            if (transfer != SnapshotSender.InquiryTransfer || !group.Options.HasRoomFor(bytes))
                 DiscardIncoming(disk);
             if (!group.Options.HasRoomFor(bytes))
             {
-                if (transfer != SnapshotSender.WouldTakeOne)
+                if (transfer != SnapshotSender.InquiryTransfer)
                     RaftLogMessages.NoRoomForSnapshot(group.Options.Logger, group.Shard, group.LocalReplica, bytes);
                 return false;
             }
 
-            if (transfer == SnapshotSender.WouldTakeOne)
+            if (transfer == SnapshotSender.InquiryTransfer)
                 return true;
             Volatile.Write(ref _incomingHeardAt, Stopwatch.GetTimestamp());
             _lastGeneration = Math.Max(_lastGeneration, _log.Generation) + 1;

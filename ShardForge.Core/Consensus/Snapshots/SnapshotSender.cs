@@ -10,20 +10,20 @@ namespace ShardForge.Consensus.Snapshots;
 
 /// <summary>Sends a snapshot in chunks to a follower whose missing entries were compacted (Raft's InstallSnapshot).</summary>
 /// <remarks><code>
-/// leader    a round finds the entries compacted ──► StateCopier: the apply loop writes a snapshot, and the log after it is pinned
+/// leader    a round finds the entries compacted ──► SnapshotCreator: the apply loop writes a snapshot, and the log after it is pinned
 ///           SendAsync: begin, chunks (each answered), install ──► the snapshot is deleted
 /// follower  begin: create a new generation's directory; chunks: write the files, and fsync each at its end
 ///           install: fsync the directory; under DotNext's lock, log the generation (the commit point, R33); the apply loop opens it
 /// </code>
 /// The leader holds one chunk in memory and sends the next when the follower has written it, so the slower disk or
-/// <see cref="TransferPace"/> sets the speed. After a broken link, the last chunk or install is resent and the transfer resumes; a follower
-/// that restarted needs a new transfer. Each chunk also acts as a heartbeat, since the follower gets no appends meanwhile. A follower that
-/// already has the covered entries says so, or DotNext would resend the snapshot forever.
+/// <see cref="SnapshotRateLimiter"/> sets the speed. After a broken link, the last chunk or install is resent and the transfer resumes; a
+/// follower that restarted needs a new transfer. Each chunk also acts as a heartbeat, since the follower gets no appends meanwhile. A
+/// follower that already has the covered entries says so, or DotNext would resend the snapshot forever.
 /// </remarks>
 internal sealed class SnapshotSender(RaftGroup group)
 {
     /// <summary>The transfer number of an inquiry, which asks whether a snapshot would be accepted before one is written.</summary>
-    public const long WouldTakeOne = 0;
+    public const long InquiryTransfer = 0;
 
     /// <summary>How long a chunk or the install is retried over a broken link before the transfer is abandoned.</summary>
     private static readonly TimeSpan s_resumeLimit = TimeSpan.FromSeconds(5);
@@ -53,7 +53,7 @@ internal sealed class SnapshotSender(RaftGroup group)
     /// Whether any member that needs a snapshot responds and has space for it. This is checked before one is written, because DotNext
     /// requests a snapshot in every round, even for a member that is down, and does not say for whom.
     /// </summary>
-    public async ValueTask<bool> IsAnyoneToTakeOneAsync(CancellationToken cancellationToken)
+    public async ValueTask<bool> AnyFollowerNeedsSnapshotAsync(CancellationToken cancellationToken)
     {
         if (group.Leader.Current is not { } leadership)
             return false;
@@ -62,7 +62,7 @@ internal sealed class SnapshotSender(RaftGroup group)
             Follower follower = leadership.Of(peer.Ordinal);
             if (follower.Matched >= group.Log.Stored.CompactedIndex || follower.State == FollowerState.ReceivingSnapshot)
                 continue;
-            if (await WouldTakeOneAsync(peer, leadership.Term, cancellationToken).ConfigureAwait(false))
+            if (await WouldAcceptSnapshotAsync(peer, leadership.Term, cancellationToken).ConfigureAwait(false))
                 return true;
         }
 
@@ -70,16 +70,16 @@ internal sealed class SnapshotSender(RaftGroup group)
     }
 
     /// <summary>Whether a replica responds and has space for a snapshot.</summary>
-    public async ValueTask<bool> WouldTakeOneAsync(RaftPeer peer, Term term, CancellationToken cancellationToken)
+    public async ValueTask<bool> WouldAcceptSnapshotAsync(RaftPeer peer, Term term, CancellationToken cancellationToken)
     {
         PeerBuffer message = RaftMessage.Create(peer.Header(RaftMessageKind.SnapshotBegin, term), 32);
-        RaftMessage.Write(message, WouldTakeOne);
+        RaftMessage.Write(message, InquiryTransfer);
         RaftMessage.Write(message, group.Applying.Applied.Value);
         RaftMessage.Write(message, 0L);
         RaftMessage.Write(message, Volatile.Read(ref _copyBytes));
         try
         {
-            using PeerBuffer reply = await peer.RequestAsync(message, bulk: true, group.Node.Patience,
+            using PeerBuffer reply = await peer.RequestAsync(message, bulk: true, group.Node.ElectionTimeoutMin,
                 cancellationToken).ConfigureAwait(false);
             return (SnapshotResult)peer.Read(reply, RaftMessageKind.SnapshotBegin, bodyBytes: 1).Body.Span[0] != SnapshotResult.Rejected;
         }
@@ -93,7 +93,7 @@ internal sealed class SnapshotSender(RaftGroup group)
         RaftPeer peer, Term term, RaftSnapshot snapshot, CancellationToken cancellationToken)
     {
         IReadOnlyList<(string Name, long Bytes)> files =
-            await group.Node.SnapshotFiles.RunAsync(disk => SnapshotFiles.List(disk, snapshot.Directory)).ConfigureAwait(false);
+            await group.Node.SnapshotFiles.RunAsync(disk => SnapshotFileThread.List(disk, snapshot.Directory)).ConfigureAwait(false);
         long bytes = files.Sum(static file => file.Bytes);
         Volatile.Write(ref _copyBytes, bytes);
         long transfer = Interlocked.Increment(ref _lastTransfer);
@@ -161,7 +161,7 @@ internal sealed class SnapshotSender(RaftGroup group)
         // While waiting for the rate limiter, send empty chunks as heartbeats.
         async ValueTask<(Term, SnapshotResult)> WaitForPaceAsync(string name, long at, int count)
         {
-            TimeSpan step = group.Node.Patience / 4, left = group.Node.Transfers.Take(count, Stopwatch.GetTimestamp());
+            TimeSpan step = group.Node.ElectionTimeoutMin / 4, left = group.Node.SnapshotRate.Take(count, Stopwatch.GetTimestamp());
             (Term, SnapshotResult Result) heard = answer;
             while (left > TimeSpan.Zero && heard.Result == SnapshotResult.Accepted)
             {

@@ -51,7 +51,7 @@ internal sealed class CommonOptions
         Description = "Give up after this many seconds.",
         HelpName = "seconds",
         Recursive = true,
-        CustomParser = Typed.AsNumber<double>(
+        CustomParser = ArgumentParsers.AsNumber<double>(
             static seconds => seconds is > 0 and <= TimeoutSecondsMax, "--timeout is in seconds, and above zero."),
     };
 

@@ -179,8 +179,8 @@ internal sealed class ClusterFormation : IAsyncDisposable
                 return;
             Note(member, view.Standing switch
             {
-                FormationStanding.RecordLost => "it was a member of a cluster, and its formation record is gone.",
-                FormationStanding.Refused => "it was itself refused; see the error on that node.",
+                FormationStatus.RecordLost => "it was a member of a cluster, and its formation record is gone.",
+                FormationStatus.Refused => "it was itself refused; see the error on that node.",
                 _ => null,
             });
             Step((machine, effects) => machine.OnAnswer(member, view, effects));

@@ -68,7 +68,7 @@ internal sealed class FormationMachine
             return;
         // A poll may be stale and proves nothing, but it is a reason to poll back: a formed member has the record, and an empty one may be
         // the last one missing.
-        if (view.Standing == FormationStanding.Formed || (IsFounder && !_empty.ContainsKey(view.NodeId)))
+        if (view.Standing == FormationStatus.Formed || (IsFounder && !_empty.ContainsKey(view.NodeId)))
             effects.Add(new AskEffect(view.NodeId));
     }
 
@@ -107,14 +107,14 @@ internal sealed class FormationMachine
         _empty.Remove(view.NodeId);
         switch (view.Standing)
         {
-            case FormationStanding.Formed when view.Record is not null:
+            case FormationStatus.Formed when view.Record is not null:
                 Take(view.Record, effects);
                 break;
-            case FormationStanding.Empty or FormationStanding.Refused when !view.Members.SequenceEqual(_members, StringComparer.Ordinal):
+            case FormationStatus.Empty or FormationStatus.Refused when !view.Members.SequenceEqual(_members, StringComparer.Ordinal):
                 Refuse(FormationRefusal.OtherMembers,
                     $"{view.NodeId} lists {string.Join(", ", view.Members)}, this node {string.Join(", ", _members)}", effects);
                 break;
-            case FormationStanding.Empty:
+            case FormationStatus.Empty:
                 _empty.Add(view.NodeId, view);
                 FormIfComplete(effects);
                 break;
@@ -152,10 +152,10 @@ internal sealed class FormationMachine
         Members = _members,
         Standing = Phase switch
         {
-            FormationPhase.Formed => FormationStanding.Formed,
-            FormationPhase.Recording => FormationStanding.Recording,
-            FormationPhase.Refused => FormationStanding.Refused,
-            _ => _settings.LostCluster == Guid.Empty ? FormationStanding.Empty : FormationStanding.RecordLost,
+            FormationPhase.Formed => FormationStatus.Formed,
+            FormationPhase.Recording => FormationStatus.Recording,
+            FormationPhase.Refused => FormationStatus.Refused,
+            _ => _settings.LostCluster == Guid.Empty ? FormationStatus.Empty : FormationStatus.RecordLost,
         },
     };
 
@@ -167,7 +167,7 @@ internal sealed class FormationMachine
             return answer with { Refusal = FormationRefusal.OtherCluster };
         if (_superseded.Contains(asker.InstanceId))
             return answer with { Refusal = FormationRefusal.OtherInstance };
-        if (Phase != FormationPhase.Formed || asker.Standing == FormationStanding.Formed)
+        if (Phase != FormationPhase.Formed || asker.Standing == FormationStatus.Formed)
             return answer;
         return answer with { Refusal = Judge(asker), Record = RecordFor(asker) };
     }

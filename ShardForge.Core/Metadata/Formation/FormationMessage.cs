@@ -86,7 +86,7 @@ internal abstract record FormationMessage
         string[] members = new string[reader.Count()];
         for (int i = 0; i < members.Length; i++)
             members[i] = reader.Text();
-        FormationStanding standing = (FormationStanding)reader.Byte();
+        FormationStatus standing = (FormationStatus)reader.Byte();
         FormationRefusal refusal = (FormationRefusal)reader.Byte();
         return new()
         {

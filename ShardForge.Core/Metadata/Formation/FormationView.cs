@@ -3,7 +3,7 @@ using ShardForge.Metadata.Group;
 namespace ShardForge.Metadata.Formation;
 
 /// <summary>The formation status that a node reports. The values are sent on the wire and must never be reused.</summary>
-internal enum FormationStanding : byte
+internal enum FormationStatus : byte
 {
     None = 0,
 
@@ -71,7 +71,7 @@ internal sealed record FormationView : FormationMessage
     /// <summary>The sorted ids of the initial members in the node's configuration.</summary>
     public required IReadOnlyList<string> Members { get; init; }
 
-    public required FormationStanding Standing { get; init; }
+    public required FormationStatus Standing { get; init; }
 
     /// <summary>The formation record, if the sender has it and it lists the receiver.</summary>
     public ClusterState? Record { get; init; }

@@ -8,7 +8,7 @@ namespace ShardForge.Metadata.History;
 /// </remarks>
 internal sealed class ForwardedSnapshots(TimeProvider timeProvider)
 {
-    private readonly SnapshotReports _reports = new(timeProvider, SnapshotReports.PassedOnMax);     // also the lock
+    private readonly SnapshotReports _reports = new(timeProvider, SnapshotReports.ForwardedMax);     // also the lock
 
     /// <summary>Records the oldest open snapshot of a node whose request was forwarded.</summary>
     public void Note(string nodeId, Timestamp oldest)

@@ -25,7 +25,7 @@ internal sealed class SnapshotReports(TimeProvider timeProvider, TimeSpan silenc
     /// How long a report stays valid on a forwarding node. This covers the interval between requests, but lets the report expire once its
     /// sender reaches the leader directly.
     /// </summary>
-    internal static readonly TimeSpan PassedOnMax = TimeSpan.FromSeconds(20);
+    internal static readonly TimeSpan ForwardedMax = TimeSpan.FromSeconds(20);
 
     private readonly Dictionary<string, (Timestamp Oldest, long Moment)> _reports = new(StringComparer.Ordinal);
     private long _begun = timeProvider.GetTimestamp();

@@ -28,8 +28,8 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
 {
     private readonly Func<ClusterState?> _current = current;
     private readonly Lock _gate = new();
-    private readonly Dictionary<Guid, Seen> _seen = [];
-    private readonly ConcurrentDictionary<ulong, Seen> _runs = new();       // the same, by run
+    private readonly Dictionary<Guid, ObservedRun> _seen = [];
+    private readonly ConcurrentDictionary<ulong, ObservedRun> _runs = new();       // the same, by run
 
     public HandshakeVerdict Check(HandshakeHello remote, LinkDirection direction)
     {
@@ -55,9 +55,9 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     }
 
     /// <summary>Records the durable log end that a peer's run reports. Runs that never connected or were superseded are ignored.</summary>
-    public void NoteLogEnd(LogReach reach)
+    public void NoteLogEnd(DurableLogEnd reach)
     {
-        if (_runs.TryGetValue(reach.Run, out Seen? seen))
+        if (_runs.TryGetValue(reach.Run, out ObservedRun? seen))
             seen.Raise((ulong)reach.End);
     }
 
@@ -88,7 +88,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     {
         lock (_gate)
         {
-            if (_seen.TryGetValue(remote.InstanceId, out Seen? seen))
+            if (_seen.TryGetValue(remote.InstanceId, out ObservedRun? seen))
             {
                 if (remote.OpenCounter < seen.OpenCounter)
                     return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
@@ -113,13 +113,13 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
                 _runs.TryRemove(seen.Run, out _);
             }
 
-            _runs[remote.Run] = _seen[remote.InstanceId] = new Seen(remote);
+            _runs[remote.Run] = _seen[remote.InstanceId] = new ObservedRun(remote);
             return HandshakeVerdict.Accept;
         }
     }
 
     /// <summary>The latest known run of a data directory.</summary>
-    private sealed class Seen(HandshakeHello hello)
+    private sealed class ObservedRun(HandshakeHello hello)
     {
         private ulong _logEnd = hello.LogEnd;       // only rises
 

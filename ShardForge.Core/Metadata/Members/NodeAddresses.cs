@@ -37,7 +37,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
     {
         if (!options.Own.IsWildcard || options.Link is not { } link)
             return;
-        EndPoint[] others = [.. AddressesOf(state.NodesBut(options.NodeId)), .. options.Members.Values, .. options.Seeds];
+        EndPoint[] others = [.. AddressesOf(state.NodesExcept(options.NodeId)), .. options.Members.Values, .. options.Seeds];
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         limit.CancelAfter(s_ownAddressLimit);
         try
@@ -91,8 +91,8 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
     {
         if (!WildcardAddress.Is(Own) || options.Link is not { } link)
             return null;
-        ClusterState state = await known.WaitForAsync(state => state.NodesBut(options.NodeId).Any(), stop).ConfigureAwait(false);
-        IPEndPoint? found = await options.Own.FindAsync(AddressesOf(state.NodesBut(options.NodeId)), link, stop).ConfigureAwait(false);
+        ClusterState state = await known.WaitForAsync(state => state.NodesExcept(options.NodeId).Any(), stop).ConfigureAwait(false);
+        IPEndPoint? found = await options.Own.FindAsync(AddressesOf(state.NodesExcept(options.NodeId)), link, stop).ConfigureAwait(false);
         return found is not null && !IPAddress.IsLoopback(found.Address) ? found : null;
     }
 
@@ -133,7 +133,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
         {
             await Task.Delay(wasConnected ? s_joinBackoff.Longest : s_joinBackoff.After(++looks), stop).ConfigureAwait(false);
             ClusterState state = known.State;
-            string[] others = [.. state.NodesBut(options.NodeId).Select(static node => node.NodeId)];
+            string[] others = [.. state.NodesExcept(options.NodeId).Select(static node => node.NodeId)];
             if (others.Length == 0 || others.Any(link.IsConnected))
             {
                 wasConnected = true;

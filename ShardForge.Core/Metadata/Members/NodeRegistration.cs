@@ -16,7 +16,7 @@ namespace ShardForge.Metadata.Members;
 /// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
 internal sealed class NodeRegistration(
-    MetadataOptions options, KnownClusterState known, MetadataClient client, NodeAddresses addresses, OwnMembership membership,
+    MetadataOptions options, KnownClusterState known, MetadataClient client, NodeAddresses addresses, LocalMembership membership,
     CancellationToken stop)
 {
     private readonly SemaphoreSlim _segmentBegan = new(0);
@@ -28,15 +28,15 @@ internal sealed class NodeRegistration(
         get
         {
             int level = options.SupportedFeatureLevel;
-            foreach (NodeInfo node in known.State.NodesBut(options.NodeId))
+            foreach (NodeInfo node in known.State.NodesExcept(options.NodeId))
                 level = Math.Min(level, node.SupportedFeatureLevel);
             return level;
         }
     }
 
-    private int ToldFeatureLevel =>
+    private int ReportedFeatureLevel =>
         _tellsFeatureLevel || known.Current is not { } state || state.FeatureLevel > FeatureLevels.First
-            || state.NodesBut(options.NodeId).Any()
+            || state.NodesExcept(options.NodeId).Any()
             ? options.SupportedFeatureLevel
             : FeatureLevels.First;
 
@@ -49,7 +49,7 @@ internal sealed class NodeRegistration(
         // Keep a previously registered address rather than replace it with a wildcard.
         string? earlier = WildcardAddress.Is(addresses.Own) ? known.Current?.FindNode(options.NodeId)?.Address : null;
         string address = string.IsNullOrEmpty(earlier) ? addresses.OwnText : earlier;
-        return new(options.NodeId, address, options.InstanceId, options.OpenCounter, ToldFeatureLevel);
+        return new(options.NodeId, address, options.InstanceId, options.OpenCounter, ReportedFeatureLevel);
     }
 
     /// <summary>
@@ -103,7 +103,7 @@ internal sealed class NodeRegistration(
     /// </summary>
     private async Task TellOthersAsync()
     {
-        await known.WaitForAsync(state => state.NodesBut(options.NodeId).Any(), stop).ConfigureAwait(false);
+        await known.WaitForAsync(state => state.NodesExcept(options.NodeId).Any(), stop).ConfigureAwait(false);
         if (known.State.FindNode(options.NodeId)?.SupportedFeatureLevel < options.SupportedFeatureLevel)
             await TryProposeAsync(Describe()).ConfigureAwait(false);
         if (await addresses.FindOwnAmongOthersAsync().ConfigureAwait(false) is { } found)

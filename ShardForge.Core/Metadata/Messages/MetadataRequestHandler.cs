@@ -44,7 +44,7 @@ internal sealed class MetadataRequestHandler(
             replica, from, request.Count, request.OldestOpenSnapshot, request.IsForwarded, cancellationToken).ConfigureAwait(false);
         if (first is { } timestamp)
             return new TimestampsAnswer(timestamp);
-        if (!request.IsForwarded && replica.LeaderNode is { } leader && MayPassOn(from, leader))
+        if (!request.IsForwarded && replica.LeaderNode is { } leader && MayForward(from, leader))
         {
             if (!request.OldestOpenSnapshot.IsZero)
                 forwarded.Note(from, request.OldestOpenSnapshot);
@@ -87,7 +87,7 @@ internal sealed class MetadataRequestHandler(
             return new AppliedAnswer(MetadataOutcome.OtherInstance);
         ProposalResult result = await MetadataClient.ProposeHereAsync(replica, request.Command, cancellationToken).ConfigureAwait(false);
         if (result.Status == ProposalStatus.NotApplied && !request.IsForwarded && replica.LeaderNode is { } leader
-            && MayPassOn(from, leader))
+            && MayForward(from, leader))
         {
             return await client.AskAsync(leader, request with { IsForwarded = true }, MetadataClient.AttemptTimeout / 2,
                 cancellationToken).ConfigureAwait(false)
@@ -102,6 +102,6 @@ internal sealed class MetadataRequestHandler(
         };
     }
 
-    private bool MayPassOn(string from, string leader) =>
+    private bool MayForward(string from, string leader) =>
         !string.Equals(leader, options.NodeId, StringComparison.Ordinal) && !string.Equals(leader, from, StringComparison.Ordinal);
 }

@@ -27,7 +27,7 @@ internal sealed class StateFollower(MetadataOptions options, KnownClusterState k
             ClusterState state = known.State;
             if (IsFed || options.Link is null)
             {
-                await known.WaitForNewsAsync(state.Version, s_waitMax).ConfigureAwait(false);
+                await known.WaitForNewerStateAsync(state.Version, s_waitMax).ConfigureAwait(false);
                 continue;
             }
 

@@ -50,7 +50,7 @@ internal sealed class GroupStepRunner(
                 Look(ShardId.Metadata, state.MetadataGroup, null);
                 foreach (ShardInfo shard in state.Shards)
                     Look(shard.Shard, shard.Group, shard);
-                await known.WaitForNewsAsync(state.Version, s_lookInterval).ConfigureAwait(false);
+                await known.WaitForNewerStateAsync(state.Version, s_lookInterval).ConfigureAwait(false);
             }
         }
         finally
@@ -75,9 +75,9 @@ internal sealed class GroupStepRunner(
             _running.Add(shard, RunStepAsync(s_stepLimit, limit => SplitAsync(recorded, info, limit)));
         else if (GroupSteps.Next(known.State, shard, group, status.Members, raft.LocalReplica, client.IsReachable) is { } step)
             _running.Add(shard,
-                RunStepAsync(step is CarryOutStep ? s_stepLimit : s_takeOutLimit, limit => StepAsync(shard, step, raft, status, limit)));
-        else if (group.Change is null && info is not null && IsToHandOver(info, raft, status))
-            _running.Add(shard, MetadataLoop.RunAsync(options, () => HandOverAsync(info, raft), stop));
+                RunStepAsync(step is ApplyChangeStep ? s_stepLimit : s_takeOutLimit, limit => StepAsync(shard, step, raft, status, limit)));
+        else if (group.Change is null && info is not null && ShouldTransferLeadership(info, raft, status))
+            _running.Add(shard, MetadataLoop.RunAsync(options, () => TransferToPreferredAsync(info, raft), stop));
     }
 
     /// <summary>Runs a step, and abandons it if it times out or its replica is closed. The next pass decides again what to do.</summary>
@@ -105,14 +105,14 @@ internal sealed class GroupStepRunner(
     {
         switch (step)
         {
-            case CarryOutStep { Change: { Kind: MemberChange.Remove } leaving } when leaving.Replica.Replica == raft.LocalReplica
+            case ApplyChangeStep { Change: { Kind: MemberChange.Remove } leaving } when leaving.Replica.Replica == raft.LocalReplica
                 && status.Members.Count > 1:
                 await raft.TransferLeadershipAsync(null, cancellationToken).ConfigureAwait(false);
                 break;
-            case CarryOutStep { Change: var change }:
+            case ApplyChangeStep { Change: var change }:
                 await ChangeMemberAsync(shard, change, raft, status, cancellationToken).ConfigureAwait(false);
                 break;
-            case TakeOutStep { Member: var member }:
+            case RemoveMemberStep { Member: var member }:
                 await raft.ChangeMemberAsync(status.Term, member, MemberChange.Remove, cancellationToken).ConfigureAwait(false);
                 break;
             case RecordStep { Command: var command }:
@@ -132,7 +132,7 @@ internal sealed class GroupStepRunner(
             ClusterState seen = known.State;
             if (seen.FindGroup(shard)?.Change != change)
                 await outdated.CancelAsync().ConfigureAwait(false);
-            await Task.WhenAny(changing, known.WaitForNewsAsync(seen.Version, s_recheckInterval)).ConfigureAwait(false);
+            await Task.WhenAny(changing, known.WaitForNewerStateAsync(seen.Version, s_recheckInterval)).ConfigureAwait(false);
         }
 
         if (await changing.ConfigureAwait(false))
@@ -148,7 +148,7 @@ internal sealed class GroupStepRunner(
     /// Whether to transfer leadership now: another replica is preferred and reachable, and enough time has passed that leadership does not
     /// flap.
     /// </summary>
-    private bool IsToHandOver(ShardInfo shard, IRaftGroup raft, RaftStatus status)
+    private bool ShouldTransferLeadership(ShardInfo shard, IRaftGroup raft, RaftStatus status)
     {
         if (shard.PreferredLeader == raft.LocalReplica || !status.Members.Any(member => member.Replica == shard.PreferredLeader))
             return false;
@@ -159,7 +159,7 @@ internal sealed class GroupStepRunner(
         return shard.Group.NodeOf(shard.PreferredLeader) is { } nodeId && client.IsReachable(nodeId);
     }
 
-    private async Task HandOverAsync(ShardInfo shard, IRaftGroup raft)
+    private async Task TransferToPreferredAsync(ShardInfo shard, IRaftGroup raft)
     {
         try
         {

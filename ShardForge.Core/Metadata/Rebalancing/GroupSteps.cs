@@ -33,15 +33,15 @@ internal static class GroupSteps
         {
             bool mayGo = change.Kind == MemberChange.Add || !members.Contains(change.Replica);
             if (mayGo || PlacementPlanner.HasMajorityThroughout(state, present, change, isReachable))
-                return new CarryOutStep(change);
+                return new ApplyChangeStep(change);
             RaftMember? dead = PlacementPlanner.FindDead(state, present, isReachable, besides: change.Replica.Replica);
-            return dead is { } found && found.Replica != local ? new TakeOutStep(found) : null;
+            return dead is { } found && found.Replica != local ? new RemoveMemberStep(found) : null;
         }
 
         foreach (RaftMember member in members)
         {
             if (member.Replica != local && group.NodeOf(member.Replica) is null && state.IsGone(member.Replica))
-                return new TakeOutStep(member);
+                return new RemoveMemberStep(member);
         }
 
         foreach (RaftMember named in group.Replicas)
@@ -59,10 +59,10 @@ internal static class GroupSteps
 internal abstract record GroupStep;
 
 /// <summary>Make the recorded membership change, then record its completion.</summary>
-internal sealed record CarryOutStep(ReplicaChange Change) : GroupStep;
+internal sealed record ApplyChangeStep(ReplicaChange Change) : GroupStep;
 
 /// <summary>Remove a member whose removal the metadata group has not recorded.</summary>
-internal sealed record TakeOutStep(RaftMember Member) : GroupStep;
+internal sealed record RemoveMemberStep(RaftMember Member) : GroupStep;
 
 /// <summary>Have the metadata group record a change that has already happened.</summary>
 internal sealed record RecordStep(MetadataCommand Command) : GroupStep;

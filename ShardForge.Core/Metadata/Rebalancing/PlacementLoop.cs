@@ -56,7 +56,7 @@ internal sealed class PlacementLoop(MetadataOptions options, KnownClusterState k
                 }
             }
 
-            await known.WaitForNewsAsync(seen.Version, s_planInterval).ConfigureAwait(false);
+            await known.WaitForNewerStateAsync(seen.Version, s_planInterval).ConfigureAwait(false);
         }
     }
 

@@ -32,7 +32,7 @@ internal static class PlacementPlanner
     {
         List<MetadataCommand> steps = [];
         Loads loads = new(state, isReachable);
-        int underWay = CountUnderWay(state, isReachable);
+        int underWay = CountInProgress(state, isReachable);
         PlanGroup(ShardId.Metadata, state.MetadataGroup, isSplit: false);
         foreach (ShardInfo shard in state.Shards.OrderBy(shard =>
                 shard.Group.Replicas.All(member => loads.IsReachable(member.NodeId)) ? 1 : 0))
@@ -115,7 +115,7 @@ internal static class PlacementPlanner
     /// <summary>
     /// Counts the steps in progress. Steps that wait for a majority are left out, so that they do not block other groups.
     /// </summary>
-    private static int CountUnderWay(ClusterState state, Func<string, bool> isReachable)
+    private static int CountInProgress(ClusterState state, Func<string, bool> isReachable)
     {
         int count = IsUnderWay(state.MetadataGroup) ? 1 : 0;
         foreach (ShardInfo shard in state.Shards)

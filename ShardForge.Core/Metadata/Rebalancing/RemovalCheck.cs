@@ -34,7 +34,7 @@ internal static class RemovalCheck
 
         void Look(ShardId shard, GroupInfo group, ClusterState alone)
         {
-            if (!group.IsOn(nodeId) || PlayThrough(alone, shard, nodeId, isReachable) is not { } end || !end.IsOn(nodeId))
+            if (!group.IsOn(nodeId) || Simulate(alone, shard, nodeId, isReachable) is not { } end || !end.IsOn(nodeId))
                 return;
             IEnumerable<string> others = end.Replicas.Select(static replica => replica.NodeId)
                 .Where(other => !string.Equals(other, nodeId, StringComparison.Ordinal));
@@ -42,7 +42,7 @@ internal static class RemovalCheck
         }
     }
 
-    private static GroupInfo PlayThrough(ClusterState state, ShardId shard, string nodeId, Func<string, bool> isReachable)
+    private static GroupInfo Simulate(ClusterState state, ShardId shard, string nodeId, Func<string, bool> isReachable)
     {
         GroupInfo group = state.FindGroup(shard)!;
         for (int i = 0; i < StepsMax && group.IsOn(nodeId); i++)

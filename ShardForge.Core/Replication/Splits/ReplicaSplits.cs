@@ -40,7 +40,7 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
 
         // Flush while the whole shard still serves, so that the copy has little left to write.
         await Core.Engine.FlushAsync(cancellationToken).ConfigureAwait(false);
-        await replica.PrepareHandOverAsync(canWait: false, cancellationToken).ConfigureAwait(false);
+        await replica.PrepareLeadershipTransferAsync(canWait: false, cancellationToken).ConfigureAwait(false);
         ReleasedWaiters released = new();
         SplitCommand command;
         lock (Core.Gate)

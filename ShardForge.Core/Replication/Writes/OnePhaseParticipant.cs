@@ -38,7 +38,8 @@ internal sealed class OnePhaseParticipant(
     public ShardId Id => Shard;
 
     /// <summary>The size limit for all parts together, or 0 if this shard cannot take part now.</summary>
-    public int BytesMax => Core is { Leader: { IsServing: true } leader, Fault: null } ? Core.Group!.GetJointBytesMax(leader.Term) : 0;
+    public int BytesMax =>
+        Core is { Leader: { IsServing: true } leader, Fault: null } ? Core.Group!.GetAtomicProposalBytesMax(leader.Term) : 0;
 
     /// <summary>Creates the outcome that the given number of writing parts share.</summary>
     public AwaitedCommandOutcome CreateFate(int partCount) => new(Core.Continuations, partCount);
@@ -90,10 +91,10 @@ internal sealed class OnePhaseParticipant(
 
     /// <summary>Encodes the part's log entry. It closes no timestamp, because queued entries may be appended before or after it.</summary>
     /// <returns>False if the leadership or range has changed. Otherwise the caller must call <see cref="EndAppend"/>.</returns>
-    public bool TryBeginAppend(OnePhasePart part, out JointEntry entry)
+    public bool TryBeginAppend(OnePhasePart part, out AtomicProposalEntry entry)
     {
         RegisteredWrite write = part.Write!;
-        entry = new JointEntry(Core.Group!, write.Leader.Term, EntryEncoder.Encode([write], closed: default, part.Shape!.Epoch));
+        entry = new AtomicProposalEntry(Core.Group!, write.Leader.Term, EntryEncoder.Encode([write], closed: default, part.Shape!.Epoch));
         lock (Core.Gate)
         {
             if (Core.SplitLocked is not null || conflicts.CheckBeforeQueueLocked(write, part.Shape) is not null)

@@ -33,8 +33,8 @@ internal static class OnePhaseWrite
     public static Timestamp TryPropose(
         OnePhasePart[] parts, ITimestampSource timestamps, out (ShardResponse Answer, OnePhasePart Part)? refusal)
     {
-        InlineArray4<JointEntry> few = default;
-        Span<JointEntry> entries = parts.Length <= 4 ? few : new JointEntry[parts.Length];
+        InlineArray4<AtomicProposalEntry> few = default;
+        Span<AtomicProposalEntry> entries = parts.Length <= 4 ? few : new AtomicProposalEntry[parts.Length];
         bool isAppended = false;
         try
         {
@@ -98,7 +98,7 @@ internal static class OnePhaseWrite
         return default;
     }
 
-    private static bool TryAppend(OnePhasePart[] parts, Span<JointEntry> entries)
+    private static bool TryAppend(OnePhasePart[] parts, Span<AtomicProposalEntry> entries)
     {
         int count = 0;
         foreach (OnePhasePart part in parts)
@@ -109,7 +109,7 @@ internal static class OnePhaseWrite
 
         try
         {
-            return JointProposal.TryPropose(entries[..count]);
+            return AtomicProposal.TryPropose(entries[..count]);
         }
         catch (Exception error)
         {

@@ -79,7 +79,7 @@ internal static class ClrValues
 
     private static StatementParameter Convert(object value) => value switch
     {
-        string text => new(SqlTypes.Unknown, SqlValue.From(RequireWhole(text))),
+        string text => new(SqlTypes.Unknown, SqlValue.From(RequireValidUnicode(text))),
         int number => new(SqlTypes.Int4, SqlValue.From((long)number)),
         long number => new(SqlTypes.Int8, SqlValue.From(number)),
         bool flag => new(SqlTypes.Boolean, SqlValue.From(flag)),
@@ -92,7 +92,7 @@ internal static class ClrValues
         BigInteger number => new(SqlTypes.Numeric, SqlValue.From(SqlNumeric.Create(number, 0))),
         double number => new(SqlTypes.Float8, SqlValue.From(number)),
         float number => new(SqlTypes.Float4, SqlValue.From((double)number)),
-        char character => new(SqlTypes.Unknown, SqlValue.From(RequireWhole(character.ToString()))),
+        char character => new(SqlTypes.Unknown, SqlValue.From(RequireValidUnicode(character.ToString()))),
         byte[] bytes => new(SqlTypes.Bytea, SqlValue.From(bytes)),
         DateOnly date => new(SqlTypes.Date, SqlValue.From((long)(date.DayNumber - s_epoch.DayNumber))),
         TimeOnly time => new(SqlTypes.Time, SqlValue.From(time.Ticks / TimeSpan.TicksPerMicrosecond)),
@@ -114,7 +114,7 @@ internal static class ClrValues
     /// different strings equal once stored.
     /// </summary>
     /// <exception cref="SqlException">22021: the text contains such a character.</exception>
-    public static string RequireWhole(string text)
+    public static string RequireValidUnicode(string text)
     {
         if (text.Contains('\0', StringComparison.Ordinal))
             throw new SqlException(SqlState.CharacterNotInRepertoire, "invalid byte sequence for encoding \"UTF8\": 0x00");

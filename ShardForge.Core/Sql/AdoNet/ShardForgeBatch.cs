@@ -9,7 +9,7 @@ namespace ShardForge.Sql;
 /// </summary>
 public sealed class ShardForgeBatch : DbBatch
 {
-    private StatementTexts? _running;
+    private CommandExecution? _running;
 
     /// <summary>The commands of the batch, in execution order.</summary>
     public new ShardForgeBatchCommandCollection BatchCommands { get; } = new();

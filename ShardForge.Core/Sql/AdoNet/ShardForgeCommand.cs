@@ -21,8 +21,8 @@ public sealed class ShardForgeCommand : DbCommand
 {
     private readonly bool _ownsConnection;
     private ShardForgeConnection? _connection;
-    private StatementTexts? _running;
-    private Action<StatementTexts>? _started;
+    private CommandExecution? _running;
+    private Action<CommandExecution>? _started;
 
     /// <summary>Creates a command without a connection.</summary>
     public ShardForgeCommand()
@@ -124,7 +124,7 @@ public sealed class ShardForgeCommand : DbCommand
         RequireNoReader(connection);
         try
         {
-            using StatementTexts texts = _running =
+            using CommandExecution texts = _running =
                 new(connection, [(CommandText, Parameters)], CommandTimeout, batch: null, cancellationToken);
             long count = -1;
             texts.StartClock();
@@ -208,7 +208,7 @@ public sealed class ShardForgeCommand : DbCommand
         }
 
         if (!behavior.HasFlag(CommandBehavior.SchemaOnly) && FindPrepared(connection) is { } text
-            && ShortWays.TryRunNow(connection.Session, text, Parameters, connection.RoomForRows) is var (columns, rows))
+            && FastPathRunner.TryRunNow(connection.Session, text, Parameters, connection.LookupRowBuffer) is var (columns, rows))
         {
             return new(connection.Reader = new ShardForgeDataReader(connection, columns, rows, behavior));
         }
@@ -237,13 +237,13 @@ public sealed class ShardForgeCommand : DbCommand
     /// <summary>Runs the commands up to the first result that has rows, or to the end, and returns the reader.</summary>
     internal static async ValueTask<ShardForgeDataReader> RunAsync(
         ShardForgeConnection connection, (string Text, ShardForgeParameterCollection Parameters)[] commands, int timeoutSeconds,
-        CommandBehavior behavior, Action<StatementTexts> started, ShardForgeBatchCommand[]? batch, CancellationToken cancellationToken)
+        CommandBehavior behavior, Action<CommandExecution> started, ShardForgeBatchCommand[]? batch, CancellationToken cancellationToken)
     {
-        StatementTexts? texts = null;
+        CommandExecution? texts = null;
         try
         {
             RequireNoReader(connection);
-            texts = new StatementTexts(connection, commands, timeoutSeconds, batch, cancellationToken)
+            texts = new CommandExecution(connection, commands, timeoutSeconds, batch, cancellationToken)
             {
                 OnlyDescribes = behavior.HasFlag(CommandBehavior.SchemaOnly),
             };

@@ -98,7 +98,7 @@ public sealed partial class ShardForgeConnection
         try
         {
             using ShardForgeCommand command = CreateCommand();
-            using StatementTexts texts = new(this, [(statement, command.Parameters)], timeoutSeconds: 0, batch: null, cancellationToken);
+            using CommandExecution texts = new(this, [(statement, command.Parameters)], timeoutSeconds: 0, batch: null, cancellationToken);
             if (session.Engine.Statements.Get(statement, parameterNames: null, cancellationToken).Statements
                 is not [{ Statement: Copy copy }] || copy.IsFrom != isFrom)
                 throw new ArgumentException($"Expected one COPY {(isFrom ? "FROM STDIN" : "TO STDOUT")} statement.", nameof(statement));

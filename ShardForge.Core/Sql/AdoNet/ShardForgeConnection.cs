@@ -80,7 +80,7 @@ public sealed partial class ShardForgeConnection : DbConnection
     /// <summary>
     /// A reusable list for the result of a primary-key lookup. Sharing it is safe, because only one reader is open at a time.
     /// </summary>
-    internal List<SqlValue[]> RoomForRows => field ??= new(1);
+    internal List<SqlValue[]> LookupRowBuffer => field ??= new(1);
 
     /// <inheritdoc/>
     public override void Open()

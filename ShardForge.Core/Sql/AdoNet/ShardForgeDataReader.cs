@@ -17,7 +17,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     private static readonly List<SqlValue[]> s_noRows = [];
 
     private readonly ShardForgeConnection _connection;
-    private readonly StatementTexts? _texts;        // Null if the only result was computed up front.
+    private readonly CommandExecution? _texts;        // Null if the only result was computed up front.
     private readonly CommandBehavior _behavior;
     private ResultColumn[]? _columns;               // Null if there is no current result.
     private IAsyncEnumerator<List<SqlValue[]>>? _batches;
@@ -28,7 +28,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     private bool _hasEnded;
     private bool _hasRows, _isFetching;
 
-    internal ShardForgeDataReader(ShardForgeConnection connection, StatementTexts texts, CommandBehavior behavior)
+    internal ShardForgeDataReader(ShardForgeConnection connection, CommandExecution texts, CommandBehavior behavior)
     {
         _connection = connection;
         _texts = texts;
@@ -95,7 +95,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     }
 
     private CancellationTokenRegistration Register(CancellationToken cancellationToken) => cancellationToken.CanBeCanceled
-        ? cancellationToken.UnsafeRegister(static texts => ((StatementTexts?)texts)?.Cancel(), _texts)
+        ? cancellationToken.UnsafeRegister(static texts => ((CommandExecution?)texts)?.Cancel(), _texts)
         : default;
 
     private async ValueTask<bool> MoveToResultAsync()
@@ -162,7 +162,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
     public override Task<bool> ReadAsync(CancellationToken cancellationToken) =>
         cancellationToken.IsCancellationRequested ? Task.FromCanceled<bool>(cancellationToken)
         : _at + 1 < _rows.Count ? Task.FromResult(MoveWithinBatch())
-        : _isClosed || (_rows.Count > 0 && _texts is not null) ? ReadNextBatchAsync(cancellationToken) : Task.FromResult(MoveBehindLast());
+        : _isClosed || (_rows.Count > 0 && _texts is not null) ? ReadNextBatchAsync(cancellationToken) : Task.FromResult(MoveAfterLast());
 
     private bool MoveWithinBatch()
     {
@@ -170,7 +170,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
         return true;
     }
 
-    private bool MoveBehindLast()
+    private bool MoveAfterLast()
     {
         _rows = s_noRows;
         return false;

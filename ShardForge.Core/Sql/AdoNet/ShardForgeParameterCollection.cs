@@ -7,7 +7,7 @@ using ShardForge.Sql.Syntax;
 namespace ShardForge.Sql;
 
 /// <summary>The parameters of a command. The first is <c>$1</c>, the second <c>$2</c>, and so on.</summary>
-public sealed class ShardForgeParameterCollection : DbParameterCollection, ILentParameters
+public sealed class ShardForgeParameterCollection : DbParameterCollection, IBorrowedParameters
 {
     private readonly List<ShardForgeParameter> _parameters = [];
     private StatementParameter[] _lent = [];
@@ -34,7 +34,7 @@ public sealed class ShardForgeParameterCollection : DbParameterCollection, ILent
     /// </summary>
     /// <returns>Null if the caller must use <see cref="ToStatement"/>, because a value cannot be converted or may be enumerable only
     /// once.</returns>
-    StatementParameter[]? ILentParameters.TryLend()
+    StatementParameter[]? IBorrowedParameters.TryBorrow()
     {
         foreach (ShardForgeParameter parameter in _parameters)
         {

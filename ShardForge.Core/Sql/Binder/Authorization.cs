@@ -9,21 +9,21 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Binder;
 
 /// <summary>Privilege checks. Plans are cached per role and catalog version, so the checks run once per plan.</summary>
-/// <remarks>A failed check throws 42501. The checks for DDL are in <c>DefinitionRights</c>.</remarks>
+/// <remarks>A failed check throws 42501. The checks for DDL are in <c>DdlPrivileges</c>.</remarks>
 internal static class Authorization
 {
     private static readonly Privileges[] s_ofRows = [Privileges.Select, Privileges.Insert, Privileges.Update, Privileges.Delete];
 
     /// <returns>The role to check, or null if no checks apply, as for a superuser.</returns>
     private static Role? UserOf(EvaluationContext evaluation) =>
-        evaluation is { ChecksNothing: false, Server.User: { IsSuperuser: false } user } ? user : null;
+        evaluation is { SkipsPrivilegeChecks: false, Server.User: { IsSuperuser: false } user } ? user : null;
 
     /// <summary>
     /// Returns the role to check for a relation access, or null. Inside a view that is the view's owner, even if a superuser queries it.
     /// </summary>
     private static Role? ReaderOf(BindContext plan) => plan.Evaluation.OnlyDescribes ? null
         : plan.View is not { } view || view.Has("security_invoker") ? UserOf(plan.Evaluation)
-        : !plan.Evaluation.ChecksNothing && plan.Catalog.Security.GetOwner(Oids.Of(view.Id)) is { IsSuperuser: false } owner
+        : !plan.Evaluation.SkipsPrivilegeChecks && plan.Catalog.Security.GetOwner(Oids.Of(view.Id)) is { IsSuperuser: false } owner
             ? owner : null;
 
     /// <summary>
@@ -61,7 +61,7 @@ internal static class Authorization
         if (s_ofRows.Any(one => wanted.HasFlag(one) && !security.MayAnyColumn(user, relation, one)))
             throw Denied(relation);
         foreach ((int id, ScopeColumn column) in used.Columns)
-            column.Denial = security.May(user, relation, Privileges.Select, id) ? null : $"permission denied for {relation}";
+            column.PermissionError = security.May(user, relation, Privileges.Select, id) ? null : $"permission denied for {relation}";
     }
 
     /// <summary>Checks a privilege on a column that a statement assigns, or that ON CONFLICT compares.</summary>
@@ -130,7 +130,7 @@ internal static class Authorization
     private static void CheckNotForeign(EvaluationContext evaluation, string schema)
     {
         if (SchemaNames.IsTemporary(schema) && schema != evaluation.TemporarySchema
-            && evaluation is { ChecksNothing: false, Server: not null })
+            && evaluation is { SkipsPrivilegeChecks: false, Server: not null })
             throw new SqlException(SqlState.FeatureNotSupported, "cannot access temporary tables of other sessions");
     }
 

@@ -66,7 +66,7 @@ internal abstract class BindContext
     /// Names the construct being bound, such as <c>a subquery</c>, if a recursive CTE reference is forbidden in it. Null where such a
     /// reference is allowed.
     /// </summary>
-    public string? NoRecursionIn { get; set; }
+    public string? RecursionForbiddenIn { get; set; }
 
     /// <summary>The tables and views that the statement references. A stored definition records them as dependencies.</summary>
     public List<UsedRelation> Relations { get; } = [];

@@ -115,14 +115,14 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
         if (scope.Groups is { Sets: not null } && SlotFinder.All(direct).Any())
             throw SqlException.NotSupported("A column as a direct argument of an aggregate over grouping sets", call.Position);
         list.DirectArguments.AddRange(direct);
-        list.AddInner(inner);
+        list.AddSubqueries(inner);
         return new SlotValue(type, TypeModifier.None, list.Add(aggregate));
     }
 
     private (AggregateCall Call, SqlType Type) BindAggregateCall(FunctionCall call, Scope scope)
     {
         // The arguments see the rows before grouping, and must not contain another aggregate.
-        (AggregateList? list, WindowList? windows, SetCallList? sets, GroupList? groups) =
+        (AggregateList? list, WindowList? windows, SetReturningCallList? sets, GroupList? groups) =
             (scope.Aggregates, scope.Windows, scope.SetFunctions, scope.Groups);
         (scope.Aggregates, scope.Windows, scope.SetFunctions, scope.Groups) = (null, null, null, null);
         try
@@ -234,7 +234,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
         return (ExpressionBinder.WithActualTypes(function, cast), cast);
     }
 
-    public static BoundExpression BindSessionValue(SessionValue value)
+    public static BoundExpression BindSessionValue(SqlValueFunction value)
     {
         int precision = value.Precision ?? TypeModifier.None;
         return value.Kind switch

@@ -29,7 +29,7 @@ internal sealed class ExpressionBinder
         Types.ToBoolean(Bind(expression, scope), clause, expression.Position);
 
     /// <summary>Binds an expression whose context does not supply a type. An untyped literal or parameter gets its default type.</summary>
-    public BoundExpression BindValue(Expression expression, Scope scope) => Types.Settle(Bind(expression, scope));
+    public BoundExpression BindValue(Expression expression, Scope scope) => Types.ResolveUnknown(Bind(expression, scope));
 
     public BoundExpression[] BindAll(IReadOnlyList<Expression> expressions, Scope scope)
     {
@@ -87,7 +87,7 @@ internal sealed class ExpressionBinder
             : SharedOperand.Bind(BindValue(@case.Operand, scope), operand => BindCase(@case, operand, scope))),
         CoalesceExpression coalesce => WithoutSets(scope, () => BindCoalesce(coalesce, scope)),
         NullIfExpression nullIf => SharedOperand.Bind(Bind(nullIf.Left, scope), left => BindNullIf(nullIf, left, scope)),
-        ExtremeExpression extreme => BindExtreme(extreme, scope),
+        GreatestLeastExpression extreme => BindExtreme(extreme, scope),
         ArrayConstructor array => BindArray(array, scope),
         ArrayElement or ArraySlice => new SubscriptBinder(_plan).Bind(expression, scope),
         FieldSelection selection =>
@@ -95,7 +95,7 @@ internal sealed class ExpressionBinder
         BitStringLiteral bits => new ConstantValue(SqlTypes.Bit, BitFormat.Parse(bits)),
         RowConstructor row => new RowBinder(_plan).Bind(row, scope),
         CollateExpression collate => BindCollate(collate, scope),
-        SessionValue value => CallBinder.BindSessionValue(value),
+        SqlValueFunction value => CallBinder.BindSessionValue(value),
         FunctionCall call => _calls.Bind(call, scope),
         GroupingCall grouping => BindGrouping(grouping, scope),
         DefaultValue => throw new SqlException(SqlState.SyntaxError, "DEFAULT is not allowed in this context", expression.Position),
@@ -143,7 +143,7 @@ internal sealed class ExpressionBinder
         // A prepared statement may know a user-defined type from an older catalog.
         SqlType type = _plan.Parameters.TypeOf(number, position);
         if (type.IsUserDefined)
-            _plan.Parameters.Settle(number - 1, type = _plan.Catalog.Types.Get(type.Oid));
+            _plan.Parameters.SetInferredType(number - 1, type = _plan.Catalog.Types.Get(type.Oid));
         return _plan.Parameters.Variables is { AreInRow: true }
             ? new SlotValue(type, TypeModifier.None, number - 1) : new ParameterValue(type, number - 1);
     }
@@ -173,7 +173,7 @@ internal sealed class ExpressionBinder
 
     private BoundExpression BindCollate(CollateExpression collate, Scope scope)
     {
-        BoundExpression operand = Types.Settle(Bind(collate.Operand, scope));
+        BoundExpression operand = Types.ResolveUnknown(Bind(collate.Operand, scope));
         Collations.Require(collate.Collation, operand.Type);
         return operand;
     }
@@ -295,7 +295,7 @@ internal sealed class ExpressionBinder
     {
         BoundExpression equality = test.Left is NullLiteral || test.Right is NullLiteral
             ? new ConstantValue(SqlTypes.Boolean, SqlValue.Null) : Equal(left, right, test.Position);
-        return new DistinctTestValue(Types.Settle(left), Types.Settle(right), equality, test.IsNegated);
+        return new DistinctTestValue(Types.ResolveUnknown(left), Types.ResolveUnknown(right), equality, test.IsNegated);
     }
 
     private BoundExpression BindBetween(BetweenExpression between, BoundExpression value, Scope scope)
@@ -397,7 +397,7 @@ internal sealed class ExpressionBinder
     /// </summary>
     private static BoundExpression WithoutSets(Scope scope, Func<BoundExpression> bind)
     {
-        SetCallList? sets = scope.SetFunctions;
+        SetReturningCallList? sets = scope.SetFunctions;
         scope.SetFunctions = null;
         BoundExpression bound = bind();
         scope.SetFunctions = sets;
@@ -451,11 +451,11 @@ internal sealed class ExpressionBinder
         return TypeBinder.Fold(new NullIfValue(Types.CastImplicitly(left, type, nullIf.Position), equality));
     }
 
-    private BoundExpression BindExtreme(ExtremeExpression extreme, Scope scope)
+    private BoundExpression BindExtreme(GreatestLeastExpression extreme, Scope scope)
     {
         BoundExpression[] values = ToCommonType(extreme.IsGreatest
             ? "GREATEST" : "LEAST", BindAll(extreme.Arguments, scope), extreme.Position);
-        return TypeBinder.Fold(new ExtremeValue(values[0].Type, extreme.IsGreatest, values));
+        return TypeBinder.Fold(new GreatestLeastValue(values[0].Type, extreme.IsGreatest, values));
     }
 
     private BoundExpression BindArray(ArrayConstructor array, Scope scope)

@@ -35,5 +35,5 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
     /// <summary>
     /// Records the type inferred for a parameter. The first use that needs a type decides. <paramref name="index"/> is zero-based.
     /// </summary>
-    public void Settle(int index, SqlType type) => _types[index] = type;
+    public void SetInferredType(int index, SqlType type) => _types[index] = type;
 }

@@ -16,7 +16,7 @@ internal sealed class RowBinder(BindContext plan)
         BoundExpression[] written = BindFields(row, scope);
         SizeLimits.CheckEntries(written.Length, "ROW expressions", row.Position);
         return new RowValue(Array.ConvertAll(written, field => field is ParameterValue && field.Type == SqlTypes.Unknown
-            ? field : plan.Types.Settle(field)))
+            ? field : plan.Types.ResolveUnknown(field)))
         { Written = written };
     }
 
@@ -37,7 +37,7 @@ internal sealed class RowBinder(BindContext plan)
             return null;
         ScopeTable table = owner.FindTable(name)!;
         plan.Names?.Columns.Add(new UsedColumn(position, name.Count, table, Column: null));
-        ScopeColumn[] columns = [.. table.Columns.Where(static column => column.IsShown || column.IsNewerThanView)];
+        ScopeColumn[] columns = [.. table.Columns.Where(static column => column.IsVisible || column.IsNewerThanView)];
         if (table.IsScalar && !hasStar)
             return Read(columns[0]);
         if (table.WholeRow is { } whole)

@@ -25,7 +25,7 @@ internal sealed class RowLayout
     public bool IsUnread(int slot) => _unread?.Contains(slot) == true;
 
     /// <summary>
-    /// Marks every slot allocated so far as unread, except those in <paramref name="read"/>; see <c>ReadPlaces</c>.
+    /// Marks every slot allocated so far as unread, except those in <paramref name="read"/>; see <c>ColumnPruning</c>.
     /// </summary>
     public void KeepOnly(HashSet<int> read) => _unread = [.. Enumerable.Range(0, Count).Where(slot => !read.Contains(slot))];
 }
@@ -44,7 +44,7 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     public int Modifier { get; } = type.ModifierOr(modifier);
 
     /// <summary>Whether the column is included in <c>*</c> and in the whole row.</summary>
-    public bool IsShown => !IsHidden;
+    public bool IsVisible => !IsHidden;
 
     /// <summary>Whether the statement itself reads the column, as opposed to a constraint or index of its table.</summary>
     public bool IsNamed { get; private set; }
@@ -60,7 +60,7 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     public bool IsNewerThanView { get; init; }
 
     /// <summary>The permission error for reading the column, or null if the user may read it.</summary>
-    public string? Denial { get; set; }
+    public string? PermissionError { get; set; }
 
     /// <summary>
     /// Returns an expression that reads the column. Every column reference goes through this method, which checks privileges.
@@ -70,7 +70,7 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     {
         for (ScopeColumn? column = this; column is not null && !isStored; column = column.Original)
         {
-            column.IsNamed = column.Denial is null ? true : throw AccessErrors.Denied(column.Denial);
+            column.IsNamed = column.PermissionError is null ? true : throw AccessErrors.Denied(column.PermissionError);
             column.IsNeeded |= !isOfWholeRow;
         }
 
@@ -85,7 +85,7 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
 
     public ColumnOrigin Origin { get; init; }
 
-    public InnerColumn? Definition { get; set; }
+    public SubqueryColumn? Definition { get; set; }
 
     /// <summary>
     /// Whether this is a system column such as <c>xmin</c>, which is hidden but can be referenced by name. It follows the table's own
@@ -185,7 +185,7 @@ internal sealed class Scope(Scope? outer)
     public WindowList? Windows { get; set; }
 
     /// <summary>Collects the select list's set-returning function calls. Null where they are not allowed.</summary>
-    public SetCallList? SetFunctions { get; set; }
+    public SetReturningCallList? SetFunctions { get; set; }
 
     /// <summary>The GROUP BY clause, while the output of a query with grouping sets or GROUPING() is bound. Null otherwise.</summary>
     public GroupList? Groups { get; set; }
@@ -200,13 +200,13 @@ internal sealed class Scope(Scope? outer)
     public List<Subquery> Subqueries { get; private init; } = [];
 
     /// <summary>The CTEs defined at this level, by name.</summary>
-    public Dictionary<string, ICteName> CommonTables { get; } = new(StringComparer.Ordinal);
+    public Dictionary<string, ICteName> Ctes { get; } = new(StringComparer.Ordinal);
 
-    public ICteName? FindCommonTable(string name, int position)
+    public ICteName? FindCte(string name, int position)
     {
         for (Scope? scope = this; scope is not null; scope = scope.Outer)
         {
-            if (!scope.CommonTables.TryGetValue(name, out ICteName? found))
+            if (!scope.Ctes.TryGetValue(name, out ICteName? found))
                 continue;
             found.Prepare(position);
             for (Scope inner = this; found.IsCorrelated && inner != scope; inner = inner.Outer!)
@@ -221,8 +221,8 @@ internal sealed class Scope(Scope? outer)
     public Scope WithoutTables()
     {
         Scope beside = new(Outer) { _whole = this };
-        foreach ((string name, ICteName table) in CommonTables)
-            beside.CommonTables.Add(name, table);
+        foreach ((string name, ICteName table) in Ctes)
+            beside.Ctes.Add(name, table);
         return beside;
     }
 
@@ -233,8 +233,8 @@ internal sealed class Scope(Scope? outer)
     {
         Scope part = new(Outer) { Subqueries = Subqueries, _whole = this };
         part.Tables.AddRange(Tables.Skip(firstTable));
-        foreach ((string name, ICteName table) in CommonTables)
-            part.CommonTables.Add(name, table);
+        foreach ((string name, ICteName table) in Ctes)
+            part.Ctes.Add(name, table);
         return part;
     }
 
@@ -312,7 +312,7 @@ internal sealed class Scope(Scope? outer)
     public IEnumerable<ScopeColumn> ShownColumns => ShownColumnsOf(Tables);
 
     public static IEnumerable<ScopeColumn> ShownColumnsOf(IEnumerable<ScopeTable> tables) => tables
-        .SelectMany(static table => table.Leading.Concat(table.Columns)).Where(static column => column.IsShown && !column.IsMerged)
+        .SelectMany(static table => table.Leading.Concat(table.Columns)).Where(static column => column.IsVisible && !column.IsMerged)
         .Distinct();
 
     public bool HasColumn(string name) =>

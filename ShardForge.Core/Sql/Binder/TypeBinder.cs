@@ -67,7 +67,7 @@ internal sealed class TypeBinder(BindContext plan)
                 ?? throw CastErrors.CannotCast(operand.Type, type, position);
 
     /// <summary>Resolves an expression that is still untyped to text.</summary>
-    public BoundExpression Settle(BoundExpression operand) =>
+    public BoundExpression ResolveUnknown(BoundExpression operand) =>
         operand.Type == SqlTypes.Unknown ? CastImplicitly(operand, SqlTypes.Text) : operand;
 
     /// <summary>Casts a condition to boolean. <paramref name="clause"/>, such as <c>WHERE</c>, is used in the error message.</summary>
@@ -102,7 +102,7 @@ internal sealed class TypeBinder(BindContext plan)
                 return ParseLiteral(constant, type, modifier, castContext == CastContext.Explicit, position);
             if (operand is ParameterValue parameter)
             {
-                plan.Parameters.Settle(parameter.Index, type);
+                plan.Parameters.SetInferredType(parameter.Index, type);
                 operand = new ParameterValue(type, parameter.Index);
             }
         }
@@ -178,8 +178,8 @@ internal sealed class TypeBinder(BindContext plan)
         {
             return new ConstantValue(expression.Type, expression.Evaluate([], EvaluationRun.ForPlanning), expression.Modifier)
             {
-                ChosenModifier = expression is CaseValue or CoalesceValue or NullIfValue or ExtremeValue
-                    ? new ConstantChoices(0, 0).ModifierOf(expression) : null,
+                ChosenModifier = expression is CaseValue or CoalesceValue or NullIfValue or GreatestLeastValue
+                    ? new ConstantFoldingEffects(0, 0).ModifierOf(expression) : null,
             };
         }
         catch (Exception error) when (error is SqlException or OperationCanceledException)

@@ -57,7 +57,7 @@ internal sealed record RelationEntry(uint Oid, string Name, SchemaEntry Schema, 
 /// table.
 /// </summary>
 internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Name, SqlType Type, int Modifier, bool IsNotNull,
-    Column? Column = null) : IOfRelation
+    Column? Column = null) : IRelationPart
 {
     /// <summary>
     /// The id by which privileges, comments and views refer to the column. It does not change when other columns are dropped.
@@ -84,13 +84,13 @@ internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Na
 /// numbers of its columns.
 /// </summary>
 internal sealed record ConstraintEntry(uint Oid, string Name, RelationEntry Relation, char Kind, Lazy<IReadOnlyList<int>> Numbers)
-    : IOfRelation
+    : IRelationPart
 {
     public IReadOnlyList<int> Columns => Numbers.Value;
 
     public RelationEntry? Index { get; init; }
 
-    public CheckRule? Check { get; init; }
+    public TableCheckConstraint? Check { get; init; }
 
     public ForeignKey? ForeignKey { get; init; }
 
@@ -208,7 +208,7 @@ internal sealed class CatalogObjects
     }
 
     /// <summary>Adds the owner and the ACL to a new entry.</summary>
-    private RelationEntry WithRights(RelationEntry entry) => entry with
+    private RelationEntry WithPrivileges(RelationEntry entry) => entry with
     {
         Role = _image.Security.OwnerOf((entry.Owner ?? entry).Oid),
         Access = AccessList.Write(_image.Security.GrantsOn(entry.Oid), _image.Security),
@@ -224,7 +224,7 @@ internal sealed class CatalogObjects
     /// </summary>
     private void AddWithColumns(RelationEntry relation, IEnumerable<TypePart> columns)
     {
-        RelationEntry entry = WithRights(relation);
+        RelationEntry entry = WithPrivileges(relation);
         entry.Columns =
             [.. columns.Select((column, i) =>
             new ColumnEntry(entry, i + 1, column.Name, TypeOf(column.Type), column.Modifier, IsNotNull: false))];
@@ -259,7 +259,7 @@ internal sealed class CatalogObjects
     private RelationEntry AddTable(Table table)
     {
         View? view = _image.FindMaterialized(table.Id);
-        RelationEntry entry = WithRights(new RelationEntry(Oids.Of(table.Oid), table.Name, _schemas[table.Schema], view is null
+        RelationEntry entry = WithPrivileges(new RelationEntry(Oids.Of(table.Oid), table.Name, _schemas[table.Schema], view is null
             ? 'r' : 'm')
         { Table = table, View = view });
         entry.Columns = [.. table.Columns.Where(static column => !column.IsHidden).Select((column, i) =>
@@ -297,7 +297,7 @@ internal sealed class CatalogObjects
             }
         }
 
-        foreach (CheckRule check in table.Checks)
+        foreach (TableCheckConstraint check in table.Checks)
         {
             _constraints.Add(new ConstraintEntry(Oids.Of(check.Oid), check.Name, entry, 'c', new Lazy<IReadOnlyList<int>>(
                 () => [.. Enumerable.Range(1, table.Columns.Count)
@@ -319,7 +319,7 @@ internal sealed class CatalogObjects
 
     private RelationEntry AddSequence(Sequence sequence)
     {
-        RelationEntry entry = WithRights(
+        RelationEntry entry = WithPrivileges(
             new RelationEntry(Oids.Of(sequence.Id), sequence.Name, _schemas[sequence.Schema], 'S') { Sequence = sequence });
         entry.Columns =
         [

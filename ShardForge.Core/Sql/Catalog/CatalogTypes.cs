@@ -14,7 +14,7 @@ internal sealed class CatalogTypes(CatalogImage catalog)
     private readonly ConcurrentDictionary<uint, SqlType> _rows = new();
 
     /// <summary>All user-defined types and row types, without their array types.</summary>
-    public IEnumerable<SqlType> OfUsers => catalog.Defined.Types.Definitions.Select(type => Get(type.Oid))
+    public IEnumerable<SqlType> UserDefined => catalog.Defined.Types.Definitions.Select(type => Get(type.Oid))
         .Concat(catalog.Objects.Relations.Select(FindRow).OfType<SqlType>());
 
     /// <summary>Returns the OID of the type definition or relation that an array type or row type is derived from.</summary>

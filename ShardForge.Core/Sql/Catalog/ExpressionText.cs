@@ -41,7 +41,7 @@ internal static class ExpressionText
                 // Omit the table's name, because the table may be renamed.
                 text.Append(Identifiers.Quote(column.Name));
                 break;
-            case SessionValue value:
+            case SqlValueFunction value:
                 text.Append(NameOf(value.Kind));
                 if (value.Precision is { } precision)
                     text.Append('(').Append(precision).Append(')');
@@ -145,7 +145,7 @@ internal static class ExpressionText
             case NullIfExpression nullIf:
                 AppendList(text, "NULLIF(", [nullIf.Left, nullIf.Right], ")");
                 break;
-            case ExtremeExpression extreme:
+            case GreatestLeastExpression extreme:
                 AppendList(text, extreme.IsGreatest ? "GREATEST(" : "LEAST(", extreme.Arguments, ")");
                 break;
             case ArrayConstructor array:

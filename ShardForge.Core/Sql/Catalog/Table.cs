@@ -31,7 +31,7 @@ internal sealed record Table
     /// <summary>The indexes. The first is the primary key, whose entries are the rows themselves.</summary>
     public required IReadOnlyList<TableIndex> Indexes { get; init; }
 
-    public IReadOnlyList<CheckRule> Checks { get; init; } = [];
+    public IReadOnlyList<TableCheckConstraint> Checks { get; init; } = [];
 
     /// <summary>The table's outgoing foreign keys. For the incoming ones, see <see cref="CatalogImage.ReferencesTo"/>.</summary>
     public IReadOnlyList<ForeignKey> ForeignKeys { get; init; } = [];
@@ -56,7 +56,7 @@ internal sealed record Table
     /// <summary>Where the Rows stage keeps the table's key and row layout, which it reads as <c>Storage</c>.</summary>
     public object? CachedStorage { get; set; }
 
-    public bool IsOfCatalog => Id < Oids.FirstUserId;
+    public bool IsSystemTable => Id < Oids.FirstUserId;
 
     /// <summary>Returns the ordinal of the visible column with a name, or -1 if there is none.</summary>
     public int FindColumn(string name)
@@ -134,7 +134,7 @@ internal sealed record Column
 }
 
 /// <summary>A CHECK constraint. <paramref name="Condition"/> is the text of its expression.</summary>
-internal sealed record CheckRule(int Id, string Name, string Condition)
+internal sealed record TableCheckConstraint(int Id, string Name, string Condition)
 {
     /// <summary>False for a NOT VALID constraint, which existing rows were not checked against.</summary>
     public bool IsValidated { get; init; } = true;

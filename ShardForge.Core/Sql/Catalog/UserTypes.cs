@@ -82,7 +82,7 @@ internal sealed class UserTypes
             Definition = definition,
             Category = TypeCategory.Composite,
             Fields = fields,
-            Format = new CompositeFormat(fields),
+            Format = new RowTypeFormat(fields),
         };
 
     /// <summary>

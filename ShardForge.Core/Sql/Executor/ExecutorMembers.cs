@@ -1,6 +1,6 @@
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Executor.Changes.References;
+using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
 
@@ -17,12 +17,12 @@ internal static class ExecutorMembers
     extension(TransactionStore store)
     {
         /// <summary>The checks of foreign keys and deferrable constraints that wait for the commit.</summary>
-        public DeferredReferences Deferred => (DeferredReferences)(store.DeferredChecks ??= new DeferredReferences());
+        public DeferredConstraints Deferred => (DeferredConstraints)(store.DeferredChecks ??= new DeferredConstraints());
     }
 
     /// <summary>Returns the foreign keys from and to a table. They are worked out once for each version of the catalog.</summary>
-    public static TableReferences GetReferences(this CatalogImage catalog, Table table) => (TableReferences)catalog.GetDerivedOfTable(
-        table.Id, static (_, pair) => new TableReferences(pair.Catalog, pair.Table), (Catalog: catalog, Table: table));
+    public static TableForeignKeys GetReferences(this CatalogImage catalog, Table table) => (TableForeignKeys)catalog.GetDerivedOfTable(
+        table.Id, static (_, pair) => new TableForeignKeys(pair.Catalog, pair.Table), (Catalog: catalog, Table: table));
 
     public static IAsyncEnumerable<List<SqlValue[]>> ToBatches(this List<SqlValue[]> rows) => new ReadyRows(rows);
 }

@@ -8,7 +8,7 @@ namespace ShardForge.Sql.Executor;
 /// <summary>Reads a few rows of one index synchronously from the local storage engines.</summary>
 /// <remarks>Safe for concurrent use.</remarks>
 /// <param name="scan">A scan for which <see cref="TableScanNode.IsPureRange"/> is true, as returned by
-/// <see cref="TableScanNode.Showing"/>.</param>
+/// <see cref="TableScanNode.WithProjection"/>.</param>
 internal sealed class ShortScan(TableScanNode scan)
 {
     private const int RowsMax = 256;
@@ -19,7 +19,7 @@ internal sealed class ShortScan(TableScanNode scan)
         if (CountWanted(run, seed) is not { } wanted)
             return null;
         using ReadBatch batch = ReadBatch.Rent();
-        EntriesToBatch entries = new(batch, scan.Naming, wanted);
+        EntriesToBatch entries = new(batch, scan.SecondaryIndex, wanted);
         if (scan.IsUniqueLookup)
         {
             byte[]? entry = null, only = scan.SingleKeyOf(run, seed);
@@ -34,14 +34,14 @@ internal sealed class ShortScan(TableScanNode scan)
             return null;
         }
 
-        if (batch.Count > RowsMax || (scan.Naming is not null && !reads.TryRead(batch, readAt)))
+        if (batch.Count > RowsMax || (scan.SecondaryIndex is not null && !reads.TryRead(batch, readAt)))
             return null;
         return TryShow(batch, run, seed);
     }
 
     // Without a LIMIT, read one row more than the maximum, to detect that there are too many.
     private int? CountWanted(StatementRun run, SqlValue[] seed) =>
-        scan.Wanted.Limit is null ? RowsMax + 1 : scan.CountWanted(run, seed) is > 0 and <= RowsMax and int wanted ? wanted : null;
+        scan.PushedLimit.Limit is null ? RowsMax + 1 : scan.CountWanted(run, seed) is > 0 and <= RowsMax and int wanted ? wanted : null;
 
     private List<SqlValue[]>? TryShow(ReadBatch batch, StatementRun run, SqlValue[] seed)
     {
@@ -51,7 +51,7 @@ internal sealed class ShortScan(TableScanNode scan)
         {
             if (!batch.TryGetValue(i, out ReadOnlySpan<byte> value) || (bytes += value.Length) > PlanNode.BatchBytesMax)
                 return null;
-            if (scan.Show(batch.KeyAt(i), value, seed, run) is { } row)
+            if (scan.Project(batch.KeyAt(i), value, seed, run) is { } row)
                 rows.Add(row);
         }
 

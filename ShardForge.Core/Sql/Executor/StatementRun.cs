@@ -1,7 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog.Sessions;
-using ShardForge.Sql.Executor.Changes.References;
+using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Tables;
@@ -82,7 +82,7 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     };
 
     /// <summary>The queue of foreign key checks, or null if the statement needs none.</summary>
-    public ReferenceQueue? References { get; init; }
+    public ForeignKeyQueue? References { get; init; }
 
     IRowObserver? IWriteRun.Observer => References;
 

@@ -16,14 +16,14 @@ internal abstract class SystemRows
         [
             ObjectRelations.All, TypeRelations.All, ServerRelations.All, DefinitionViews.All, InformationTables.All,
             InformationConstraints.All, InformationOthers.All, CommentRelations.All, UserTypeRelations.All,
-            RoutineRelations.All, RightsRelations.All, SessionRelations.All, DependencyRelations.All, DependencyRelations.OfDefaults,
+            RoutineRelations.All, PrivilegeRelations.All, SessionRelations.All, DependencyRelations.All, DependencyRelations.OfDefaults,
             RuleRelations.All, StatisticsRelations.All,
         ]);
 
     private Func<object, EvaluationContext, SqlValue>[] _cells = [];
 
     /// <summary>Whether the rows depend only on the catalog, and so are cached for each catalog version.</summary>
-    public bool IsKept { get; init; }
+    public bool IsCached { get; init; }
 
     /// <summary>
     /// An optional step that loads into the <see cref="ServerView"/> the data that <see cref="Read"/> needs besides the catalog.
@@ -51,7 +51,7 @@ internal abstract class SystemRows
         return parts is [var only] ? only
             : new SystemRows<PartRow>(server => parts.SelectMany(part => part.Read(server), static (part, row) => new PartRow(part, row)))
             {
-                IsKept = parts.All(static part => part.IsKept),
+                IsCached = parts.All(static part => part.IsCached),
                 _cells = [.. Enumerable.Range(0, relation.Columns.Count).Select(PartRow.CellAt)],
             };
     }

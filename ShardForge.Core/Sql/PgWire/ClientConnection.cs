@@ -67,12 +67,12 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
             }
             catch (Exception error) when (error is SqlException or ShardForgeException)
             {
-                await SayFarewellAsync(channel, ErrorTranslation.Translate(error)!).ConfigureAwait(false);
+                await SendFatalErrorAsync(channel, ErrorTranslation.Translate(error)!).ConfigureAwait(false);
             }
             catch (OperationCanceledException) when (Closing.IsCancellationRequested)
             {
                 SqlException error = new(SqlState.AdminShutdown, "terminating connection due to administrator command");
-                await SayFarewellAsync(channel, error).ConfigureAwait(false);
+                await SendFatalErrorAsync(channel, error).ConfigureAwait(false);
             }
         }
         catch (Exception error) when (error is IOException or SocketException or ObjectDisposedException or AuthenticationException
@@ -108,7 +108,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
 
         if (!await context.IsReadyAsync(either.Token).ConfigureAwait(false))
             throw new SqlException(SqlState.CannotConnectNow, "the database system is starting up");
-        return (request, await context.Login.AdmitAsync(request, channel, either.Token).ConfigureAwait(false));
+        return (request, await context.Login.AuthenticateAsync(request, channel, either.Token).ConfigureAwait(false));
     }
 
     private async Task ServeAsync(ClientChannel channel, StartupRequest request, Role role)
@@ -147,7 +147,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
             Running.Cancel();
     }
 
-    private async Task SayFarewellAsync(ClientChannel channel, SqlException error)
+    private async Task SendFatalErrorAsync(ClientChannel channel, SqlException error)
     {
         using CancellationTokenSource limit = new(s_farewellLimit, context.TimeProvider);
         channel.Writer.WriteError(error, isFatal: true);

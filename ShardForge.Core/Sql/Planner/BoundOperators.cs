@@ -18,15 +18,15 @@ internal static class BoundOperators
         public double CostPerRow => subquery.Query.IsCorrelated ? subquery.Plan.Access.Cost + CostModel.Rerun : CostModel.HashProbe;
     }
 
-    public static PlanNode ApplyInner(this AggregateList aggregates, PlanNode node) =>
+    public static PlanNode ApplySubqueries(this AggregateList aggregates, PlanNode node) =>
         aggregates.Subqueries.Count == 0 ? node : new SubqueryNode(node, aggregates.Subqueries);
 
     public static PlanNode Apply(this WindowList windows, PlanNode node) =>
         windows.Calls.Aggregate(node, static (input, call) => new WindowNode(input, call));
 
-    public static PlanNode Apply(this SetCallList functions, PlanNode node, SubquerySet pending)
+    public static PlanNode Apply(this SetReturningCallList functions, PlanNode node, SubquerySet pending)
     {
-        foreach ((SetCall[] calls, ScopeColumn[] columns) in functions.Levels)
+        foreach ((SetReturningCall[] calls, ScopeColumn[] columns) in functions.Levels)
         {
             if (pending.Take(calls.SelectMany(static call => call.Arguments)) is [_, ..] queries)
                 node = new SubqueryNode(node, queries);

@@ -42,7 +42,7 @@ internal static class FastPathPlanner
     public static TableScanNode? FindPureScan(StatementPlan plan)
     {
         // A scan that knows the LIMIT above it returns no more rows than that, so the Limit operator can be left out.
-        PlanNode node = plan.Rows.Node is LimitNode { Inputs: [TableScanNode { Wanted: (not null, null) } limited] }
+        PlanNode node = plan.Rows.Node is LimitNode { Inputs: [TableScanNode { PushedLimit: (not null, null) } limited] }
             ? limited : plan.Rows.Node;
         return plan is { IsReusable: true, Writes: false, CallsVolatileRoutine: false } && node is TableScanNode { IsPureRange: true } scan
             && PureExpressions.AreAll(plan.Rows.Columns.Select(static column => column.Value)) ? scan : null;
@@ -56,7 +56,7 @@ internal static class FastPathPlanner
     /// <para>Falls back when: the catalog has changed, or an expression fails or takes long. Nothing has been done by then.</para>
     /// </remarks>
     private static bool IsPointRead(TableScanNode scan) =>
-        scan is { IsPureLookup: true, Wanted.Limit: null or ConstantValue { Value.Integer: > 0 } };
+        scan is { IsPureLookup: true, PushedLimit.Limit: null or ConstantValue { Value.Integer: > 0 } };
 
     /// <summary><c>single_row_write</c>: the fast path for a statement that inserts, updates or deletes one row at READ COMMITTED.</summary>
     /// <remarks>
@@ -69,7 +69,7 @@ internal static class FastPathPlanner
     /// snapshot. Its writes are undone first.</para>
     /// </remarks>
     private static bool IsSingleRowWrite(StatementPlan plan) =>
-        plan is { IsReusable: true, ReadsWhileWriting: false, Estimates.Matter: false, Rows.Node: IRowChange { IsOfOneRow: true } };
+        plan is { IsReusable: true, ReadsWhileWriting: false, Estimates.AffectPlan: false, Rows.Node: IRowChange { IsSingleRow: true } };
 
     /// <summary><c>optimistic_autocommit</c>: the fast path for a write outside a transaction block, which locks no rows (R52).</summary>
     /// <remarks>
@@ -81,7 +81,7 @@ internal static class FastPathPlanner
     /// </remarks>
     private static bool IsOptimisticAutocommit(StatementPlan plan, PlanContext context) =>
         plan is { IsChange: true, Tag: not "CALL" }
-        && context is { NeedsLocks: false, SideEffects: 0, CallsVolatileRoutine: false, Changes: [] }
+        && context is { NeedsLocks: false, SideEffects: 0, CallsVolatileRoutine: false, ModifyingCtes: [] }
         && context.Targets.TrueForAll(id => HasNoRulesAcrossRows(plan.Catalog, plan.Catalog.GetTable(id)));
 
     // An index entry in another shard than its row could be prewritten while the row's prewrite meets a lock. It would then block the

@@ -2,7 +2,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Planner.Changes;
-using ShardForge.Sql.Planner.CommonTables;
+using ShardForge.Sql.Planner.Ctes;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -67,7 +67,7 @@ internal sealed class FromBinder(PlanContext plan)
     {
         if (source.Sample is not null)
             throw SqlException.NotSupported("TABLESAMPLE", source.Position);
-        if (source.Name.Schema is null && scope.FindCommonTable(source.Name.Name, source.Position) is CommonTableEntry common)
+        if (source.Name.Schema is null && scope.FindCte(source.Name.Name, source.Position) is CteEntry common)
             return common.Refer(plan, source);
         if (TryBindSystemRelation(plan, source) is { } system)
             return system;
@@ -98,7 +98,7 @@ internal sealed class FromBinder(PlanContext plan)
         // Only a LATERAL subquery sees the preceding FROM items.
         Scope outer = source.IsLateral ? scope : scope.WithoutTables();
         int firstReference = scope.InnerReferences.Count;
-        QueryPlan query = plan.Queries.Plan(LockedRows.PushInto(source.Query, source.Alias?.Name, Locks), outer);
+        QueryPlan query = plan.Queries.Plan(LockingClauses.PushInto(source.Query, source.Alias?.Name, Locks), outer);
         DerivedItem item = CreateDerived(query, source.Alias?.Name ?? "unnamed_subquery", source.Alias);
         item.LateralSlots = [.. SlotFinder.All(scope.InnerReferences.Skip(firstReference))];
         return item;
@@ -112,7 +112,7 @@ internal sealed class FromBinder(PlanContext plan)
                 ? alias.Columns[i] : column.Name, column.Value.DeclaredType, column.Value.Modifier))];
         ScopeTable table = new(name, columns);
         for (int i = 0; i < columns.Length && query is { HasSideEffects: false, Source: { } source }; i++)
-            columns[i].Definition = new InnerColumn(query.Columns[i].Value, source.IsPlain, table);
+            columns[i].Definition = new SubqueryColumn(query.Columns[i].Value, source.CanBePulledUp, table);
         return new DerivedItem(query, table);
     }
 
@@ -122,15 +122,15 @@ internal sealed class FromBinder(PlanContext plan)
     {
         int firstLeft = scope.Tables.Count;
         List<BoundExpression> leftConditions = [];
-        string? forbidden = plan.NoRecursionIn;
+        string? forbidden = plan.RecursionForbiddenIn;
         if (join.Kind is JoinKind.Right or JoinKind.Full)
-            plan.NoRecursionIn = "an outer join";
+            plan.RecursionForbiddenIn = "an outer join";
         List<JoinItem> left = Bind(join.Left, scope, leftConditions);
-        plan.NoRecursionIn = join.Kind is JoinKind.Left or JoinKind.Full ? "an outer join" : forbidden;
+        plan.RecursionForbiddenIn = join.Kind is JoinKind.Left or JoinKind.Full ? "an outer join" : forbidden;
         int firstRight = scope.Tables.Count;
         List<BoundExpression> rightConditions = [];
         List<JoinItem> right = Bind(join.Right, scope, rightConditions);
-        plan.NoRecursionIn = forbidden;
+        plan.RecursionForbiddenIn = forbidden;
         if (join.Kind is JoinKind.Right or JoinKind.Full
             && right.SelectMany(static item => item.References).Any(JoinedItem.Of(left, []).Owns))
         {
@@ -143,7 +143,7 @@ internal sealed class FromBinder(PlanContext plan)
             : Conjunction.Split(plan.Expressions.BindCondition(join.On, scope.From(firstLeft), "JOIN/ON"));
         for (int i = firstLeft; i < scope.Tables.Count; i++)
             scope.Tables[i].IsNullable |= join.Kind == JoinKind.Full || join.Kind == (i < firstRight ? JoinKind.Right : JoinKind.Left);
-        plan.Subqueries.OfConditions.MoveFrom(scope);
+        plan.Subqueries.ConditionSubqueries.MoveFrom(scope);
         if (join.Kind != JoinKind.Full && merged.Values.Count > 0)
         {
             (List<JoinItem> present, List<BoundExpression> own) = join.Kind == JoinKind.Right
@@ -165,7 +165,7 @@ internal sealed class FromBinder(PlanContext plan)
             case JoinKind.Right:
                 return [new OuterJoinItem(second, first, on)];
             default:
-                FullJoinItem full = new(first, second, on, plan.Subqueries.OfConditions.Take(on));
+                FullJoinItem full = new(first, second, on, plan.Subqueries.ConditionSubqueries.Take(on));
                 return [merged.Values.Count == 0 ? full : new ExtendedItem(full, merged.Computed, merged.Values)];
         }
     }

@@ -29,7 +29,7 @@ internal sealed class PlanContext : BindContext
     public long WorkBytes => field > 0 ? field : field = Evaluation.Server?.SessionAs<IPlannerSession>().Memory.WorkBytes ?? long.MaxValue;
 
     /// <summary>The data-modifying CTEs, which run whether or not their rows are read.</summary>
-    public List<PlanNode> Changes { get; } = [];
+    public List<PlanNode> ModifyingCtes { get; } = [];
 
     /// <summary>Whether an INSERT takes its rows from the <c>literal_rows</c> fast path.</summary>
     public bool HasLiteralRows { get; set; }
@@ -92,5 +92,5 @@ internal sealed class PlanContext : BindContext
 
     public override BoundExpression? TryBindWaitingCall(FunctionCall call, BoundExpression[] arguments, Scope scope) =>
         SequenceCall.IsSequenceFunction(call.Name.Name) ? SequenceCall.Bind(this, call, arguments, scope)
-        : SessionCall.IsMeant(call.Name.Name) ? SessionCall.Bind(this, call, arguments, scope) : null;
+        : SessionCall.IsSessionFunction(call.Name.Name) ? SessionCall.Bind(this, call, arguments, scope) : null;
 }

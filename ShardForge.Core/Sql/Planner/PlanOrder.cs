@@ -33,7 +33,7 @@ internal static class PlanOrder
             { Order.Count: > 0 } => fits(wanted, node.Order),
             NestedLoopNode { RunsOnce: true } => Holds(node.Inputs[1], wanted, fits),
             ChoiceNode or AdaptiveLookupNode => node.Inputs.All(input => Holds(input, wanted, fits)),
-            DerivedNode or ProjectNode => Holds(node.Inputs[0], [.. wanted.Select(key => Translate(node, key))], fits),
+            SubqueryScanNode or ProjectNode => Holds(node.Inputs[0], [.. wanted.Select(key => Translate(node, key))], fits),
             HashJoinNode join => join is { KeepsOrder: true, KeepsBuild: false } && Holds(node.Inputs[0], wanted, fits),
             FilterNode or LimitNode or LockRowsNode or SubqueryNode or DistinctNode or NestedLoopNode or MergeJoinNode
                 or OrderedAggregateNode or WindowNode => Holds(node.Inputs[0], wanted, fits),

@@ -5,7 +5,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
-using ShardForge.Sql.Executor.CommonTables;
+using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Joins;
@@ -47,7 +47,7 @@ internal sealed class PlanVerifier
 
     /// <summary>Verifies a part of a statement, and that it keeps its promise if it claims to be in the requested order.</summary>
     [Conditional("SHARDFORGE_INVARIANTS")]
-    public static void Verify(RowLayout layout, Access access, IReadOnlyList<SortKey> order)
+    public static void Verify(RowLayout layout, AccessPath access, IReadOnlyList<SortKey> order)
     {
         PlanVerifier verifier = Run(layout, access.Node, []);
         verifier.RequireOuter(slot => !verifier._filled.Contains(slot));
@@ -107,16 +107,16 @@ internal sealed class PlanVerifier
                 return VisitJoin(node, join, seed);
             case SubqueryNode subqueries:
                 return subqueries.Queries.Aggregate(Visit(inputs[0], seed), (row, query) => VisitSubquery(node, query, row));
-            case DerivedNode:
+            case SubqueryScanNode:
                 return Assign(node, Visit(inputs[0], seed), seed);
             case RecursiveUnionNode union:
                 SqlType?[] first = _workingRows[union.Working] = Visit(inputs[0], seed);
                 return Intersect(first, Visit(inputs[1], seed));
-            case WorkingRowsNode when _workingRows.TryGetValue(node, out SqlType?[]? working):
+            case WorkTableScanNode when _workingRows.TryGetValue(node, out SqlType?[]? working):
                 return working;
-            case WorkingRowsNode:
+            case WorkTableScanNode:
                 return FillAll(seed);
-            case ChangesNode:
+            case ModifyingCtesNode:
                 return inputs.Select(input => Visit(input, seed)).ToArray()[0];
             case InsertNode insert:
                 Require(insert.Values.Length == insert.Table.Columns.Count, node, "has another width than its table");
@@ -155,7 +155,7 @@ internal sealed class PlanVerifier
     private SqlType?[] VisitSubquery(PlanNode node, Subquery query, SqlType?[] row)
     {
         SqlType?[] seed = Fill(node, query.Outer.Select(static each => (each.Slot, each.Value.Type)), Read(node, query.Inputs, row));
-        Read(node, query.Shown, Visit(query.Query.Node, seed));
+        Read(node, query.Outputs, Visit(query.Query.Node, seed));
         return Fill(node, [(query.Slot, SqlTypes.Unknown)], row);
     }
 

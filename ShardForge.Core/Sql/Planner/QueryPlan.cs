@@ -40,14 +40,15 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
     public bool RunsStatementsOrWaits =>
         Node is not SequenceNode && Node.AndAllBelow().Any(static each => each is RoutineCallNode or SequenceNode or SessionCallNode);
 
-    public Access Access => Source?.Whole ?? new Access(Node, Node.Estimate?.Rows ?? RowsDefault, Node.Estimate?.Cost ?? RowsDefault);
+    public AccessPath Access =>
+        Source?.Whole ?? new AccessPath(Node, Node.Estimate?.Rows ?? RowsDefault, Node.Estimate?.Cost ?? RowsDefault);
 
     /// <summary>Prunes the columns that the consumer does not read, so that subqueries which only those columns need do not run.</summary>
     public QueryPlan KeepOnly(PlanContext plan, Func<int, bool> isRead)
     {
         List<OutputColumn> kept = [.. Columns.Select((column, i) =>
             isRead(i) ? column : column with { Value = new ConstantValue(column.Value.Type, SqlValue.Null) })];
-        if (HasSideEffects || Source?.Showing(kept) is not { } source || !plan.TryReplan())
+        if (HasSideEffects || Source?.WithColumns(kept) is not { } source || !plan.TryReplan())
             return this;
         PlanVerifier.VerifyRewrite(plan.Layout, this, source.Whole.Node, kept, []);
         return new QueryPlan(source, kept, IsCorrelated);
@@ -59,7 +60,7 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
     /// <remarks>
     /// <paramref name="valueOf"/> maps a slot of the consumer to the query's column expression, or to null for any other slot.
     /// </remarks>
-    public (Access Access, List<BoundExpression> Others) Narrow(
+    public (AccessPath Access, List<BoundExpression> Others) PushDown(
         PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal, Func<int, BoundExpression?> valueOf)
     {
         List<BoundExpression> pushed = [];
@@ -75,7 +76,7 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
         SortKey[] order = [.. goal.Order.Select(key => Translate(key.Value) is { } value ? key with { Value = value } : null)
             .OfType<SortKey>()];
         goal = order.Length < goal.Order.Count ? RowGoal.All : rest.Count > 0 ? new RowGoal(order) : goal with { Order = order };
-        if ((pushed.Count == 0 && goal.IsAll) || !plan.TryReplan() || Source?.Narrow(pushed, goal) is not { } narrowed)
+        if ((pushed.Count == 0 && goal.IsAll) || !plan.TryReplan() || Source?.PushDown(pushed, goal) is not { } narrowed)
             return (Access, [.. conditions]);
         PlanVerifier.VerifyRewrite(plan.Layout, this, narrowed.Node, Columns, pushed);
         return (narrowed, rest);
@@ -88,7 +89,7 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
     /// <summary>
     /// Returns the type modifiers of a query's columns. If only one branch of a UNION ALL can return rows, that branch determines them.
     /// </summary>
-    public int[] FindModifiers(ConstantChoices constants)
+    public int[] FindModifiers(ConstantFoldingEffects constants)
     {
         QueryPlan[]? open = (Source as SetSource)?.FindBranches()
             ?.Where(branch => branch.Source?.IsKnownEmpty(constants) != true).Take(2).ToArray();

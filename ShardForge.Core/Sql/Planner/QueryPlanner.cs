@@ -4,7 +4,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
-using ShardForge.Sql.Planner.CommonTables;
+using ShardForge.Sql.Planner.Ctes;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Planner.Sources;
 using ShardForge.Sql.Syntax;
@@ -33,7 +33,7 @@ internal sealed class QueryPlanner(PlanContext plan)
         Scope around = new(outer);
         int sideEffects = plan.SideEffects;
         if (query.With is { } with)
-            BindCommonTables(with, around);
+            BindCtes(with, around);
         QueryPlan planned = query.Body is SelectBody select
             ? _select.Plan(select, query, around, keepsLiterals)
             : AddOrderAndLimit(PlanBody(query.Body, around), query, around);
@@ -41,7 +41,7 @@ internal sealed class QueryPlanner(PlanContext plan)
         return planned with { IsCorrelated = planned.IsCorrelated || around.IsCorrelated, HasSideEffects = plan.SideEffects > sideEffects };
     }
 
-    public void BindCommonTables(WithClause with, Scope scope) => new CommonTableBinder(plan, scope).Bind(with);
+    public void BindCtes(WithClause with, Scope scope) => new CteBinder(plan, scope).Bind(with);
 
     public QueryPlan PlanBody(QueryBody body, Scope around) => body switch
     {
@@ -94,16 +94,16 @@ internal sealed class QueryPlanner(PlanContext plan)
         StackGuard.Check();
 
         // A recursive CTE reference is forbidden where one row can cancel another.
-        string? forbidden = plan.NoRecursionIn;
+        string? forbidden = plan.RecursionForbiddenIn;
         if (operation.Kind == SetOperationKind.Intersect && operation.IsAll)
-            plan.NoRecursionIn = "INTERSECT";
+            plan.RecursionForbiddenIn = "INTERSECT";
         else if (operation.Kind == SetOperationKind.Except && operation.IsAll)
-            plan.NoRecursionIn = "EXCEPT";
+            plan.RecursionForbiddenIn = "EXCEPT";
         QueryPlan left = PlanBody(operation.Left, around);
         if (operation.Kind == SetOperationKind.Except)
-            plan.NoRecursionIn = "EXCEPT";
+            plan.RecursionForbiddenIn = "EXCEPT";
         QueryPlan right = PlanBody(operation.Right, around);
-        plan.NoRecursionIn = forbidden;
+        plan.RecursionForbiddenIn = forbidden;
         return Combine(operation, left, right);
     }
 
@@ -173,8 +173,8 @@ internal sealed class QueryPlanner(PlanContext plan)
 
         RowLimit? limit = BindLimit(syntax, around);
         RowGoal goal = limit is null || keys.Count == 0 ? RowGoal.All : new RowGoal(keys, limit.Rows);
-        Access sorted = keys.Count == 0 ? query.Access
-            : query.Narrow(plan, [], goal, static _ => null).Access is { IsOrdered: true } first ? first
+        AccessPath sorted = keys.Count == 0 ? query.Access
+            : query.PushDown(plan, [], goal, static _ => null).Access is { IsOrdered: true } first ? first
             : query.Access.Then(new SortNode(query.Node, keys));
         return query with { Node = (limit?.Apply(sorted, keys) ?? sorted).Node };
     }

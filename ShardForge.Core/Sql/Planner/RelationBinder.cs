@@ -28,7 +28,7 @@ internal sealed class RelationBinder(PlanContext plan)
         if (!Array.Exists(columns, static column => column.Name == "xmin"))
         {
             ScopeColumn xmin = ScopeColumn.OfSystem(plan.Layout, "xmin", SqlTypes.Xid);
-            xmin.Denial = Array.Find(columns, static column => column.Denial is not null)?.Denial;
+            xmin.PermissionError = Array.Find(columns, static column => column.PermissionError is not null)?.PermissionError;
             columns = [.. columns, xmin];
         }
 

@@ -16,12 +16,12 @@ internal static class ResultRows
             column.Name, column.Value.Type, plan.Modifiers[i], (column.Value as SlotValue)?.Origin ?? default))];
 
     /// <summary>
-    /// Describes a statement that is not running yet. See <see cref="ConstantChoices"/> for why this differs.
+    /// Describes a statement that is not running yet. See <see cref="ConstantFoldingEffects"/> for why this differs.
     /// </summary>
     public static IReadOnlyList<ResultColumn> DescribeAsWritten(StatementPlan plan) =>
         [.. Describe(plan).Select((column, i) => column with { Modifier = plan.Rows.Columns[i].Value.Modifier })];
 
-    public static SqlValue[] Show(StatementPlan plan, SqlValue[] row, StatementRun run)
+    public static SqlValue[] Project(StatementPlan plan, SqlValue[] row, StatementRun run)
     {
         IReadOnlyList<OutputColumn> columns = plan.Rows.Columns;
         SqlValue[] shown = columns.Count == 0 ? [] : new SqlValue[columns.Count];
@@ -39,7 +39,7 @@ internal static class ResultRows
             (int first, long bytes) = (0, 0);
             for (int r = 0; r < rows.Count; r++)
             {
-                rows[r] = Show(plan, rows[r], run);
+                rows[r] = Project(plan, rows[r], run);
                 if (r + 1 == rows.Count || (bytes += StatementMemory.SizeOf(rows[r])) < PlanNode.BatchBytesMax)
                     continue;
                 run.Cancellation.ThrowIfCancellationRequested();

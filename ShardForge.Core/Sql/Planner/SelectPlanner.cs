@@ -31,7 +31,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         List<JoinItem> items = new FromBinder(plan) { Locks = syntax.Locks }.Bind(select.From, scope, conditions);
         if (select.Where is not null)
             conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(select.Where, scope, "WHERE")));
-        plan.Subqueries.OfConditions.MoveFrom(scope);
+        plan.Subqueries.ConditionSubqueries.MoveFrom(scope);
 
         SelectOutput output = BindOutput(select, syntax, scope, keepsLiterals);
         SizeLimits.CheckEntries(output.Columns.Count, "target lists", select.Position);
@@ -51,7 +51,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         }
 
         bool isVolatile = plan.SideEffects > sideEffects;
-        LockedRows locks = LockedRows.Bind(syntax.Locks, items, plan,
+        LockingClauses locks = LockingClauses.Bind(syntax.Locks, items, plan,
             output.IsGrouped || isDistinct || output.Windows.Calls.Count > 0 || !output.Functions.IsEmpty);
         foreach (ObjectName name in plan.Names is null ? [] : syntax.Locks.SelectMany(static clause => clause.Tables))
         {
@@ -87,7 +87,7 @@ internal sealed class SelectPlanner(PlanContext plan)
             // BY referenced keep their first binding.
             scope.Groups = groups ??= new GroupList();
             List<OutputColumn> first = columns;
-            SetCallList functions = scope.SetFunctions!;
+            SetReturningCallList functions = scope.SetFunctions!;
             scope.Subqueries.RemoveAll(query => !groups.Values.Any(group => SlotFinder.Any(group, slot => slot == query.Slot)));
             Begin();
             scope.SetFunctions = functions;
@@ -104,18 +104,18 @@ internal sealed class SelectPlanner(PlanContext plan)
 
         AggregateList aggregates = scope.Aggregates!;
         WindowList windows = scope.Windows!;
-        SetCallList sets = scope.SetFunctions!;
+        SetReturningCallList sets = scope.SetFunctions!;
         (scope.Windows, scope.SetFunctions) = (null, null);
         BoundExpression? having = select.Having is null ? null : plan.Expressions.BindCondition(select.Having, scope, "HAVING");
         (scope.Windows, scope.SetFunctions) = (windows, sets);
         List<SortKey> order = BindOrder(syntax.OrderBy, scope, columns);
         List<BoundExpression> distinctOn = select.DistinctOn.ToList()
             .ConvertAll(value => BindKey(value, scope, columns, "SELECT DISTINCT ON"));
-        (SetCallList early, SetCallList late) = sets.SplitAt(groups?.Values ?? []);
+        (SetReturningCallList early, SetReturningCallList late) = sets.SplitAt(groups?.Values ?? []);
         return new SelectOutput(columns, groups, having, order, distinctOn, aggregates, windows, late) { GroupedFunctions = early };
 
         void Begin() => (scope.Aggregates, scope.Windows, scope.SetFunctions) =
-            (new AggregateList(), new WindowList(select.Windows), new SetCallList(plan.Layout));
+            (new AggregateList(), new WindowList(select.Windows), new SetReturningCallList(plan.Layout));
     }
 
     // ---- the select list

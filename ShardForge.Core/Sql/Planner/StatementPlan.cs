@@ -3,7 +3,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
-using ShardForge.Sql.Executor.CommonTables;
+using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Rows.Locks;
@@ -28,7 +28,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     /// <summary>The result columns as described to clients, cached on first use.</summary>
     public ResultColumn[]? Description { get; set; }
 
-    /// <summary>The type modifiers of the result columns as reported to clients; see <see cref="ConstantChoices"/>.</summary>
+    /// <summary>The type modifiers of the result columns as reported to clients; see <see cref="ConstantFoldingEffects"/>.</summary>
     public IReadOnlyList<int> Modifiers { get; private init; } = [];
 
     /// <summary>The error from folding a constant in the result columns, if any. The statement raises it as soon as it runs.</summary>
@@ -77,27 +77,27 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         {
             Query select => (select.IsCall ? "CALL" : "SELECT", plan.Queries.Plan(select, outer: null)),
             Insert insert => ("INSERT", new InsertPlanner(plan).Plan(insert)),
-            Update update => ("UPDATE", new ChangePlanner(plan).PlanUpdate(update)),
-            Delete delete => ("DELETE", new ChangePlanner(plan).PlanDelete(delete)),
+            Update update => ("UPDATE", new ModifyPlanner(plan).PlanUpdate(update)),
+            Delete delete => ("DELETE", new ModifyPlanner(plan).PlanDelete(delete)),
             Merge merge => ("MERGE", new MergePlanner(plan, merge).Plan()),
             _ => throw SqlException.NotSupported(statement.GetType().Name, statement.Position),
         };
 
-        if (plan.Changes.Count > 0)
-            query = query with { Node = new ChangesNode(query.Node, plan.Changes) };
-        if (statement is Query && ReadPlaces.Of(query) is { } read)
+        if (plan.ModifyingCtes.Count > 0)
+            query = query with { Node = new ModifyingCtesNode(query.Node, plan.ModifyingCtes) };
+        if (statement is Query && ColumnPruning.Of(query) is { } read)
             plan.Layout.KeepOnly(read);
         PlanVerifier.VerifyStatement(plan.Layout, query, plan.Parameters.Variables?.AreInRow == true ? plan.Parameters.Types.Count : 0);
 
         // A parameter whose type could not be inferred is text.
         SqlType[] types = [.. plan.Parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];
-        ConstantChoices constants = new(plan.Layout.Count, types.Length);
+        ConstantFoldingEffects constants = new(plan.Layout.Count, types.Length);
         foreach (OutputColumn column in query.Columns)
             constants.ModifierOf(column.Value);
 
         // Folding through subqueries affects only type modifiers. Its errors are ignored, because a wrong guess about PostgreSQL's planner
         // must not fail a statement.
-        ConstantChoices inside = new(plan.Layout.Count, types.Length) { LooksInside = true };
+        ConstantFoldingEffects inside = new(plan.Layout.Count, types.Length) { LooksInside = true };
         int[] modifiers = query.FindModifiers(inside);
         StatementPlan planned = new(tag, query, plan.Layout.Count, types, plan.Catalog)
         {
@@ -107,7 +107,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             IsReusable = !plan.Types.HasReadClock && constants.Error is null,
             Writes = statement is not Query reading || !reading.OnlyReads() || plan.LocksRows,
             CallsVolatileRoutine = plan.CallsVolatileRoutine,
-            ReadsWhileWriting = plan.ReadsWhileWriting || plan.Changes.Count > 0 || plan.CallsVolatileRoutine,
+            ReadsWhileWriting = plan.ReadsWhileWriting || plan.ModifyingCtes.Count > 0 || plan.CallsVolatileRoutine,
             TableLocks = [.. plan.TableLocks],
             Estimates = plan.Estimates,
         };

@@ -14,18 +14,18 @@ namespace ShardForge.Sql.Planner;
 internal sealed class SubqueryBinder(PlanContext plan)
 {
     /// <summary>The subqueries in all WHERE and ON clauses of the statement. <see cref="JoinPlanner"/> decides where they run.</summary>
-    public SubquerySet OfConditions { get; } = new([]);
+    public SubquerySet ConditionSubqueries { get; } = new([]);
 
     /// <summary>Binds a subquery expression, or returns null if the expression is of another kind.</summary>
     public BoundExpression? TryBind(Expression expression, Scope scope, ExpressionBinder expressions)
     {
-        string? forbidden = plan.NoRecursionIn;
-        plan.NoRecursionIn = "a subquery";
+        string? forbidden = plan.RecursionForbiddenIn;
+        plan.RecursionForbiddenIn = "a subquery";
         int firstReference = scope.InnerReferences.Count;
         BoundExpression? bound = BindQuery(expression, scope, expressions);
         if (bound is not null && scope.InnerReferences.Count > firstReference)
             scope.Subqueries[^1] = scope.Subqueries[^1] with { References = scope.InnerReferences[firstReference..] };
-        plan.NoRecursionIn = forbidden;
+        plan.RecursionForbiddenIn = forbidden;
         return bound;
     }
 

@@ -20,7 +20,7 @@ namespace ShardForge.Sql.Planner;
 /// </summary>
 internal sealed class TableFunctionBinder(PlanContext plan)
 {
-    private sealed record Bound(SetCall Call, IReadOnlyList<(string Name, SqlType Type)> Columns)
+    private sealed record Bound(SetReturningCall Call, IReadOnlyList<(string Name, SqlType Type)> Columns)
     {
         /// <summary>Whether the function returns scalars, as opposed to rows with one field.</summary>
         public bool IsScalar { get; init; } = Columns.Count == 1;
@@ -121,10 +121,11 @@ internal sealed class TableFunctionBinder(PlanContext plan)
     {
         string column = routine.Instance?.Routine.Parameters.Where(static each => each.IsOutput).ToArray() is [{ Name: not "" } only]
             ? only.Name : name;
-        SetCall call = routine.Instance is { Routine.ReturnsSet: true }
-            ? new SetCall(name, static (arguments, _) => arguments[0].Array.Elements.Select(static row => new[] { row }), [routine.Value],
+        SetReturningCall call = routine.Instance is { Routine.ReturnsSet: true }
+            ? new SetReturningCall(name, static (arguments, _) =>
+                arguments[0].Array.Elements.Select(static row => new[] { row }), [routine.Value],
                 1)
-            : new SetCall(name, static (arguments, _) => [arguments], [routine.Value], 1) { IsStrict = false };
+            : new SetReturningCall(name, static (arguments, _) => [arguments], [routine.Value], 1) { IsStrict = false };
         return new Bound(call, [(column, routine.Instance?.Result ?? routine.Value.Type)]);
     }
 
@@ -136,7 +137,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         IReadOnlyList<TypeField> fields = row.Type.Base.Fields
             ?? throw new SqlException(SqlState.SyntaxError, "a column definition list is required for functions returning \"record\"",
                 syntax.Position);
-        SetCall spread = function.Call with
+        SetReturningCall spread = function.Call with
         {
             Body = (arguments, context) =>
                 function.Call.Body(arguments, context).Select(each => each[0].IsNull ? new SqlValue[fields.Count] : each[0].Record.Values),
@@ -146,7 +147,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             ? WithColumnsOf(relation, spread, row.Type.Base) : WithColumns(spread, fields);
     }
 
-    private static Bound WithColumns(SetCall call, IReadOnlyList<TypeField> fields) =>
+    private static Bound WithColumns(SetReturningCall call, IReadOnlyList<TypeField> fields) =>
         new(call with { ColumnCount = fields.Count }, [.. fields.Select(static field => (field.Name, field.Type))])
         {
             IsScalar = false,
@@ -157,7 +158,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
     /// Expands a relation's row type to columns. Inside a view, these are the columns and names from when the view was created. A column
     /// that was dropped since then is unused, and only keeps its position.
     /// </summary>
-    private Bound WithColumnsOf(RelationEntry relation, SetCall call, SqlType type)
+    private Bound WithColumnsOf(RelationEntry relation, SetReturningCall call, SqlType type)
     {
         IReadOnlyList<TypeField> fields = type.Fields!;
         long id = Oids.IdOf(relation.Oid);
@@ -167,7 +168,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         int[] places = Array.ConvertAll(known, each => Array.IndexOf(ids, each.Column));
         SqlType[] types = [.. fields.Select(static field => field.Type.Base)];
         string[] names = [.. fields.Select(static field => field.Name)];
-        SetCall asThen = call with { Body = (arguments, context) => call.Body(arguments, context).Select(ToOldColumns) };
+        SetReturningCall asThen = call with { Body = (arguments, context) => call.Body(arguments, context).Select(ToOldColumns) };
         return WithColumns(asThen, [.. known.Select((each, i) => places[i] < 0
             ? new TypeField(each.Name, SqlTypes.Text, TypeModifier.None) : fields[places[i]] with { Name = each.Name })]) with
         {
@@ -201,7 +202,8 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         SqlType json = name.StartsWith("jsonb", StringComparison.Ordinal) ? SqlTypes.Jsonb : SqlTypes.Json;
         BoundExpression value = plan.Types.CastImplicitly(plan.Expressions.Bind(argument.Value, scope), json, argument.Position);
         SetFunctionBody body = (arguments, context) => JsonRecords.Read(name, json, arguments[0], columns, context);
-        return WithColumns(new SetCall(name, plan.Types.Domains.Constrain(body, [.. columns.Select(static column => column.Type)]), [value], 0),
+        return WithColumns(
+            new SetReturningCall(name, plan.Types.Domains.Constrain(body, [.. columns.Select(static column => column.Type)]), [value], 0),
             columns);
     }
 
@@ -223,13 +225,13 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             SetFunctionBody body = resolved.Function.BindRows!(resolved.Arguments);
             if (JsonRecords.Populates(name))
                 body = plan.Types.Domains.Constrain(body, [arguments[0].DeclaredType]);
-            return new Bound(new SetCall(name, body, arguments, columns.Count) { IsStrict = resolved.Function.IsStrict }, columns);
+            return new Bound(new SetReturningCall(name, body, arguments, columns.Count) { IsStrict = resolved.Function.IsStrict }, columns);
         }
 
         // A function that does not return a set gives one row.
         BoundExpression value = plan.Expressions.BindValue(call, scope);
         string called = ColumnNames.Of(call);
-        return new Bound(new SetCall(called, static (arguments, _) => [arguments], [value], ColumnCount: 1) { IsStrict = false },
+        return new Bound(new SetReturningCall(called, static (arguments, _) => [arguments], [value], ColumnCount: 1) { IsStrict = false },
             [(called, value.Type)]);
     }
 }

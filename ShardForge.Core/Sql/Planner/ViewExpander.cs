@@ -16,7 +16,7 @@ internal static class ViewExpander
     public static JoinItem Bind(PlanContext plan, View view, NamedTable source, IReadOnlyList<RowLock> locks)
     {
         ScopeTable names = BindNames(plan, view, source, Privileges.Select);
-        Query locking = LockedRows.PushInto(view.Query, names.Name, locks);
+        Query locking = LockingClauses.PushInto(view.Query, names.Name, locks);
         if (locking.Locks.Count > view.Query.Locks.Count)
             Authorization.Check(plan, names.RelationOid, Privileges.Update);
         QueryPlan query = plan.BindStoredText(() => Plan(plan, view, locking));

@@ -15,7 +15,7 @@ internal interface IRowsSession : ICatalogSession
 
     ITransactionBlock Transaction { get; }
 
-    SessionLocks Locks { get; }
+    SessionAdvisoryLocks Locks { get; }
 
     SessionTableLocks TableLocks { get; }
 

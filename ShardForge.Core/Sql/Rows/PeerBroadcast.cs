@@ -17,16 +17,16 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
     /// <summary>Sends a message that has no answer and may be lost.</summary>
     public void Tell(PeerService service, byte[] message)
     {
-        foreach (string node in State.NodesBut(nodeId).Select(static node => node.NodeId))
+        foreach (string node in State.NodesExcept(nodeId).Select(static node => node.NodeId))
             network.TrySend(node, service, PeerBuffer.Copy(message), PeerPriority.Request);
     }
 
     /// <returns>The answers of the connected nodes, with null for each node that did not answer.</returns>
     public Task<byte[]?[]> AskAsync(PeerService service, byte[] request) => Task.WhenAll(
-        State.NodesBut(nodeId).Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request)));
+        State.NodesExcept(nodeId).Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request)));
 
     /// <summary>Asks the connected nodes whose supported feature level satisfies <paramref name="fitsLevel"/>.</summary>
-    public Task<byte[]?[]> AskAsync(PeerService service, byte[] request, Predicate<int> fitsLevel) => Task.WhenAll(State.NodesBut(nodeId)
+    public Task<byte[]?[]> AskAsync(PeerService service, byte[] request, Predicate<int> fitsLevel) => Task.WhenAll(State.NodesExcept(nodeId)
         .Where(node => fitsLevel(node.SupportedFeatureLevel) && network.IsConnected(node.NodeId))
         .Select(node => AskAsync(node.NodeId, service, request)));
 

@@ -28,7 +28,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
     public async ValueTask<StatementResult> RunAsync()
     {
         Statement statement = script.Text.Statements[index].Statement;
-        _job = DefinitionRunner.CanRun(statement) && statement is not CreateTableAs ? new SchemaJob(session.Engine.SchemaChanges) : null;
+        _job = DdlRunner.CanRun(statement) && statement is not CreateTableAs ? new SchemaJob(session.Engine.SchemaChanges) : null;
         try
         {
             StatementResult result = await session.Engine.Client
@@ -53,11 +53,11 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         TransactionStore store = _store = new(transaction, session, _lockClock) { IsFresh = true, MaySkipLocks = _store is null };
         if (_job is not null)
         {
-            store.Schema = new SchemaWork(session, store, _job);
+            store.Schema = new TransactionDdl(session, store, _job);
             await _job.CheckOwnAsync(cancellationToken).ConfigureAwait(false);
         }
 
-        session.TakeBackUnsent(mark: null);
+        session.DiscardUnsent(mark: null);
         script.RestoreSettings();
         try
         {
@@ -65,7 +65,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
             await session.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
             return result;
         }
-        catch (SqlException error) when (error.SqlState == SqlState.Deadlock && store.Schema is SchemaWork { HasLetWritersIn: true })
+        catch (SqlException error) when (error.SqlState == SqlState.Deadlock && store.Schema is TransactionDdl { HasLetWritersIn: true })
         {
             // The deadlock involves a writer that PostgreSQL's stronger lock would have blocked, so the DDL yields and is retried.
             throw new TransactionConflictException("The schema change deadlocked with a concurrent writer. Nothing was written.", error);

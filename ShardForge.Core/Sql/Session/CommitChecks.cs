@@ -25,7 +25,7 @@ internal readonly struct CommitChecks(TransactionStore store)
         if (store.Level == SqlIsolationLevel.Serializable && store.Session is not null)
             await store.SnapshotCatalog.RequireReadTablesAsync(cancellationToken).ConfigureAwait(false);
         if (store.Schema is not null || store.Tables is { KeepsWritersOut: true })
-            await PrepareDefinitionsAsync(cancellationToken).ConfigureAwait(false);
+            await PrepareDdlAsync(cancellationToken).ConfigureAwait(false);
         List<(byte[] Key, Timestamp Moment)> keys = [.. Transaction.Rows.Unwritten];
         List<(PlacedRange Range, Timestamp Moment)> ranges = store.UnchangedRanges;
         List<(TableStorage Storage, Timestamp Moment)> fences = store.Tables?.Fences ?? [];
@@ -73,15 +73,15 @@ internal readonly struct CommitChecks(TransactionStore store)
     }
 
     /// <summary>Publishes the catalog changes, and starts a new epoch for each table whose writers were locked out (R47).</summary>
-    private async ValueTask PrepareDefinitionsAsync(CancellationToken cancellationToken)
+    private async ValueTask PrepareDdlAsync(CancellationToken cancellationToken)
     {
-        if (store.Schema is SchemaWork schema)
+        if (store.Schema is TransactionDdl schema)
             await schema.PublishAsync(cancellationToken).ConfigureAwait(false);
         List<(Table Table, Timestamp Since)> exclusive = store.Tables!.FindExclusive();
         if (store.HasChangedCatalog || exclusive.Count > 0)
             await CatalogMerge.LockVersionAsync(store, cancellationToken).ConfigureAwait(false);
         foreach (byte[] prefix in store.DroppedKeys)
-            store.Write(DroppedRows.NoteOf(prefix), prefix);
+            store.Write(DroppedRangeSweeper.NoteOf(prefix), prefix);
 
         // Older versions compare the stored epoch with their plan's epoch. Newer ones only check whether the key was written.
         CatalogImage catalog = await store.Session!.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);

@@ -26,7 +26,7 @@ internal sealed class DatabaseRunner(
     SqlSession session, TransactionStore store, EvaluationContext evaluation, CancellationToken cancellationToken)
 {
     /// <summary>The name of PostgreSQL's maintenance database, to which tools connect by default.</summary>
-    public const string CommonName = "postgres";
+    public const string MaintenanceDatabase = "postgres";
 
     // DROP DATABASE waits five seconds for clients to disconnect, as in PostgreSQL.
     private const int LooksMax = 50;
@@ -45,8 +45,8 @@ internal sealed class DatabaseRunner(
 
     public static async ValueTask<bool> ExistsAsync(SqlEngine engine, string name, CancellationToken cancellationToken)
     {
-        if (name == CommonName || name != engine.DatabaseName)
-            return name == CommonName;
+        if (name == MaintenanceDatabase || name != engine.DatabaseName)
+            return name == MaintenanceDatabase;
         ClientTransaction transaction = await engine.Client.BeginTransactionAsync(options: null, cancellationToken).ConfigureAwait(false);
         try
         {
@@ -64,7 +64,7 @@ internal sealed class DatabaseRunner(
             statement is Drop named ? ("DROP DATABASE", named.Names[0].Name) : ("CREATE DATABASE", ((CreateDatabase)statement).Name);
         if (session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false })
             throw new SqlException(SqlState.ActiveTransaction, $"{tag} cannot run inside a transaction block");
-        bool exists = name == CommonName || (name == session.Engine.DatabaseName
+        bool exists = name == MaintenanceDatabase || (name == session.Engine.DatabaseName
             && await store.Rows.LockSystemKeyAsync(s_key, cancellationToken).ConfigureAwait(false) is null);
         if (statement is not Drop drop)
             Create((CreateDatabase)statement, exists);
@@ -105,7 +105,7 @@ internal sealed class DatabaseRunner(
     {
         if (!evaluation.Server!.User.IsSuperuser)
             throw AccessErrors.Denied($"must be owner of database {name}");
-        if (name == session.DatabaseName || name == CommonName)
+        if (name == session.DatabaseName || name == MaintenanceDatabase)
             throw new SqlException(SqlState.ObjectInUse, "cannot drop the currently open database");
         await WaitForClientsAsync(name, isForced).ConfigureAwait(false);
         foreach (string schema in evaluation.Server!.Catalog.Schemas
@@ -115,7 +115,7 @@ internal sealed class DatabaseRunner(
         // Deleting the catalog row of the schema "public" resets the schema to its state in a new database.
         store.Put(CatalogRows.OfSchema(CatalogImage.PublicSchema, 0).Key, null);
         CatalogImage emptied = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
-        new DefinitionContext(store, emptied, evaluation, cancellationToken).Change.Finish();
+        new DdlContext(store, emptied, evaluation, cancellationToken).Change.Finish();
         session.Notices.Discard();
         store.Put(s_key, s_marker.Storage.ValueOf(s_row, store.Id));
     }
@@ -140,7 +140,7 @@ internal sealed class DatabaseRunner(
     private async ValueTask DefineAsync(string text)
     {
         CatalogImage catalog = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
-        await new DefinitionRunner(new DefinitionContext(store, catalog, evaluation, cancellationToken))
+        await new DdlRunner(new DdlContext(store, catalog, evaluation, cancellationToken))
             .RunAsync(session.Engine.Statements.Get(text, parameterNames: null, cancellationToken).Statements[0].Statement)
             .ConfigureAwait(false);
     }

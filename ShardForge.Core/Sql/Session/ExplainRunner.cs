@@ -10,7 +10,6 @@ using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Json;
 
 namespace ShardForge.Sql.Session;
 
@@ -79,7 +78,7 @@ internal sealed class ExplainRunner
         long begun = Stopwatch.GetTimestamp();
         ParameterTable parameters = new([.. script.Parameters.Select(static parameter => parameter.Type)], script.Text.ParameterNames);
         StatementPlan plan = StatementPlan.Create(_explain.Statement, catalog, evaluation, parameters);
-        plan.Estimates.Matter = true;
+        plan.Estimates.AffectPlan = true;
         if (await plan.Estimates.RefreshAsync(store, evaluation, cancellationToken).ConfigureAwait(false))
             plan = StatementPlan.Create(_explain.Statement, catalog, evaluation, script.CreateParameters());
         TimeSpan planning = Stopwatch.GetElapsedTime(begun);

@@ -47,7 +47,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     public bool MaySuspend { get; set; }
 
     /// <summary>The description that the client received when it prepared the statement, or null.</summary>
-    public StatementDescription? Promised { get; set; }
+    public StatementDescription? PreparedDescription { get; set; }
 
     /// <summary>The read-only transaction of an autocommit query, which stays open while its rows are read.</summary>
     public ClientTransaction? Reading { get; set; }
@@ -102,7 +102,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         if (!isAlone && statement is SetVariable or ResetVariable or SetTransaction or Listen or Unlisten or Notify)
             transaction.Begin(modes: null, isImplicit: true);
         if (Text.Statements[index].AsOf is { } moment)
-            return PastRead.RunAsync(session, this, index, moment);
+            return AsOfSystemTime.RunAsync(session, this, index, moment);
         if (SessionStatements.CanRun(statement))
             return SessionStatements.RunAsync(session, statement, Cancellation);
         ScriptRun run = this;
@@ -115,7 +115,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         if (isAlone && !session.Settings.View.HasModes && statement is not Copy)
         {
             _settingsBefore = run._settingsBefore = session.Settings.Current;
-            return session.RunAloneAsync(run, index);
+            return session.RunAutocommitAsync(run, index);
         }
 
         transaction.Begin(modes: null, isImplicit: true);

@@ -158,9 +158,10 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         return store.SetSavepoint() + store.Tables!.SetSavepoint() + (() => session.Locks.ReleaseSince(advisory)) + session.Remember();
     }
 
-    /// <summary>Begins a subtransaction, whose failure need not fail the transaction. It lasts until <see cref="ClosePart"/>.</summary>
+    /// <summary>Begins a subtransaction, whose failure need not fail the transaction. It lasts until
+    /// <see cref="EndSubtransaction"/>.</summary>
     /// <returns>The action that rolls the subtransaction back, so that the transaction can continue.</returns>
-    public async ValueTask<Action> OpenPartAsync(CancellationToken cancellationToken)
+    public async ValueTask<Action> BeginSubtransactionAsync(CancellationToken cancellationToken)
     {
         TransactionStore store = await GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
         Action undo = Remember(store);
@@ -172,7 +173,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         };
     }
 
-    public void ClosePart() => _openParts--;
+    public void EndSubtransaction() => _openParts--;
 
     /// <returns>False if the transaction had failed, and was rolled back instead.</returns>
     public async ValueTask<bool> CommitAsync(CancellationToken cancellationToken)

@@ -4,7 +4,7 @@ using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
-using ShardForge.Sql.Executor.Changes.References;
+using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.PgCatalog;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.Leases;
@@ -48,7 +48,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     private readonly SessionRandom _random = new((ulong)(engine.Client.Context.NextRandom() * long.MaxValue));
     private SessionChannels? _channels;
     private SessionNotices? _notices;
-    private SessionLocks? _locks;
+    private SessionAdvisoryLocks? _locks;
     private SessionTableLocks? _tableLocks;
     private Task _endedRowLocks = Task.CompletedTask;
     private TemporaryObjects? _temporary;
@@ -92,7 +92,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     public TemporaryObjects Temporary => _temporary ??= new TemporaryObjects(this);
 
     /// <summary>The session's advisory locks.</summary>
-    public SessionLocks Locks => _locks ??= new SessionLocks(this);
+    public SessionAdvisoryLocks Locks => _locks ??= new SessionAdvisoryLocks(this);
 
     public SessionLease Lease => field ??= new SessionLease(this);
 
@@ -126,7 +126,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     }
 
     /// <summary>The head of the session's list of cached fast-path states, or null if no statement has taken a fast path.</summary>
-    public ShortRun? NewestShortRun { get; set; }
+    public FastPathRun? NewestFastPathRun { get; set; }
 
     /// <summary>The evaluation context of the last statement, which is needed to format its values as text.</summary>
     public EvaluationContext Context { get; private set; } = EvaluationContext.Default;
@@ -213,7 +213,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     {
         CatalogImage catalog = await Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         StatementParameter[] parameters = [.. types.Select(static type => new StatementParameter(type, SqlValue.Null))];
-        StatementPlan plan = Authorization.PlanToDescribe(CreateContext(catalog).EndedBy(cancellationToken), evaluation =>
+        StatementPlan plan = Authorization.PlanToDescribe(CreateContext(catalog).WithCancellation(cancellationToken), evaluation =>
             text.GetPlan(0, catalog, parameters, evaluation, Settings.View.Key));
         bool hasRows = plan.Rows.Columns.Count > 0 || !plan.IsChange;
         return new StatementDescription(plan.ParameterTypes, hasRows ? ResultRows.DescribeAsWritten(plan) : null);
@@ -222,12 +222,12 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     // ---- queries, DML and DDL
 
     /// <summary>Runs a statement in its own transaction (autocommit).</summary>
-    public async ValueTask<StatementResult> RunAloneAsync(ScriptRun script, int index)
+    public async ValueTask<StatementResult> RunAutocommitAsync(ScriptRun script, int index)
     {
         Statement statement = script.Text.Statements[index].Statement;
         if (statement is Query query && query.OnlyReads())
         {
-            if (await ReadAloneAsync(script, index).ConfigureAwait(false) is var read && read != s_needsTransaction)
+            if (await RunAutocommitQueryAsync(script, index).ConfigureAwait(false) is var read && read != s_needsTransaction)
                 return read;
             script.Dispose();
         }
@@ -238,7 +238,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// <summary>
     /// Runs an autocommit query on a snapshot. The rows are streamed, and the snapshot is released after the caller has read them.
     /// </summary>
-    private async ValueTask<StatementResult> ReadAloneAsync(ScriptRun script, int index)
+    private async ValueTask<StatementResult> RunAutocommitQueryAsync(ScriptRun script, int index)
     {
         if (script is { Text.KeyQuery: { } query, ComputeParameters: null }
             && await query.TryRunAsync(this, script.Parameters, store: null, script.Cancellation).ConfigureAwait(false) is { } found)
@@ -270,7 +270,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             ? await Transaction.OpenAsync(script.Cancellation).ConfigureAwait(false)
             : await Transaction.GetStoreAsync(beginsNow: true, script.Cancellation).ConfigureAwait(false);
         script.Cancellation.ThrowIfCancellationRequested();
-        if (script.ComputeParameters is not null || await ShortWays.TryQueryAsync(this, script).ConfigureAwait(false) is not { } result)
+        if (script.ComputeParameters is not null
+            || await FastPathRunner.TryQueryAsync(this, script).ConfigureAwait(false) is not { } result)
             return await RunInAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
         store.IsFresh = false;
         return result;
@@ -301,16 +302,16 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
                 when (attempt < RestartsMax && !store.ReadsPast && (undo is not null || store.Transaction.Writes.PutCount == putCount))
             {
                 undo?.Invoke();
-                TakeBackUnsent(channels);
+                DiscardUnsent(channels);
             }
         }
     }
 
-    /// <summary>The current position in the pending notifications, for <see cref="TakeBackUnsent"/>.</summary>
+    /// <summary>The current position in the pending notifications, for <see cref="DiscardUnsent"/>.</summary>
     public object? UnsentMark => _channels?.Mark;
 
     /// <summary>Discards the notices and notifications of a statement that is about to restart.</summary>
-    public void TakeBackUnsent(object? mark)
+    public void DiscardUnsent(object? mark)
     {
         _notices?.Discard();
         _channels?.RollbackTo(mark);
@@ -320,11 +321,11 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         CancellationToken cancellationToken)
     {
         Statement statement = script.Text.Statements[index].Statement;
-        if (DefinitionRunner.CanRun(statement) && statement is not (CreateTableAs or RefreshView))
+        if (DdlRunner.CanRun(statement) && statement is not (CreateTableAs or RefreshView))
             store.LeaveSnapshot();
         bool isPlainQuery = !store.Snapshot.IsZero && statement is Query query && query.OnlyReads();
         CatalogImage catalog = await store.ReadCatalogAsync(Engine.Catalogs, isPlainQuery, cancellationToken).ConfigureAwait(false);
-        EvaluationContext evaluation = CreateContext(catalog).EndedBy(cancellationToken);
+        EvaluationContext evaluation = CreateContext(catalog).WithCancellation(cancellationToken);
         _temporary?.RequireSchema(catalog, store);
         script.SetParameters(catalog, evaluation);
         if (statement is Explain explain)
@@ -363,16 +364,16 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
         if (DatabaseRunner.CanRun(statement))
             return await new DatabaseRunner(this, store, evaluation, cancellationToken).RunAsync(statement).ConfigureAwait(false);
-        if (DefinitionRunner.CanRun(statement))
-            return await DefineAsync(statement, script, new DefinitionContext(store, catalog, evaluation, cancellationToken))
+        if (DdlRunner.CanRun(statement))
+            return await RunDdlAsync(statement, script, new DdlContext(store, catalog, evaluation, cancellationToken))
                 .ConfigureAwait(false);
 
         StatementPlan plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
-        if (plan.Estimates.Matter && await plan.Estimates.RefreshAsync(store, evaluation, cancellationToken).ConfigureAwait(false))
+        if (plan.Estimates.AffectPlan && await plan.Estimates.RefreshAsync(store, evaluation, cancellationToken).ConfigureAwait(false))
             plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
         if (plan.ConstantError is { } error)
             throw error;
-        ShortWays.Keep(this, script, plan, store);
+        FastPathRunner.Keep(this, script, plan, store);
         bool onlyReads = !plan.Writes && !plan.CallsVolatileRoutine;
         if (!onlyReads && store.Session is null)
             return s_needsTransaction;
@@ -389,7 +390,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             return new StatementResult { Tag = plan.Tag, Columns = ResultRows.Describe(plan), HasRows = true, Rows = rows };
 
         // This is checked before anything is written, because drivers retry the statement after this error.
-        script.Promised?.RequireSame(ResultRows.Describe(plan));
+        script.PreparedDescription?.RequireSame(ResultRows.Describe(plan));
 
         // A writing statement runs to completion before any row is returned, because it may still fail or restart.
         List<SqlValue[]> all = [];
@@ -405,7 +406,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         };
     }
 
-    private async ValueTask<StatementResult> DefineAsync(Statement statement, ScriptRun script, DefinitionContext context)
+    private async ValueTask<StatementResult> RunDdlAsync(Statement statement, ScriptRun script, DdlContext context)
     {
         await context.Locks.TakeBeforeAsync(statement).ConfigureAwait(false);
         return TemporaryNames.FindName(statement) is null ? await RunWithAsync(statement, context.Catalog).ConfigureAwait(false)
@@ -413,12 +414,12 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
         async ValueTask<StatementResult> RunWithAsync(Statement placed, CatalogImage catalog)
         {
-            DefinitionContext current =
-                new(context.Store, catalog, CreateContext(catalog).EndedBy(context.Cancellation), context.Cancellation);
+            DdlContext current =
+                new(context.Store, catalog, CreateContext(catalog).WithCancellation(context.Cancellation), context.Cancellation);
             return placed is CreateTableAs { IsMaterializedView: false } create
                 ? await CreateFromQueryAsync(create, script, current.Store, catalog, current.Evaluation, current.Cancellation)
                     .ConfigureAwait(false)
-                : SessionStatements.Done(await new DefinitionRunner(current).RunAsync(placed).ConfigureAwait(false));
+                : SessionStatements.Done(await new DdlRunner(current).RunAsync(placed).ConfigureAwait(false));
         }
     }
 
@@ -426,7 +427,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         CatalogImage catalog, EvaluationContext evaluation, CancellationToken cancellationToken)
     {
         PlanContext context = new(catalog, evaluation, script.CreateParameters());
-        DefinitionContext definition = new(store, catalog, evaluation, cancellationToken);
+        DdlContext definition = new(store, catalog, evaluation, cancellationToken);
         Insert? insert = TableFromQuery.Create(definition, create, context);
         await definition.CompleteAsync().ConfigureAwait(false);
         if (insert is null)
@@ -443,14 +444,14 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     public StatementRun CreateRun(
         StatementPlan plan, ScriptRun script, TransactionStore store, EvaluationContext evaluation, CancellationToken cancellationToken) =>
-        CreateRun(plan, script, store, evaluation, new ReferenceQueue(plan.Catalog, store.Deferred), cancellationToken);
+        CreateRun(plan, script, store, evaluation, new ForeignKeyQueue(plan.Catalog, store.Deferred), cancellationToken);
 
     /// <summary>
     /// Creates the runtime state for a plan. <paramref name="references"/> is null if there are no foreign keys or deferrable keys to
     /// check.
     /// </summary>
     public StatementRun CreateRun(StatementPlan plan, ScriptRun script, TransactionStore store, EvaluationContext evaluation,
-        ReferenceQueue? references, CancellationToken cancellationToken)
+        ForeignKeyQueue? references, CancellationToken cancellationToken)
     {
         SqlValue[] parameters = StatementParameter.ConvertAll(script.Parameters, plan.ParameterTypes, evaluation);
         return new StatementRun
@@ -481,7 +482,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             TransactionId = store.Id,
             Cancellation = cancellationToken,
             Memory = Memory,
-            References = new ReferenceQueue(catalog, store.Deferred),
+            References = new ForeignKeyQueue(catalog, store.Deferred),
         };
 
     /// <summary>Runs the work that was deferred to the commit, and registers what the commit must validate.</summary>

@@ -50,12 +50,12 @@ internal static class ColumnNames
     {
         CoalesceExpression => "coalesce",
         NullIfExpression => "nullif",
-        ExtremeExpression extreme => extreme.IsGreatest ? "greatest" : "least",
+        GreatestLeastExpression extreme => extreme.IsGreatest ? "greatest" : "least",
         ArrayConstructor or ArrayQuery => "array",
         RowConstructor => "row",
         ExistsQuery => "exists",
         GroupingCall => "grouping",
-        SessionValue value => NameOf(value.Kind),
+        SqlValueFunction value => NameOf(value.Kind),
         _ => null,
     };
 

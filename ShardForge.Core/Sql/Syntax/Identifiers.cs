@@ -21,11 +21,11 @@ internal static class Identifiers
         Span<char> folded = name.Length <= 128 ? stackalloc char[name.Length] : new char[name.Length];
         for (int i = 0; i < name.Length; i++)
             folded[i] = char.IsAsciiLetterUpper(name[i]) ? (char)(name[i] | 0x20) : name[i];
-        return Keywords.TryGet(folded, out Keyword? keyword) ? keyword.Word : Cut(folded.ToString());
+        return Keywords.TryGet(folded, out Keyword? keyword) ? keyword.Word : Truncate(folded.ToString());
     }
 
     /// <summary>Truncates a name to at most <see cref="BytesMax"/> bytes, at a character boundary.</summary>
-    public static string Cut(string name)
+    public static string Truncate(string name)
     {
         if (name.Length * 3 <= BytesMax || Encoding.UTF8.GetByteCount(name) <= BytesMax)
             return name;

@@ -157,7 +157,7 @@ internal sealed class Lexer
         else if (second == '&' && first is 'u' or 'U' && At(_at + 2) == '"')
         {
             string raw = _strings.ReadQuotedName(_at + 2, out int end);
-            Add(TokenKind.QuotedIdentifier, Identifiers.Cut(_strings.Unescape(raw, _at + 3, ref end)), _at, end);
+            Add(TokenKind.QuotedIdentifier, Identifiers.Truncate(_strings.Unescape(raw, _at + 3, ref end)), _at, end);
         }
         else
         {
@@ -183,7 +183,7 @@ internal sealed class Lexer
     private void ReadQuotedName(int quote)
     {
         string name = _strings.ReadQuotedName(quote, out int end);
-        Add(TokenKind.QuotedIdentifier, Identifiers.Cut(name), _at, end);
+        Add(TokenKind.QuotedIdentifier, Identifiers.Truncate(name), _at, end);
     }
 
     /// <summary>

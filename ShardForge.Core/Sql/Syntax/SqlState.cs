@@ -73,7 +73,7 @@ internal static class SqlState
     public const string TriggeredDataChangeViolation = "27000";
     public const string InvalidAuthorization = "28000";
     public const string InvalidPassword = "28P01";
-    public const string StillNeeded = "2BP01";
+    public const string DependentObjectsStillExist = "2BP01";
 
     public const string UndefinedCursor = "34000";
     public const string ExternalRoutineError = "39000";

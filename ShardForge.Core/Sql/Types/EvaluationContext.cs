@@ -82,7 +82,7 @@ internal sealed record EvaluationContext
     /// </remarks>
     public CancellationToken GetCancellation() => Cancellation;
 
-    public EvaluationContext EndedBy(CancellationToken cancellationToken) =>
+    public EvaluationContext WithCancellation(CancellationToken cancellationToken) =>
         cancellationToken == Cancellation ? this : this with { Cancellation = cancellationToken };
 
     private CancellationToken Cancellation { get; init; }
@@ -91,7 +91,7 @@ internal sealed record EvaluationContext
     public CallFrame? Frame { get; init; }
 
     /// <summary>Whether the server is acting on its own behalf, so that no privileges are checked and no notices are sent.</summary>
-    public bool ChecksNothing { get; init; }
+    public bool SkipsPrivilegeChecks { get; init; }
 
     /// <summary>
     /// Whether the statement is planned only to describe it, so that privilege checks on relations and routines are postponed.

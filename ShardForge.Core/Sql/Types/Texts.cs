@@ -12,15 +12,15 @@ internal static class Texts
     public static readonly SearchValues<char> Letters = SearchValues.Create("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ");
 
     /// <summary>The characters that force an array element to be quoted.</summary>
-    public static readonly SearchValues<char> ArraySigns = SearchValues.Create("{},\"\\ \t\n\r\f\v");
+    public static readonly SearchValues<char> ArraySpecialChars = SearchValues.Create("{},\"\\ \t\n\r\f\v");
 
     /// <summary>The characters that force a record field to be quoted.</summary>
-    public static readonly SearchValues<char> RecordSigns = SearchValues.Create("(),\"\\ \t\n\r\f\v");
+    public static readonly SearchValues<char> RecordSpecialChars = SearchValues.Create("(),\"\\ \t\n\r\f\v");
 
-    public static readonly SearchValues<char> ClockSigns = SearchValues.Create("0123456789:.");
+    public static readonly SearchValues<char> TimeChars = SearchValues.Create("0123456789:.");
 
     /// <summary>The characters of signed decimal numbers, times of day and year-month pairs.</summary>
-    public static readonly SearchValues<char> NumberSigns = SearchValues.Create("0123456789.:-+");
+    public static readonly SearchValues<char> NumberChars = SearchValues.Create("0123456789.:-+");
 
     /// <summary>
     /// Rejects a string length that might exceed PostgreSQL's limit of 1 GiB in UTF-8. Call it before allocating the string.

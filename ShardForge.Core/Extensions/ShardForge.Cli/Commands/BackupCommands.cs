@@ -22,7 +22,7 @@ internal static class BackupCommands
     {
         Argument<string> store = StoreArgument();
         Option<string> chain = ChainOption();
-        Option<DateTimeOffset?> at = Moment.CreateOption(host);
+        Option<DateTimeOffset?> at = TimeOption.CreateOption(host);
         Option<string?> prefix = new("--prefix") { Description = "Only keys with this prefix. The range must be empty." };
         Option<string[]> tables = new("--tables")
         {
@@ -274,7 +274,7 @@ internal static class BackupCommands
     public static Argument<string> StoreArgument() => new("store")
     {
         Description = "A folder (as the node sees it, if a node is needed), s3://bucket/prefix or azure://container/prefix.",
-        CustomParser = Typed.As<string>(StoreAddress.Check),
+        CustomParser = ArgumentParsers.As<string>(StoreAddress.Check),
     };
 
     public static Option<string> ChainOption() =>

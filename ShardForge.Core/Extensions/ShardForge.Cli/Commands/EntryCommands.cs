@@ -14,7 +14,7 @@ internal static class EntryCommands
     public static Command Get(ToolHost host)
     {
         Argument<byte[]> key = KeyArgument();
-        Option<DateTimeOffset?> at = Moment.CreateOption(host);
+        Option<DateTimeOffset?> at = TimeOption.CreateOption(host);
         ToolCommand command = new("get", "Prints the value of a key. An absent key prints nothing, and gives exit code 1.",
             "shardforge get user/17 --data /var/lib/orders",
             "shardforge get '\\x00ff' --at 10m --data /var/lib/orders")
@@ -42,7 +42,7 @@ internal static class EntryCommands
         Argument<KeyRange> prefix = PrefixArgument();
         Option<int?> limit = LimitOption($"The maximum number of keys. A table shows {TableRows} by default.");
         Option<bool> reverse = new("--reverse", "-r") { Description = "From the last key to the first." };
-        Option<DateTimeOffset?> at = Moment.CreateOption(host);
+        Option<DateTimeOffset?> at = TimeOption.CreateOption(host);
         ToolCommand command = new("scan", "Lists keys and values in the order of the keys.",
             "shardforge scan user/ --limit 10 --data /var/lib/orders")
         {
@@ -71,7 +71,7 @@ internal static class EntryCommands
         {
             Description = "The time to live (TTL) in seconds.",
             HelpName = "seconds",
-            CustomParser = Typed.AsNumber<double>(
+            CustomParser = ArgumentParsers.AsNumber<double>(
                 static seconds => seconds is > 0 and < LifeSecondsMax, "--expires-in is in seconds, above zero and at most 100 years."),
         };
         ToolCommand command = new("put", "Writes the value of a key.",
@@ -118,21 +118,21 @@ internal static class EntryCommands
         Description = "Only keys with this prefix: text, or \\x and hexadecimal digits.",
         Arity = ArgumentArity.ZeroOrOne,
         DefaultValueFactory = static _ => KeyRange.All,
-        CustomParser = Typed.As(static text => KeyRange.Prefix(KeyText.Parse(text))),
+        CustomParser = ArgumentParsers.As(static text => KeyRange.Prefix(KeyText.Parse(text))),
     };
 
     public static Option<int?> LimitOption(string description) => new("--limit", "-l")
     {
         Description = description,
         HelpName = "n",
-        CustomParser = Typed.AsNumber<int>(static count => count >= 0, "--limit is a whole number, and not below zero."),
+        CustomParser = ArgumentParsers.AsNumber<int>(static count => count >= 0, "--limit is a whole number, and not below zero."),
     };
 
     private static Argument<byte[]> BytesArgument(string name, string what) => new(name)
     {
         Description = $"{what}: text, or \\x and hexadecimal digits.",
         Arity = ArgumentArity.ExactlyOne,
-        CustomParser = Typed.As(KeyText.Parse),
+        CustomParser = ArgumentParsers.As(KeyText.Parse),
     };
 
     // The entries are streamed, because they may not fit in memory.

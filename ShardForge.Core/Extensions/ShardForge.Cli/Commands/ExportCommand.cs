@@ -13,7 +13,7 @@ internal static class ExportCommand
         Argument<KeyRange> prefix = EntryCommands.PrefixArgument();
         Option<bool> csv = new("--csv") { Description = "Write CSV with the columns key and value, instead of JSON lines." };
         Option<bool> mark = new("--bom") { Description = "Write a byte order mark, which Excel needs to read CSV as UTF-8." };
-        Option<DateTimeOffset?> at = Moment.CreateOption(host);
+        Option<DateTimeOffset?> at = TimeOption.CreateOption(host);
         ToolCommand command = new("export", "Writes keys and values as JSON lines or CSV, from one snapshot.",
             "shardforge export --data /var/lib/orders > orders.jsonl",
             "shardforge export user/ --csv --bom --data /var/lib/orders > users.csv")

@@ -18,14 +18,14 @@ internal static class ImportCommand
         {
             Description = "CSV: the cell separator, or 'tab'.",
             HelpName = "character",
-            CustomParser = Typed.As<char?>(static text => ParseSeparator(text)),
+            CustomParser = ArgumentParsers.As<char?>(static text => ParseSeparator(text)),
         };
         Option<string?> encoding = TextEncoding.CreateOption();
         Option<int?> from = new("--from")
         {
             Description = "Resume an interrupted import at this line.",
             HelpName = "line",
-            CustomParser = Typed.AsNumber<int>(static line => line > 0, "--from is the number of a line."),
+            CustomParser = ArgumentParsers.AsNumber<int>(static line => line > 0, "--from is the number of a line."),
         };
         Option<bool> skip = new("--skip-errors") { Description = "Skip invalid lines." };
         Option<bool> dryRun = new("--dry-run") { Description = "Print what would be written, and write nothing. Needs no node." };

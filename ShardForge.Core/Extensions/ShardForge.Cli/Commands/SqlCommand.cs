@@ -84,7 +84,7 @@ internal static class SqlCommand
     private static async Task<int> RunTextAsync(
         Session session, IClusterAdmin admin, string text, string? encoding, CancellationToken cancellationToken)
     {
-        List<ScriptItem> statements = StatementText.ItemsOf(text);
+        List<ScriptItem> statements = StatementSplitter.ItemsOf(text);
         using InputText? data = statements is [{ ReadsStdin: true }] ? await OpenAsync(session, "-", encoding, cancellationToken) : null;
         if (data is not null && ScriptSession.FindFault(statements[0]) is { } fault)
             throw new InvalidDataException(fault);

@@ -25,14 +25,14 @@ internal static class TopCommand
         {
             Description = "The refresh interval in seconds. Default 1.",
             HelpName = "seconds",
-            CustomParser = Typed.AsNumber<double>(
+            CustomParser = ArgumentParsers.AsNumber<double>(
                 static seconds => seconds is >= 0.1 and <= 3600, "--interval is from 0.1 to 3600 seconds."),
         };
         Option<int?> count = new("--count")
         {
             Description = "The number of refreshes. Default 1 in a pipe, unlimited on a terminal.",
             HelpName = "n",
-            CustomParser = Typed.AsNumber<int>(static times => times > 0, "--count is a whole number above zero."),
+            CustomParser = ArgumentParsers.AsNumber<int>(static times => times > 0, "--count is a whole number above zero."),
         };
         ToolCommand command = new("top", "Shows each node's reads, writes and write stalls per second.",
             "shardforge top --data /var/lib/orders",

@@ -137,7 +137,7 @@ internal static partial class TextEncoding
             if (Ascii.IsValid(text))
                 continue;
             int invalidBefore = invalidCount;
-            isForeign |= Look(Encoding.Latin1.GetBytes(text), ref validCount, ref invalidCount);
+            isForeign |= CountNonAscii(Encoding.Latin1.GetBytes(text), ref validCount, ref invalidCount);
             hasUtf8Line |= invalidCount == invalidBefore;
             if (invalidBefore == 0 && invalidCount > 0)
                 firstInvalidLine = line;
@@ -157,7 +157,7 @@ internal static partial class TextEncoding
 
     /// <summary>Counts a line's valid non-ASCII UTF-8 characters, and its invalid bytes.</summary>
     /// <returns>Whether the line is neither UTF-8 nor plausible as Windows-1252.</returns>
-    private static bool Look(ReadOnlySpan<byte> line, ref int validCount, ref int invalidCount)
+    private static bool CountNonAscii(ReadOnlySpan<byte> line, ref int validCount, ref int invalidCount)
     {
         int run = 0, longest = 0;
         bool hasInvalid = false;

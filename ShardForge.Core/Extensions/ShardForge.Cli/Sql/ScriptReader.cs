@@ -12,7 +12,7 @@ internal sealed class ScriptReader(ILineSource lines)
     private const int ChunkCharacters = 128 * 1024;
     private const string DumpHeader = "-- PostgreSQL database dump", DumpFooter = "-- PostgreSQL database dump complete";
 
-    private readonly StatementText _statements = new();
+    private readonly StatementSplitter _statements = new();
     private readonly Queue<ScriptItem> _ready = [];
     private ScriptItem? _copy;      // the statement whose data comes next
     private int _line;

@@ -49,7 +49,7 @@ internal sealed class ObjectReader : Stream
         {
             throw new FileNotFoundException($"The store {requests.Store} has no object {name}.", name, error);
         }
-        catch (StoreException error) when (error.Kind == StoreErrorKind.BehindTheEnd)
+        catch (StoreException error) when (error.Kind == StoreErrorKind.RangeNotSatisfiable)
         {
             return Null;
         }

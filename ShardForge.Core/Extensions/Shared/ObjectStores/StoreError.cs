@@ -16,7 +16,7 @@ internal enum StoreErrorKind
     ConditionFailed,
 
     /// <summary>The object ends before the range that was asked for.</summary>
-    BehindTheEnd,
+    RangeNotSatisfiable,
 }
 
 /// <summary>A classified error from a vendor's client.</summary>
@@ -43,7 +43,7 @@ internal readonly record struct StoreError(StoreErrorKind Kind, string Cause)
     {
         404 => StoreErrorKind.Absent,
         412 => StoreErrorKind.ConditionFailed,
-        416 => StoreErrorKind.BehindTheEnd,
+        416 => StoreErrorKind.RangeNotSatisfiable,
         408 or 429 or 500 or 502 or 503 or 504 => StoreErrorKind.Transient,
         _ => StoreErrorKind.Final,
     };

@@ -51,8 +51,8 @@ internal sealed class AggregateCall
         || (Function.Name is "sum" or "avg" && Arguments.All(static argument => argument.Type != SqlTypes.Float4 && argument.Type != SqlTypes.Float8));
 
     /// <summary>The type of the partial state if the aggregate supports partial aggregation on any thread, and null otherwise.</summary>
-    public SqlType? PartialType => !IsDistinct && OrderBy.Count == 0 && PureExpressions.AreSteady(Arguments)
-        && (Filter is null || PureExpressions.IsSteady(Filter)) ? (Create() as PartialAccumulator)?.PartialType : null;
+    public SqlType? PartialType => !IsDistinct && OrderBy.Count == 0 && PureExpressions.AreStable(Arguments)
+        && (Filter is null || PureExpressions.IsStable(Filter)) ? (Create() as PartialAccumulator)?.PartialType : null;
 
     /// <summary>
     /// Returns whether one accumulator can serve both calls. Calls with volatile arguments never share, because each must draw its own

@@ -19,7 +19,7 @@ internal sealed class AggregateList
     public List<BoundExpression> DirectArguments { get; } = [];
 
     /// <summary>Adds the subqueries in an aggregate's arguments, which must run before the rows are grouped.</summary>
-    public void AddInner(IEnumerable<Subquery> queries) => _inner.AddRange(queries);
+    public void AddSubqueries(IEnumerable<Subquery> queries) => _inner.AddRange(queries);
 
     /// <summary>Adds a call unless an identical call exists, and returns the slot of its result.</summary>
     public int Add(AggregateCall call)

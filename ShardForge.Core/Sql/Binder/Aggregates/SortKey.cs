@@ -8,10 +8,10 @@ internal sealed record SortKey(BoundExpression Value, bool IsDescending, bool Is
 {
     public static SortKey Ascending(BoundExpression value) => new(value, IsDescending: false, IsNullsFirst: false);
 
-    public static SortKey OfPlace(SqlType type, int place) => Ascending(new SlotValue(type, TypeModifier.None, place));
+    public static SortKey OfSlot(SqlType type, int place) => Ascending(new SlotValue(type, TypeModifier.None, place));
 
     /// <summary>Returns the same sort order for a value that has been stored in a slot.</summary>
-    public SortKey AtPlace(int place) => this with { Value = new SlotValue(Value.Type, TypeModifier.None, place) };
+    public SortKey AtSlot(int place) => this with { Value = new SlotValue(Value.Type, TypeModifier.None, place) };
 
     public bool Matches(SortKey other) =>
         IsDescending == other.IsDescending && IsNullsFirst == other.IsNullsFirst && Value.Matches(other.Value);

@@ -61,7 +61,7 @@ internal static class WindowBinder
         if (call.OrderBy.Count + call.WithinGroup.Count > 0)
             throw SqlException.NotSupported("ORDER BY in the arguments of a window function", call.Position);
         WindowDefinition window = list.Resolve(call.Over!);
-        SetCallList? sets = scope.SetFunctions;
+        SetReturningCallList? sets = scope.SetFunctions;
         (scope.Windows, scope.SetFunctions) = (null, null);
         try
         {

@@ -120,13 +120,13 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
         return elements.IsNull ? SqlValue.Null : Compare(value, elements.Array.Elements, run);
     }
 
-    private ValueSet? FindSet(SqlValue[] row, EvaluationRun run)
+    private InListSet? FindSet(SqlValue[] row, EvaluationRun run)
     {
         if (_fixed?.Evaluate(row, run) is not { IsNull: false, Array: { Elements.Length: >= HashedValuesMin } source })
             return null;
         Searched searched = SearchedArrays.GetValue(source, static _ => new Searched());
         if (searched.Set is null && ++searched.Times > SearchesBeforeHashing)
-            searched.Set = new ValueSet(Operands[0].Type.Format, Operands[1].Evaluate(row, run).Array.Elements);
+            searched.Set = new InListSet(Operands[0].Type.Format, Operands[1].Evaluate(row, run).Array.Elements);
         return searched.Set;
     }
 
@@ -158,6 +158,6 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
     {
         public int Times { get; set; }
 
-        public ValueSet? Set { get; set; }
+        public InListSet? Set { get; set; }
     }
 }

@@ -121,8 +121,8 @@ internal sealed class ConstantValue(SqlType type, SqlValue value, int modifier =
     public int Position { get; init; }
 
     /// <summary>
-    /// The type modifier of the branch that this constant was folded from (see <see cref="ConstantChoices"/>), or null if it was not folded
-    /// from a conditional expression.
+    /// The type modifier of the branch that this constant was folded from (see <see cref="ConstantFoldingEffects"/>), or null if it was not
+    /// folded from a conditional expression.
     /// </summary>
     public int? ChosenModifier { get; init; }
 
@@ -169,7 +169,7 @@ internal sealed class SlotValue(SqlType type, int modifier, int slot) : BoundExp
     public ColumnOrigin Origin { get; init; }
 
     /// <summary>The defining expression if the slot is an output column of a subquery in FROM, and null otherwise.</summary>
-    public InnerColumn? Definition { get; init; }
+    public SubqueryColumn? Definition { get; init; }
 
     /// <summary>The subquery whose result the slot holds, or null.</summary>
     public WrittenSubquery? Subquery { get; init; }

@@ -45,7 +45,7 @@ internal sealed class CoalesceValue(SqlType type, int modifier, IReadOnlyList<Bo
 }
 
 /// <summary>GREATEST and LEAST, which skip NULLs.</summary>
-internal sealed class ExtremeValue(SqlType type, bool isGreatest, IReadOnlyList<BoundExpression> operands)
+internal sealed class GreatestLeastValue(SqlType type, bool isGreatest, IReadOnlyList<BoundExpression> operands)
     : BoundExpression(type, operands.All(operand => operand.Modifier == operands[0].Modifier) ? operands[0].Modifier : TypeModifier.None)
 {
     public bool IsGreatest { get; } = isGreatest;
@@ -66,7 +66,7 @@ internal sealed class ExtremeValue(SqlType type, bool isGreatest, IReadOnlyList<
         return best;
     }
 
-    protected override bool HasSameData(BoundExpression other) => ((ExtremeValue)other).IsGreatest == IsGreatest;
+    protected override bool HasSameData(BoundExpression other) => ((GreatestLeastValue)other).IsGreatest == IsGreatest;
 }
 
 /// <summary>NULLIF. <paramref name="equality"/> compares its two arguments.</summary>

@@ -21,12 +21,13 @@ internal class EvaluationRun
     /// </summary>
     public required EvaluationContext Context
     {
-        get => field.GetCancellation() == Cancellation ? field : field = field.EndedBy(Cancellation);
+        get => field.GetCancellation() == Cancellation ? field : field = field.WithCancellation(Cancellation);
         init;
     }
 
     /// <summary>The context that is passed to function bodies.</summary>
-    public EvaluationContext CallContext => field ??= GivesUpLongCalls ? Context.EndedBy(new CancellationToken(canceled: true)) : Context;
+    public EvaluationContext CallContext =>
+        field ??= GivesUpLongCalls ? Context.WithCancellation(new CancellationToken(canceled: true)) : Context;
 
     /// <summary>Whether a long-running function is aborted with an <see cref="OperationCanceledException"/>.</summary>
     public bool GivesUpLongCalls { get; init; }

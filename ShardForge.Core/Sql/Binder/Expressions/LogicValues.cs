@@ -5,8 +5,8 @@ namespace ShardForge.Sql.Binder.Expressions;
 /// <summary>AND or OR over any number of operands, in three-valued logic.</summary>
 internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> operands) : BoundExpression(SqlTypes.Boolean)
 {
-    private readonly Lazy<ValueSet?>? _list = isAnd || operands.Count < ValueSet.ValuesMin
-        ? null : new(() => ValueSet.Of(operands), LazyThreadSafetyMode.PublicationOnly);
+    private readonly Lazy<InListSet?>? _list = isAnd || operands.Count < InListSet.ValuesMin
+        ? null : new(() => InListSet.Of(operands), LazyThreadSafetyMode.PublicationOnly);
 
     public bool IsAnd { get; } = isAnd;
 

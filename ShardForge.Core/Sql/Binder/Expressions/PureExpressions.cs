@@ -12,35 +12,35 @@ internal static class PureExpressions
 {
     public static bool AreAll(IEnumerable<BoundExpression> expressions) => expressions.All(Is);
 
-    public static bool Is(BoundExpression expression) => IsPureStep(expression) && AreAll(expression.Operands);
+    public static bool Is(BoundExpression expression) => IsPureNode(expression) && AreAll(expression.Operands);
 
-    public static bool AreSteady(IEnumerable<BoundExpression> expressions) => expressions.All(IsSteady);
+    public static bool AreStable(IEnumerable<BoundExpression> expressions) => expressions.All(IsStable);
 
     /// <summary>
     /// Returns whether an expression is stable within one statement: pure, except that it may depend on the statement's time, time zone and
     /// formatting settings.
     /// </summary>
-    public static bool IsSteady(BoundExpression expression) =>
-        (IsPureStep(expression) || IsSteadyStep(expression)) && AreSteady(expression.Operands);
+    public static bool IsStable(BoundExpression expression) =>
+        (IsPureNode(expression) || IsStableNode(expression)) && AreStable(expression.Operands);
 
     /// <summary>
     /// Returns whether a stable expression, ignoring its operands, needs the session's settings. A remote node without them could compute a
     /// different result.
     /// </summary>
-    public static bool NeedsSettings(BoundExpression expression) => !IsPureStep(expression) && TypesOf(expression).Any(IsTime);
+    public static bool NeedsSettings(BoundExpression expression) => !IsPureNode(expression) && TypesOf(expression).Any(IsTime);
 
-    private static bool IsPureStep(BoundExpression expression) => expression switch
+    private static bool IsPureNode(BoundExpression expression) => expression switch
     {
         ArrayComparisonValue any => any.Comparison.Volatility == Volatility.Immutable,
         FunctionValue call => call.Function is { Volatility: Volatility.Immutable, Schema: null },
         CastValue cast => cast.Cast.Volatility == Volatility.Immutable,
         _ => expression is ConstantValue or ParameterValue or SlotValue or LogicValue or NotValue or NullTestValue or BooleanTestValue
-            or DistinctTestValue or CaseValue or CoalesceValue or ExtremeValue or NullIfValue or ArrayValue or ArrayElementValue
+            or DistinctTestValue or CaseValue or CoalesceValue or GreatestLeastValue or NullIfValue or ArrayValue or ArrayElementValue
             or PatternBound,
     };
 
     // Other stable functions, and text conversions of other types, may query the session about the server.
-    private static bool IsSteadyStep(BoundExpression expression) => expression switch
+    private static bool IsStableNode(BoundExpression expression) => expression switch
     {
         FunctionValue { Function: { Volatility: Volatility.Stable, Schema: null } function } => expression.Operands.Any(
             static operand => IsTime(operand.Type)) || function.Name is "now" or "transaction_timestamp" or "statement_timestamp"

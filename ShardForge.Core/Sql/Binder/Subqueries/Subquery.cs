@@ -47,7 +47,7 @@ internal sealed record Subquery(SubqueryKind Kind, IBoundQuery Query, int Slot)
         [.. Guards, .. References, .. Outer.Select(static each => each.Value), .. Arguments ?? []];
 
     /// <summary>The expressions that are evaluated on the subquery's own rows.</summary>
-    public IEnumerable<BoundExpression> Shown => Kind == SubqueryKind.Exists ? []
+    public IEnumerable<BoundExpression> Outputs => Kind == SubqueryKind.Exists ? []
         : Comparison is null ? Query.Columns.Select(static column => column.Value) : [Comparison];
 
     /// <summary>Whether this is a function that is called again for each row.</summary>

@@ -9,7 +9,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Ddl.Objects;
 
 /// <summary>Runs COMMENT ON.</summary>
-internal sealed class CommentRunner(DefinitionContext context)
+internal sealed class CommentRunner(DdlContext context)
 {
     public void Run(Comment comment)
     {

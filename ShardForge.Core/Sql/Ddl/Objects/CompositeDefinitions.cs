@@ -6,7 +6,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Ddl.Objects;
 
 /// <summary>Runs CREATE TYPE … AS (…), ADD ATTRIBUTE and RENAME ATTRIBUTE. Fields are stored by position, so no row is rewritten.</summary>
-internal sealed class CompositeDefinitions(DefinitionContext context)
+internal sealed class CompositeDefinitions(DdlContext context)
 {
     public void Create(UserType type, IReadOnlyList<ColumnDefinition> fields) => context.Change.Put(fields.Aggregate(type, Add));
 

@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Ddl.Objects;
 internal sealed record Dependent(NamedObject Whole, string Description, IEnumerable<uint> Needs, Statement? Removal = null);
 
 /// <summary>The dependencies between all objects of the catalog, for DROP … CASCADE and RESTRICT.</summary>
-internal sealed class DependencyGraph(DefinitionContext context)
+internal sealed class DependencyGraph(DdlContext context)
 {
     private static readonly uint[] s_derivedTypes = [CatalogTypes.RowBit | UserTypes.ArrayBit, CatalogTypes.RowBit, UserTypes.ArrayBit, 0];
 
@@ -118,7 +118,7 @@ internal sealed class DependencyGraph(DefinitionContext context)
                 Change(item, new SetColumnDefault(0, column.Name, Value: null)));
         }
 
-        foreach (CheckRule check in table.Checks)
+        foreach (TableCheckConstraint check in table.Checks)
             yield return new Dependent(item, $"constraint {check.Name} on {name}", NeedsBeyondColumns(check.Condition),
                 WithoutConstraint(item, check.Name));
         foreach (ForeignKey key in table.ForeignKeys)

@@ -11,7 +11,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Ddl.Objects;
 
 /// <summary>Runs CREATE DOMAIN and ALTER DOMAIN.</summary>
-internal sealed class DomainDefinitions(DefinitionContext context)
+internal sealed class DomainDefinitions(DdlContext context)
 {
     public void Create(UserType domain, ColumnDefinition value)
     {

@@ -6,7 +6,7 @@ using ShardForge.Sql.Types.Formats;
 namespace ShardForge.Sql.Ddl.Objects;
 
 /// <summary>Runs CREATE TYPE … AS ENUM, ADD VALUE and RENAME VALUE. None of them rewrites a row.</summary>
-internal sealed class EnumDefinitions(DefinitionContext context)
+internal sealed class EnumDefinitions(DdlContext context)
 {
     // A label added at either end gets a sort key that leaves a wide gap. A label added in between is placed a small step above its lower
     // neighbour. One gap so has room for thousands of labels added in ascending order ("before 'other'"), or 28 in descending order.
@@ -69,7 +69,7 @@ internal sealed class EnumDefinitions(DefinitionContext context)
         ? index
         : throw new SqlException(SqlState.InvalidParameterValue, $"\"{name}\" is not an existing enum label");
 
-    private static string Check(string label) => Identifiers.Cut(label) == label
+    private static string Check(string label) => Identifiers.Truncate(label) == label
         ? label
         : throw new SqlException(SqlState.InvalidName, $"invalid enum label \"{label}\"") { Detail = "Labels must be 63 bytes or less." };
 

@@ -17,7 +17,7 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// <remarks>
 /// REFRESH is one transaction, so readers see either the old rows or the new ones and never wait, even without CONCURRENTLY.
 /// </remarks>
-internal sealed class MaterializedViews(DefinitionContext context)
+internal sealed class MaterializedViews(DdlContext context)
 {
     /// <returns>The command tag for the client.</returns>
     public async ValueTask<string> CreateAsync(CreateTableAs create)
@@ -32,7 +32,7 @@ internal sealed class MaterializedViews(DefinitionContext context)
             context, create with { WithData = false }, context.CreatePlan().CreateInner(context.Evaluation with { OnlyDescribes = true }));
         if (context.Catalog.IsTaken(view.Schema, view.Name))
             return Tag;
-        DefinitionContext next = await context.ReloadAsync().ConfigureAwait(false);
+        DdlContext next = await context.ReloadAsync().ConfigureAwait(false);
         view = view with { Id = next.CreatePlan().GetTable(NameOf(view)).Id, IsMaterialized = true };
         long count = await FillAsync(view, create.WithData).ConfigureAwait(false);
         return create.WithData ? $"SELECT {count}" : Tag;
@@ -59,7 +59,7 @@ internal sealed class MaterializedViews(DefinitionContext context)
     /// <summary>Fills the view. Its query runs as the view's owner, and any settings that it changes are restored afterwards.</summary>
     private async ValueTask<long> FillAsync(View view, bool withData)
     {
-        DefinitionContext next = await context.ReloadAsync().ConfigureAwait(false);
+        DdlContext next = await context.ReloadAsync().ConfigureAwait(false);
         next.Change.Put(view with { IsPopulated = withData });
         next.Change.Finish();
         if (!withData)
@@ -78,7 +78,7 @@ internal sealed class MaterializedViews(DefinitionContext context)
         }
     }
 
-    private static async ValueTask<long> InsertRowsAsync(View view, DefinitionContext next)
+    private static async ValueTask<long> InsertRowsAsync(View view, DdlContext next)
     {
         EvaluationContext evaluation = next.Evaluation.AsOwner(next.Catalog.Security.GetOwner(Oids.Of(view.Id)));
         CatalogImage catalog =
@@ -111,7 +111,7 @@ internal sealed class MaterializedViews(DefinitionContext context)
 
         IEnumerable<ObjectName> tables = statement switch
         {
-            Truncate truncate when !context.Evaluation.ChecksNothing => truncate.Tables.Select(static table => table.Name),
+            Truncate truncate when !context.Evaluation.SkipsPrivilegeChecks => truncate.Tables.Select(static table => table.Name),
             Alter { Kind: ObjectKind.Table, Actions: not [RenameTo or RenameColumn or SetSchema or SetOptions] } alter => [alter.Name],
             _ => [],
         };

@@ -12,12 +12,12 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// Drops objects of any kind together with their dependents. Relations and their parts are dropped by separate statements in sequence, so
 /// that the catalog is consistent after each step.
 /// </summary>
-internal sealed class ObjectDrops(DefinitionContext context)
+internal sealed class ObjectDrops(DdlContext context)
 {
     /// <summary>
     /// Whether a DROP needs the dependency graph. If only tables and views are involved, <see cref="DropRunner"/> is enough.
     /// </summary>
-    public static bool IsNeeded(Drop drop, DefinitionContext context) => !context.Evaluation.ChecksNothing
+    public static bool IsNeeded(Drop drop, DdlContext context) => !context.Evaluation.SkipsPrivilegeChecks
         && drop.Kind is ObjectKind.Table or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence or ObjectKind.Schema
         && (drop.Kind is ObjectKind.MaterializedView or ObjectKind.Sequence || context.Catalog.Defined.All.Any()
             || context.Catalog.Views.Any(static view => view.IsMaterialized || BoundText.MayNameRelation(view.Text))
@@ -41,7 +41,8 @@ internal sealed class ObjectDrops(DefinitionContext context)
                 throw AccessErrors.Denied($"permission denied: \"{name}\" is a system catalog");
             Authorization.CheckOwner(context.Evaluation, target, isDrop: true);
             if (target.Definition is Routine { Extension: { } extension })
-                throw new SqlException(SqlState.StillNeeded, $"cannot drop {target} because extension {extension} requires it");
+                throw new SqlException(
+                    SqlState.DependentObjectsStillExist, $"cannot drop {target} because extension {extension} requires it");
             targets.Add(target);
         }
 
@@ -76,7 +77,7 @@ internal sealed class ObjectDrops(DefinitionContext context)
     {
         await RunAsync([.. DropsOf(ObjectKind.View), .. DropsOf(ObjectKind.MaterializedView), .. parts, .. DropsOf(ObjectKind.Table)])
             .ConfigureAwait(false);
-        DefinitionContext current = await context.ReloadAsync().ConfigureAwait(false);
+        DdlContext current = await context.ReloadAsync().ConfigureAwait(false);
         foreach (SchemaObject defined in wholes.Select(static each => each.Definition).OfType<SchemaObject>())
             current.Change.Delete(defined);
         current.Change.Finish();

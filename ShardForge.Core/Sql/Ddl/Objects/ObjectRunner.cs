@@ -14,7 +14,7 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// ObjectFinder ─► EnumDefinitions, DomainDefinitions, CompositeDefinitions, RoutineDefinitions, CommentRunner ─► CatalogChange
 ///             └─► ObjectDrops, a rename ─► StoredTexts (the stored SQL that names the object)
 /// </code></remarks>
-internal sealed class ObjectRunner(DefinitionContext context)
+internal sealed class ObjectRunner(DdlContext context)
 {
     public static bool CanRun(Statement statement) =>
         statement is ObjectStatement or CreateEnum or AddEnumLabel or RenameEnumLabel or CreateExtension or Comment
@@ -169,7 +169,7 @@ internal sealed class ObjectRunner(DefinitionContext context)
         if (moved is Routine { Extension: not null } member && context.Catalog.Defined.Routines[member.Oid].Name != member.Name)
             throw SqlException.NotSupported("A new name for a function of an extension");
         RequireFree(moved);
-        new StoredTexts(context).Follow(new NewName(moved.Oid, moved.Schema, moved.Name));
+        new StoredTexts(context).ApplyRenames(new NewName(moved.Oid, moved.Schema, moved.Name));
         if (moved is Routine { BodyKind: not RoutineBodyKind.Text } routine)
         {
             BoundText body = new StoredTexts(context).Bind(context.Catalog.Defined.Routines[routine.Oid]);

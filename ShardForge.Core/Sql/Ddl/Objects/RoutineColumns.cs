@@ -10,7 +10,7 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// Keeps SQL-standard routine bodies (<c>BEGIN ATOMIC</c>, <c>RETURN</c>) bound to their columns while a table or view changes. A body in a
 /// string literal is resolved again at each call, as in PostgreSQL.
 /// </summary>
-internal sealed class RoutineColumns(DefinitionContext context, long relation)
+internal sealed class RoutineColumns(DdlContext context, long relation)
 {
     private readonly uint _oid = Oids.Of(relation);
 

@@ -14,7 +14,7 @@ using ShardForge.Sql.Types.Overloads;
 namespace ShardForge.Sql.Ddl.Objects;
 
 /// <summary>Runs CREATE and ALTER for functions and procedures, and CREATE EXTENSION, which installs functions.</summary>
-internal sealed class RoutineDefinitions(DefinitionContext context)
+internal sealed class RoutineDefinitions(DdlContext context)
 {
     private const int ParametersMax = 100;
 
@@ -51,14 +51,14 @@ internal sealed class RoutineDefinitions(DefinitionContext context)
         context.Change.Finish();
 
         // The body may be recursive, so it is checked against a catalog that already has the routine.
-        DefinitionContext after = await context.ReloadAsync().ConfigureAwait(false);
+        DdlContext after = await context.ReloadAsync().ConfigureAwait(false);
         if (context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is not ("off" or "false"))
             CheckBody(routine, isPolymorphic ? null : inputs, after);
         if (old is null && context.Catalog.Defined.FindRoutines(routine.Name, [routine.Schema]).Any())
             StoredTexts.Verify(context, after);
     }
 
-    private static void CheckBody(Routine routine, SqlType[]? inputs, DefinitionContext after)
+    private static void CheckBody(Routine routine, SqlType[]? inputs, DdlContext after)
     {
         try
         {

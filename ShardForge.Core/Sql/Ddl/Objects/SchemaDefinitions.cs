@@ -9,7 +9,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Ddl.Objects;
 
 /// <summary>Runs ALTER SCHEMA … RENAME, and CREATE SCHEMA with embedded statements.</summary>
-internal sealed class SchemaDefinitions(DefinitionContext context)
+internal sealed class SchemaDefinitions(DdlContext context)
 {
     public async ValueTask RenameAsync(string old, string name)
     {
@@ -27,14 +27,14 @@ internal sealed class SchemaDefinitions(DefinitionContext context)
 
     public async ValueTask CreateAsync(CreateSchema create)
     {
-        await new DefinitionRunner(context).RunAsync(create with { Elements = [] }).ConfigureAwait(false);
+        await new DdlRunner(context).RunAsync(create with { Elements = [] }).ConfigureAwait(false);
         Role owner = context.Evaluation.Server!.GetRole(create.Owner ?? "current_user");
         foreach (Statement element in create.Elements.GroupBy(RankOf).OrderBy(static kind => kind.Key).SelectMany(static kind => kind))
         {
-            DefinitionContext next = await context.ReloadAsync().ConfigureAwait(false);
+            DdlContext next = await context.ReloadAsync().ConfigureAwait(false);
             EvaluationContext inside =
                 next.Evaluation.As(owner) with { SearchPath = [create.Name ?? owner.Name, .. next.Evaluation.SearchPath] };
-            await new DefinitionRunner(new DefinitionContext(next.Store, next.Catalog, inside, next.Cancellation)).RunAsync(element)
+            await new DdlRunner(new DdlContext(next.Store, next.Catalog, inside, next.Cancellation)).RunAsync(element)
                 .ConfigureAwait(false);
         }
     }

@@ -18,10 +18,10 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// Binds and rewrites the SQL text that the catalog stores: defaults, CHECK constraints, index expressions, views and routine bodies.
 /// Dependencies are found by binding the text instead of being stored, so they cannot be stale.
 /// </summary>
-internal sealed class StoredTexts(DefinitionContext context)
+internal sealed class StoredTexts(DdlContext context)
 {
     private readonly CatalogImage _catalog = context.Catalog;
-    private readonly EvaluationContext _evaluation = context.Evaluation.As(Role.Administrator) with { ChecksNothing = true };
+    private readonly EvaluationContext _evaluation = context.Evaluation.As(Role.Administrator) with { SkipsPrivilegeChecks = true };
     private (string Old, string New) _renamed;
 
     /// <summary>
@@ -111,7 +111,7 @@ internal sealed class StoredTexts(DefinitionContext context)
     /// Rewrites all texts that refer to renamed objects. An object's own text may be rewritten too, so the caller must then rename the
     /// object starting from its pending definition.
     /// </summary>
-    public void Follow(params IReadOnlyList<NewName> moved) => Rewrite(
+    public void ApplyRenames(params IReadOnlyList<NewName> moved) => Rewrite(
         text => text.Needs.Any(oid => NewName.Find(moved, oid) is not null) ? text.Rename(moved) : text.Text, static (_, value) => value);
 
     /// <summary>Moves tables, views, types and routines to their schema's new name, and rewrites all texts to match.</summary>
@@ -152,7 +152,7 @@ internal sealed class StoredTexts(DefinitionContext context)
     }
 
     /// <summary>Finishes a catalog change, and rejects it if a stored text no longer binds correctly.</summary>
-    public static async ValueTask FinishAndVerifyAsync(DefinitionContext context)
+    public static async ValueTask FinishAndVerifyAsync(DdlContext context)
     {
         context.Change.Finish();
         Verify(context, await context.ReloadAsync().ConfigureAwait(false));
@@ -162,7 +162,7 @@ internal sealed class StoredTexts(DefinitionContext context)
     /// Rejects a change that breaks a stored text or makes a call resolve to another overload. Texts name functions without argument types,
     /// so a new overload could otherwise make an index disagree with its rows.
     /// </summary>
-    public static void Verify(DefinitionContext before, DefinitionContext after)
+    public static void Verify(DdlContext before, DdlContext after)
     {
         (StoredTexts old, StoredTexts now) = (BindAll(before), BindAll(after));
         string? detail = now.Faults.Count > old.Faults.Count ? now.Faults[^1].Message : old.Calls
@@ -173,7 +173,7 @@ internal sealed class StoredTexts(DefinitionContext context)
             throw new SqlException(SqlState.FeatureNotSupported, "a definition cannot follow this change") { Detail = detail };
     }
 
-    private static StoredTexts BindAll(DefinitionContext context)
+    private static StoredTexts BindAll(DdlContext context)
     {
         StoredTexts texts = new(context);
         texts.Rewrite(Count, static (_, value) => value);
@@ -191,7 +191,7 @@ internal sealed class StoredTexts(DefinitionContext context)
     /// Checks that all index expressions still bind, because their tables would otherwise be unusable. This is needed because the
     /// dependencies of a function's body are not tracked.
     /// </summary>
-    public static void VerifyIndexes(DefinitionContext after)
+    public static void VerifyIndexes(DdlContext after)
     {
         foreach (Table table in after.Catalog.Tables)
         {

@@ -41,7 +41,7 @@ internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalog
         try
         {
             CatalogImage merged = await catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
-            if (!IsWhole(merged) || old.Tables.Any(table => HasNewDependents(table, old, present, merged)))
+            if (!IsConsistent(merged) || old.Tables.Any(table => HasNewDependents(table, old, present, merged)))
                 throw Conflict(cause: null);
         }
         catch (Exception error) when (error is ArgumentException or KeyNotFoundException or CorruptionException)
@@ -65,7 +65,7 @@ internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalog
         .Select(static reference => reference.Table.Id)
         .Concat(catalog.Views.Where(view => view.Sources.Contains(table.Id)).Select(static view => view.Id));
 
-    private static bool IsWhole(CatalogImage catalog)
+    private static bool IsConsistent(CatalogImage catalog)
     {
         (string Schema, string Name)[] names =
         [

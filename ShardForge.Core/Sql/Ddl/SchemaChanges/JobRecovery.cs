@@ -22,7 +22,7 @@ internal sealed partial class JobRecovery(SchemaChangeService service, ILogger l
             try
             {
                 await Task.Delay(service.Round, _stopping).ConfigureAwait(false);
-                List<JobRow> jobs = !service.IsOnDuty ? []
+                List<JobRow> jobs = !service.LeadsCatalogShard ? []
                     : await JobRows.ReadAllAsync(service.Client, _stopping).ToListAsync(_stopping).ConfigureAwait(false);
                 _seen = jobs.ToDictionary(static job => job, job => _seen.GetValueOrDefault(job) + 1);
                 foreach (JobRow job in jobs.Where(job => _seen[job] > SilentRoundsMax))

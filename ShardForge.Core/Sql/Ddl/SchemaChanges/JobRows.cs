@@ -14,7 +14,7 @@ internal sealed record JobRow(Guid Id, long Beat);
 /// 25 claims    (job, prefix)    a key range that the job writes outside of its transaction
 /// </code>
 /// A claim is written before the first key of its range. It is deleted either by the commit that publishes the range, or by the end of the
-/// job, which hands the range to <see cref="DroppedRows"/>. Both write the claim, so only one of them succeeds.
+/// job, which hands the range to <see cref="DroppedRangeSweeper"/>. Both write the claim, so only one of them succeeds.
 /// </remarks>
 internal static class JobRows
 {
@@ -50,7 +50,7 @@ internal static class JobRows
             if (!key.AsSpan().SequenceEqual(KeyOfClaim(job, prefix)))
                 continue;
             transaction.Put(key, null);
-            transaction.Put(DroppedRows.NoteOf(prefix), prefix);
+            transaction.Put(DroppedRangeSweeper.NoteOf(prefix), prefix);
         }
 
         return true;

@@ -32,25 +32,25 @@ internal sealed class RowConversion : IScanPushdown
 {
     private readonly Table _old;
     private readonly RowRewrite? _rewrite;
-    private readonly RowRules? _rules;
-    private readonly StepChecks? _checks;
+    private readonly RowConstraints? _rules;
+    private readonly AsyncChecks? _checks;
     private readonly StatementRun _run;
     private readonly RowDecoder _all;
     private readonly RowDecoder _indexed;
     private readonly SqlException? _denial;
 
     /// <summary>Prepares the conversion. <paramref name="rewrite"/> is null if the stored rows stay as they are.</summary>
-    public RowConversion(DefinitionContext context, Table old, Table table, RowRewrite? rewrite)
+    public RowConversion(DdlContext context, Table old, Table table, RowRewrite? rewrite)
     {
         (_old, Table, _rewrite) = (rewrite is null ? table : old, table, rewrite);
         Indexes = [.. table.Indexes.Where(index => rewrite is not null || IsNew(old, index))];
-        CheckRule[] checks = [.. table.Checks.Where(check => check.IsValidated
+        TableCheckConstraint[] checks = [.. table.Checks.Where(check => check.IsValidated
             && (rewrite is not null || !old.Checks.Any(other => other.Id == check.Id && other.IsValidated)))];
         PlanContext plan = context.CreatePlan();
         if (rewrite is not null || checks.Length > 0
             || table.Columns.Any(column => column.IsNotNull && !old.Columns.Any(other => other.Id == column.Id && other.IsNotNull)))
         {
-            (_rules, _checks) = new ChangePlanner(plan).BindRules(table with { Checks = checks }, new ScopeTable(table.Name,
+            (_rules, _checks) = new ModifyPlanner(plan).BindRules(table with { Checks = checks }, new ScopeTable(table.Name,
                 [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
         }
 
@@ -97,7 +97,7 @@ internal sealed class RowConversion : IScanPushdown
             _rules.Generate(row, shown, _run);
         }
 
-        _rules.Show(row, shown);
+        _rules.CopyToSlots(row, shown);
         try
         {
             _rules.Check(row, shown, _run);

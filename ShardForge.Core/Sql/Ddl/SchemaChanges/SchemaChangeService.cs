@@ -13,10 +13,10 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// </summary>
 /// <remarks><code>
 /// a change     TableRebuild ─► RowConversion ─► EntryBuffer ─► BulkEntries;  ChangedRows
-/// its state    SchemaWork (of a transaction), SchemaJob ─► JobRows (durable), StorageIds, CatalogIds
+/// its state    TransactionDdl (of a transaction), SchemaJob ─► JobRows (durable), StorageIds, CatalogIds
 /// a load       TableLoad ─► BulkEntries
 /// its commit   CatalogMerge
-/// afterwards   JobRecovery, DroppedRows
+/// afterwards   JobRecovery, DroppedRangeSweeper
 /// </code></remarks>
 internal sealed class SchemaChangeService
 {
@@ -27,7 +27,7 @@ internal sealed class SchemaChangeService
         (Client, _peers) = (client, peers);
         Ids = new StorageIds(client);
         ObjectIds = new CatalogIds(Ids);
-        Dropped = new DroppedRows(this);
+        Dropped = new DroppedRangeSweeper(this);
     }
 
     public StoreClient Client { get; }
@@ -36,7 +36,7 @@ internal sealed class SchemaChangeService
 
     public StorageIds Ids { get; }
 
-    public DroppedRows Dropped { get; }
+    public DroppedRangeSweeper Dropped { get; }
 
     /// <summary>The progress of the schema changes that run on this node, by the process id of their session.</summary>
     public ConcurrentDictionary<int, RebuildProgress> Progress { get; } = new();
@@ -53,7 +53,8 @@ internal sealed class SchemaChangeService
     /// <summary>
     /// Whether this node runs the cluster's cleanup work: it leads the catalog's shard, and the cluster supports SQL tables.
     /// </summary>
-    public bool IsOnDuty => _peers.State.FeatureLevel >= FeatureLevels.Namespaces && Client.Context.IsLocal(CatalogRows.VersionKey);
+    public bool LeadsCatalogShard =>
+        _peers.State.FeatureLevel >= FeatureLevels.Namespaces && Client.Context.IsLocal(CatalogRows.VersionKey);
 
     /// <summary>Deletes a job, and queues the ranges that it has not published for deletion.</summary>
     /// <returns>False if it had ended already.</returns>

@@ -14,7 +14,7 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// constraints. With <paramref name="isBulk"/>, entries are written directly to the shards, and otherwise into the transaction.
 /// </remarks>
 internal sealed class TableCopy(
-    DefinitionContext context, Table old, RowConversion conversion, IReadOnlyList<ReferenceCheck> references, bool isBulk)
+    DdlContext context, Table old, RowConversion conversion, IReadOnlyList<ForeignKeyValidation> references, bool isBulk)
 {
     private const int RowsAtOnce = 1_024, SortedBytesMax = 64 * 1024 * 1024;
 
@@ -73,7 +73,7 @@ internal sealed class TableCopy(
             foreach (byte[][] some in keys.Chunk(RowsAtOnce))
                 await AddAsync(await after.FindAsync(some, _cancellation).ConfigureAwait(false), after).ConfigureAwait(false);
             await FlushAsync(after).ConfigureAwait(false);
-            foreach (ReferenceCheck reference in references)
+            foreach (ForeignKeyValidation reference in references)
                 await reference.FollowAsync(after).ConfigureAwait(false);
         }
 
@@ -141,7 +141,7 @@ internal sealed class TableCopy(
             conversion.AddEntries(rows[i], _entries);
         }
 
-        foreach (ReferenceCheck reference in references)
+        foreach (ForeignKeyValidation reference in references)
             await reference.CheckAsync(rows, snapshot).ConfigureAwait(false);
         if (IsFull || (!isBulk && _entries.Bytes > _client.Context.Limits.TransactionBytesMax))
             await FlushAsync(snapshot).ConfigureAwait(false);

@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// Only keys that do not exist and that the transaction has not written are loaded this way, so a rollback to a savepoint just deletes what
 /// was loaded after it. The rows become visible when the transaction's snapshot advances, before its next statement.
 /// </remarks>
-internal sealed class TableLoad(SchemaWork work, TransactionStore store) : ITableLoad
+internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : ITableLoad
 {
     private const int RowsMin = 100, BufferedBytesMin = 256 * 1024, PendingBytesMax = 8 * 1024 * 1024;
 

@@ -1,6 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes;
-using ShardForge.Sql.Executor.Changes.References;
+using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 
@@ -16,11 +16,11 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// The commit validates that no row has changed since the last lock. It also starts a new table epoch, which fails writers that planned
 /// with the old definition (R47, R48). The lock only serves to avoid these two conflicts.
 /// </remarks>
-internal sealed class TableRebuild(DefinitionContext context, Table old, Table wanted, RowRewrite? rewrite)
+internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, RowRewrite? rewrite)
 {
     private const int SmallTableBytesMax = 256 * 1024, CatchUpsMax = 8, RowsLeftMax = 1_000;
 
-    private readonly SchemaWork _work = context.Schema;
+    private readonly TransactionDdl _work = context.Schema;
     private readonly TransactionStore _store = context.Store;
     private readonly CancellationToken _cancellation = context.Cancellation;
     private readonly RebuildProgress _progress = new(context.Schema.Session, old, context.Command);
@@ -46,12 +46,12 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
         _work.Job.Filled = null;
         Table table = filled?.Table ?? await DrawRangesAsync().ConfigureAwait(false);
         RowConversion conversion = new(context, old, table, rewrite);
-        ReferenceCheck[] references = FindNewReferences(table);
+        ForeignKeyValidation[] references = FindNewReferences(table);
         byte[][] ranges = rewrite is null ? Array.ConvertAll(conversion.Indexes, table.Storage.PrefixOf) : [table.Storage.TablePrefix];
         Array.ForEach(ranges, _work.AddPrivate);
         Table[] read = [.. references.Select(static reference => reference.Target).Append(old).Where(each => !_work.IsPrivate(each))];
         Table[] closing = context.OnlyValidates
-            ? [] : [.. read, .. SchemaFence.FindDependents(context, old, table).Select(context.Catalog.GetTable)];
+            ? [] : [.. read, .. DdlCompletion.FindDependents(context, old, table).Select(context.Catalog.GetTable)];
 
         bool isBulk = filled is not null || (!context.OnlyValidates && await IsLargeAsync().ConfigureAwait(false));
         if (isBulk)
@@ -75,7 +75,7 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
 
         if (isBulk)
             _store.Advance(await NowAsync().ConfigureAwait(false));
-        foreach (ReferenceCheck reference in references)
+        foreach (ForeignKeyValidation reference in references)
             await reference.CompleteAsync(SnapshotAt(_store.ReadAt)).ConfigureAwait(false);
         foreach (TableIndex index in conversion.Indexes.Where(static index => index.IsDeferrable))
             await DeferredKeys.CheckAllAsync(table, index, SnapshotAt(_store.ReadAt), context.Evaluation, _cancellation)
@@ -99,11 +99,11 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
     }
 
     /// <returns>The timestamp up to which the copy is complete. Writers are blocked by then.</returns>
-    private async ValueTask<Timestamp> CatchUpAsync(TableCopy copy, ReferenceCheck[] references, Table[] closing, Timestamp from)
+    private async ValueTask<Timestamp> CatchUpAsync(TableCopy copy, ForeignKeyValidation[] references, Table[] closing, Timestamp from)
     {
         await EnterAsync(RebuildPhase.CatchingUp).ConfigureAwait(false);
         ChangedRows changes = _work.Follow(old, from);
-        foreach (ReferenceCheck reference in references)
+        foreach (ForeignKeyValidation reference in references)
             reference.Changes = _work.Follow(reference.Target, from);
         for (int round = 0; round < CatchUpsMax; round++)
         {
@@ -140,11 +140,11 @@ internal sealed class TableRebuild(DefinitionContext context, Table old, Table w
             await _work.Job.ClaimAsync(prefix, _cancellation).ConfigureAwait(false);
     }
 
-    private ReferenceCheck[] FindNewReferences(Table table) =>
+    private ForeignKeyValidation[] FindNewReferences(Table table) =>
     [
         .. table.ForeignKeys.Where(key => key.IsValidated && !old.ForeignKeys.Any(other => other.Id == key.Id && other.IsValidated))
-            .Select(key => new ReferenceLink(context.Catalog, new Reference(table, key), context.Change.GetCurrent(key.ReferencedTable)))
-            .Select(link => new ReferenceCheck(link, context.Evaluation, _cancellation)),
+            .Select(key => new ForeignKeyLink(context.Catalog, new Reference(table, key), context.Change.GetCurrent(key.ReferencedTable)))
+            .Select(link => new ForeignKeyValidation(link, context.Evaluation, _cancellation)),
     ];
 
     private async ValueTask<bool> IsLargeAsync()

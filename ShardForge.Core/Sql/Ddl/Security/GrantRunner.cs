@@ -8,7 +8,7 @@ using ShardForge.Sql.Syntax.Tree;
 namespace ShardForge.Sql.Ddl.Security;
 
 /// <summary>Runs GRANT and REVOKE for privileges on objects, and ALTER DEFAULT PRIVILEGES.</summary>
-internal sealed class GrantRunner(DefinitionContext context)
+internal sealed class GrantRunner(DdlContext context)
 {
     private readonly SecurityImage _security = context.Catalog.Security;
     private readonly ServerView _server = context.Evaluation.Server!;
@@ -80,7 +80,8 @@ internal sealed class GrantRunner(DefinitionContext context)
         List<PrivilegeGrant> changed = Apply(grant, old, grantor, allowed);
         List<PrivilegeGrant> kept = AccessList.WithoutAbandoned(changed, owner, ofWhole);
         return grant.IsCascade || kept.SequenceEqual(changed) ? kept
-            : throw new SqlException(SqlState.StillNeeded, "dependent privileges exist") { Hint = "Use CASCADE to revoke them too." };
+            : throw new SqlException(
+                SqlState.DependentObjectsStillExist, "dependent privileges exist") { Hint = "Use CASCADE to revoke them too." };
     }
 
     /// <summary>

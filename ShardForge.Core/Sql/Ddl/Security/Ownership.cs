@@ -10,7 +10,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Ddl.Security;
 
 /// <summary>Runs OWNER TO, REASSIGN OWNED and DROP OWNED.</summary>
-internal sealed class Ownership(DefinitionContext context)
+internal sealed class Ownership(DdlContext context)
 {
     private readonly SecurityImage _security = context.Catalog.Security;
     private readonly ServerView _server = context.Evaluation.Server!;
@@ -85,6 +85,7 @@ internal sealed class Ownership(DefinitionContext context)
     {
         Authorization.CheckPrivilegesOf(_server, role, action);
         return role.Oid >= Oids.FirstUserOid ? role.Oid
-            : throw new SqlException(SqlState.StillNeeded, $"the objects of role {role.Name} are required by the database system");
+            : throw new SqlException(
+                SqlState.DependentObjectsStillExist, $"the objects of role {role.Name} are required by the database system");
     })];
 }

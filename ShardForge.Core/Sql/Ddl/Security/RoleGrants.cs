@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Ddl.Security;
 /// Every grant names its grantor, whose admin option on the role leads back to a superuser. If ann has <c>staff</c> with the admin option
 /// and grants it to bob, <c>revoke staff from ann</c> fails unless it says CASCADE, and then bob loses it too.
 /// </remarks>
-internal sealed class RoleGrants(DefinitionContext context)
+internal sealed class RoleGrants(DdlContext context)
 {
     private readonly Role _user = context.Evaluation.Server!.User;
     private SecurityImage _security = context.Catalog.Security;
@@ -122,7 +122,8 @@ internal sealed class RoleGrants(DefinitionContext context)
         List<Membership> kept = WithoutAbandoned(changed);
         bool IsOfGroup(Membership each) => each.Role == group.Oid;
         if (!isCascade && kept.Count(IsOfGroup) < changed.Count(IsOfGroup))
-            throw new SqlException(SqlState.StillNeeded, "dependent privileges exist") { Hint = "Use CASCADE to revoke them too." };
+            throw new SqlException(
+                SqlState.DependentObjectsStillExist, "dependent privileges exist") { Hint = "Use CASCADE to revoke them too." };
         _security = _security.WithMembers(changed.Where(each => !IsOfGroup(each)).Concat(kept.Where(IsOfGroup)));
     }
 

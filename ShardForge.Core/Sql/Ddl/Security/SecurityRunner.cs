@@ -14,7 +14,7 @@ namespace ShardForge.Sql.Ddl.Security;
 /// CREATEROLE works as in PostgreSQL 16. It applies only to roles on which the user has the admin option, which the user gets on each role
 /// that it creates. The user cannot give a role an attribute that it lacks itself.
 /// </remarks>
-internal sealed class SecurityRunner(DefinitionContext context)
+internal sealed class SecurityRunner(DdlContext context)
 {
     private const RoleAttributes OnlyFromHolders =
         RoleAttributes.Superuser | RoleAttributes.CreateDatabase | RoleAttributes.Replication | RoleAttributes.BypassRowSecurity;
@@ -222,7 +222,7 @@ internal sealed class SecurityRunner(DefinitionContext context)
         {
             if (role.Oid < Oids.FirstUserOid || _security.IsNeeded(role.Oid) || _grants.IsGrantor(role))
                 throw new SqlException(
-                    SqlState.StillNeeded, $"role \"{role.Name}\" cannot be dropped because some objects depend on it");
+                    SqlState.DependentObjectsStillExist, $"role \"{role.Name}\" cannot be dropped because some objects depend on it");
             context.Change.Forget(role.Oid);
             Delete(role);
         }

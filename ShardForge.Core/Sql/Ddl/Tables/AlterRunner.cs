@@ -16,7 +16,7 @@ using ShardForge.Sql.Types.Overloads;
 namespace ShardForge.Sql.Ddl.Tables;
 
 /// <summary>Runs ALTER TABLE. The actions run in the order of <see cref="AlterSteps"/>, each on the result of the previous one.</summary>
-internal sealed class AlterRunner(DefinitionContext context)
+internal sealed class AlterRunner(DdlContext context)
 {
     private readonly TableChange _change = new(context);
 
@@ -28,7 +28,7 @@ internal sealed class AlterRunner(DefinitionContext context)
         if (table is null)
         {
             // As in PostgreSQL, ALTER TABLE also works on indexes and sequences.
-            NameRunner names = new(context);
+            RenameRunner names = new(context);
             bool isIndex = names.FindIndexOwner(alter.Name) is not null;
             if (isIndex || names.FindSequence(alter.Name, ifExists: true) is not null)
             {
@@ -54,7 +54,7 @@ internal sealed class AlterRunner(DefinitionContext context)
         if (views.Length > 0)
         {
             await new ObjectDrops(context).DropAsync(views, isCascade: true).ConfigureAwait(false);
-            await new DefinitionRunner(await context.ReloadAsync(context.Evaluation.ChecksNothing).ConfigureAwait(false)).RunAsync(alter)
+            await new DdlRunner(await context.ReloadAsync(context.Evaluation.SkipsPrivilegeChecks).ConfigureAwait(false)).RunAsync(alter)
                 .ConfigureAwait(false);
             return;
         }
@@ -93,7 +93,7 @@ internal sealed class AlterRunner(DefinitionContext context)
             case RenameTo rename:
                 if (context.Catalog.IsTaken(table.Schema, rename.NewName))
                     throw new SqlException(SqlState.DuplicateTable, $"relation \"{rename.NewName}\" already exists");
-                new StoredTexts(context).Follow(new NewName(Oids.Of(table.Id), table.Schema, rename.NewName));
+                new StoredTexts(context).ApplyRenames(new NewName(Oids.Of(table.Id), table.Schema, rename.NewName));
                 table = context.Change.GetCurrent(table.Id);
 
                 // In expressions, the table's name is a whole-row reference, unless a column has the same name.
@@ -152,7 +152,7 @@ internal sealed class AlterRunner(DefinitionContext context)
             moved.Add(new NewName(Oids.Of(sequence.Id), set.Schema, sequence.Name));
         }
 
-        new StoredTexts(context).Follow(moved);
+        new StoredTexts(context).ApplyRenames(moved);
         table = context.Change.GetCurrent(table.Id);
         return Replace(table, table with { Schema = set.Schema });
     }
@@ -200,7 +200,7 @@ internal sealed class AlterRunner(DefinitionContext context)
         SizeLimits.CheckColumns(table.Columns.Count(static each => !each.IsHidden) + 1);
         TableBuilder builder = new(context, table.Schema, table.Name, table.Id);
         Column column = builder.BuildColumn(add.Column, table.NextPartId);
-        await SchemaFence.RenewSequencesAsync(context).ConfigureAwait(false);
+        await DdlCompletion.RenewSequencesAsync(context).ConfigureAwait(false);
         Func<ValueTask<SqlValue>> next = BindDefault(column, out bool differs);
         if (!differs && await next().ConfigureAwait(false) is { IsNull: false } missing)
             column = column with { Missing = column.Type.Format.Format(missing, EvaluationContext.Default) };
@@ -230,7 +230,7 @@ internal sealed class AlterRunner(DefinitionContext context)
     {
         PlanContext plan = context.CreatePlan();
         Scope steps = new(outer: null);
-        BoundExpression? value = new ChangePlanner(plan).BindDefault(column, steps);
+        BoundExpression? value = new ModifyPlanner(plan).BindDefault(column, steps);
         StatementRun run = context.CreateRun(plan);
         differs = value is null || VolatilityCheck.IsVolatile(value) || steps.Subqueries.Exists(static step => step.IsCall);
         if (steps.Subqueries.Count > 0)
@@ -281,13 +281,13 @@ internal sealed class AlterRunner(DefinitionContext context)
 
         // Indexes and constraints on the column are dropped with it. Only foreign keys that reference it need CASCADE.
         TableIndex[] gone = [.. table.Indexes.Where(index => index.DependsOn(table.Columns[ordinal]))];
-        table = Constraints.DropReferences(table, gone, drop.IsCascade, what, what);
+        table = Constraints.DropReferencingForeignKeys(table, gone, drop.IsCascade, what, what);
         if (gone.Contains(table.PrimaryKey))
             table = await Constraints.DropPrimaryAsync(table).ConfigureAwait(false);
         foreach (Sequence owned in context.Change.AllSequences.Where(each => (each.OwnerTable, each.OwnerColumn) == (table.Id, id))
             .ToArray())
             context.Change.Delete(owned);
-        Table changed = Constraints.WithoutReferences(table, key => key.Columns.Contains(id));
+        Table changed = Constraints.WithoutForeignKeys(table, key => key.Columns.Contains(id));
         foreach (TableIndex index in changed.Indexes.Where(gone.Contains))
             context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));
         return Replace(table, changed with
@@ -336,7 +336,7 @@ internal sealed class AlterRunner(DefinitionContext context)
         }
 
         Column column = new SequenceRunner(context).WithDefault(table.Columns[ordinal], set.Value);
-        new ChangePlanner(context.CreatePlan()).BindDefault(column);
+        new ModifyPlanner(context.CreatePlan()).BindDefault(column);
         return Replace(table, With(table, ordinal, column));
     }
 

@@ -15,7 +15,7 @@ using ShardForge.Sql.Types.Overloads;
 namespace ShardForge.Sql.Ddl.Tables;
 
 /// <summary>Runs ALTER COLUMN … TYPE. The table is rewritten, unless the stored values are already valid in the new type.</summary>
-internal sealed class ColumnTypeChange(DefinitionContext context, TableChange change)
+internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
 {
     /// <summary>
     /// Applies all type changes of one statement together: each USING reads the old row, and CHECK constraints see all new types.

@@ -1,6 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
-using ShardForge.Sql.Executor.Changes.References;
+using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -9,7 +9,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Ddl.Tables;
 
 /// <summary>The ALTER TABLE actions on constraints. Each method takes a table definition and returns the changed one.</summary>
-internal sealed class ConstraintAlterations(DefinitionContext context, TableChange change)
+internal sealed class ConstraintAlterations(DdlContext context, TableChange change)
 {
     private readonly ForeignKeyBuilder _references = new(context);
 
@@ -29,10 +29,10 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
             case ForeignKeyConstraint key:
                 Table changed = _references.Add(table, key, columnName);
                 ForeignKey added = changed.ForeignKeys[^1];
-                changed = !added.IsValidated && changed.Indexes.Count == table.Indexes.Count ? change.Announce(table, changed)
+                changed = !added.IsValidated && changed.Indexes.Count == table.Indexes.Count ? change.ReplaceWithNewEpoch(table, changed)
                     : await change.RebuildAsync(table, changed).ConfigureAwait(false);
                 if (added.ReferencedTable != table.Id)
-                    _references.AnnounceTo(added.ReferencedTable);
+                    _references.StartNewEpochOf(added.ReferencedTable);
                 return changed;
             default:
                 throw SqlException.NotSupported($"ADD {constraint.GetType().Name}", constraint.Position);
@@ -45,10 +45,11 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         string name = check.Name
             ?? context.ChooseName(table.Schema, TableBuilder.NameOfCheck(table, condition), ForeignKeyBuilder.NamesOf(table));
         RequireFree(table, name);
-        CheckRule rule = new(table.NextPartId, name, condition) { IsValidated = !check.IsNotValid };
+        TableCheckConstraint rule = new(table.NextPartId, name, condition) { IsValidated = !check.IsNotValid };
         Table changed = table with { Checks = [.. table.Checks, rule], NextPartId = table.NextPartId + 1 };
         TableBuilder.Verify(context, changed);
-        return rule.IsValidated ? await change.RebuildAsync(table, changed).ConfigureAwait(false) : change.Announce(table, changed);
+        return rule.IsValidated ? await change.RebuildAsync(table, changed).ConfigureAwait(false)
+            : change.ReplaceWithNewEpoch(table, changed);
     }
 
     private static void RequireFree(Table table, string name)
@@ -123,7 +124,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         {
             // Primary keys and deferrable constraints are stored differently, so the index is dropped and a new one is built.
             if (key.IsDeferrable)
-                DropReferences(table, [index], isCascade: false, $"index {indexName}", $"index {indexName}");
+                DropReferencingForeignKeys(table, [index], isCascade: false, $"index {indexName}", $"index {indexName}");
             context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));
             Table without = change.Replace(table, table with { Indexes = [.. table.Indexes.Where(each => each != index)] });
             return await AddKeyAsync(without, key with
@@ -149,7 +150,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         if (table.Checks.FirstOrDefault(check => check.Name == drop.Constraint) is { } check)
             return change.Replace(table, table with { Checks = [.. table.Checks.Where(other => other != check)] });
         if (table.ForeignKeys.FirstOrDefault(key => key.Name == drop.Constraint) is { } key)
-            return change.Replace(table, WithoutReferences(table, other => other == key));
+            return change.Replace(table, WithoutForeignKeys(table, other => other == key));
         if (table.Indexes.FirstOrDefault(index => index.IsConstraint && index.Name == drop.Constraint) is not { } index)
         {
             context.Skip(new SqlException(SqlState.UndefinedObject,
@@ -160,7 +161,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         string what = $"constraint {index.Name} on table {table.Name}";
         if (index.IsPrimary && new ViewBuilder(context).FindKeyUsers(table.Id).ToArray() is [_, ..] views)
             throw Dependents.StillNeeded(what, Dependents.Describe(views, what, context));
-        table = DropReferences(table, [index], drop.IsCascade, what, $"index {index.Name}");
+        table = DropReferencingForeignKeys(table, [index], drop.IsCascade, what, $"index {index.Name}");
         if (index.IsPrimary)
             return await DropPrimaryAsync(table).ConfigureAwait(false);
         context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));
@@ -183,7 +184,7 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
 
     /// <summary>Drops the foreign keys that depend on indexes being dropped, or fails if there are some and CASCADE is missing.</summary>
     /// <returns>The table's current definition, which has changed if it had a self-referencing foreign key.</returns>
-    public Table DropReferences(Table table, IReadOnlyList<TableIndex> indexes, bool isCascade, string what, string part)
+    public Table DropReferencingForeignKeys(Table table, IReadOnlyList<TableIndex> indexes, bool isCascade, string what, string part)
     {
         Reference[] references = [.. context.Change.GetReferences(table.Id)
             .Where(reference => indexes.Contains(reference.Key.FindTarget(table)))];
@@ -196,18 +197,18 @@ internal sealed class ConstraintAlterations(DefinitionContext context, TableChan
         foreach (Reference reference in references)
         {
             Table current = context.Change.GetCurrent(reference.Table.Id);
-            context.Change.Replace(current, WithoutReferences(current, key => key.Id == reference.Key.Id));
+            context.Change.Replace(current, WithoutForeignKeys(current, key => key.Id == reference.Key.Id));
         }
 
         return context.Change.GetCurrent(table.Id);
     }
 
     /// <summary>Returns the table without the given foreign keys, and without the hidden indexes that only they needed.</summary>
-    public Table WithoutReferences(Table table, Func<ForeignKey, bool> isGone)
+    public Table WithoutForeignKeys(Table table, Func<ForeignKey, bool> isGone)
     {
         Table changed = table with { ForeignKeys = [.. table.ForeignKeys.Where(key => !isGone(key))] };
         TableIndex[] unused = [.. changed.Indexes.Where(index => index is { IsHidden: true, IsPrimary: false }
-            && !changed.ForeignKeys.Any(key => ReferenceLink.FindIndex(changed, key.Columns) == index))];
+            && !changed.ForeignKeys.Any(key => ForeignKeyLink.FindIndex(changed, key.Columns) == index))];
         foreach (TableIndex index in unused)
             context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));
         return changed with { Indexes = [.. changed.Indexes.Where(index => !unused.Contains(index))] };

@@ -9,7 +9,7 @@ namespace ShardForge.Sql.Ddl.Tables;
 internal static class Dependents
 {
     public static SqlException StillNeeded(string what, IEnumerable<string> dependents) =>
-        new(SqlState.StillNeeded, $"cannot drop {what} because other objects depend on it")
+        new(SqlState.DependentObjectsStillExist, $"cannot drop {what} because other objects depend on it")
         {
             Detail = string.Join('\n', dependents),
             Hint = "Use DROP ... CASCADE to drop the dependent objects too.",
@@ -19,7 +19,7 @@ internal static class Dependents
         $"constraint {reference.Key.Name} on table {SearchPaths.Qualify(reference.Table.Schema, reference.Table.Name, evaluation)}";
 
     /// <summary>Returns a detail line for each view that depends on <paramref name="what"/>, directly or through other views.</summary>
-    public static IEnumerable<string> Describe(IReadOnlyList<View> views, string what, DefinitionContext context)
+    public static IEnumerable<string> Describe(IReadOnlyList<View> views, string what, DdlContext context)
     {
         List<(View View, string Source)> found = [.. views.Select(view => (view, what))];
         for (int i = 0; i < found.Count; i++)

@@ -1,6 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
-using ShardForge.Sql.Executor.Changes.References;
+using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -8,7 +8,7 @@ using ShardForge.Sql.Syntax.Tree;
 namespace ShardForge.Sql.Ddl.Tables;
 
 /// <summary>Runs DROP for tables, views, indexes, sequences and schemas.</summary>
-internal sealed class DropRunner(DefinitionContext context)
+internal sealed class DropRunner(DdlContext context)
 {
     private readonly List<Table> _tables = [];
     private readonly List<View> _views = [];
@@ -124,7 +124,7 @@ internal sealed class DropRunner(DefinitionContext context)
         foreach (Reference reference in references)
         {
             Table current = context.Change.GetCurrent(reference.Table.Id);
-            context.Change.Replace(current, constraints.WithoutReferences(current, key => key.Id == reference.Key.Id));
+            context.Change.Replace(current, constraints.WithoutForeignKeys(current, key => key.Id == reference.Key.Id));
         }
 
         _tables.ForEach(DropWithRows);
@@ -164,20 +164,20 @@ internal sealed class DropRunner(DefinitionContext context)
         TableIndex index = table.Indexes.First(index => index.Name == name.Name);
         if (index.IsConstraint || index.IsPrimary)
         {
-            throw new SqlException(SqlState.StillNeeded,
+            throw new SqlException(SqlState.DependentObjectsStillExist,
                 $"cannot drop index {name} because constraint {name} on table {table.Name} requires it")
             {
                 Hint = $"You can drop constraint {name} on table {table.Name} instead.",
             };
         }
 
-        Table current = new ConstraintAlterations(context, new TableChange(context)).DropReferences(
+        Table current = new ConstraintAlterations(context, new TableChange(context)).DropReferencingForeignKeys(
             context.Change.GetCurrent(table.Id), [index], drop.IsCascade, $"index {index.Name}", $"index {index.Name}");
 
         // If foreign keys still need the index, it is kept as a hidden index.
         Table without = current with { Indexes = [.. current.Indexes.Where(other => other != index)] };
-        bool isNeeded = !index.IsUnique && current.ForeignKeys.Any(key => ReferenceLink.FindIndex(current, key.Columns) is not null
-            && ReferenceLink.FindIndex(without, key.Columns) is null);
+        bool isNeeded = !index.IsUnique && current.ForeignKeys.Any(key => ForeignKeyLink.FindIndex(current, key.Columns) is not null
+            && ForeignKeyLink.FindIndex(without, key.Columns) is null);
         if (!isNeeded)
             context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));
         context.Change.Replace(current, isNeeded

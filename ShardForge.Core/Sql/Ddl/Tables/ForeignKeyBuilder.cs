@@ -1,12 +1,12 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Executor.Changes.References;
+using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Ddl.Tables;
 
 /// <summary>Builds a foreign key from a FOREIGN KEY or REFERENCES clause, for a new or an existing table.</summary>
-internal sealed class ForeignKeyBuilder(DefinitionContext context)
+internal sealed class ForeignKeyBuilder(DdlContext context)
 {
     /// <summary>
     /// Returns the table with the foreign key added, and with a hidden index on the referencing columns if it has no suitable one.
@@ -50,7 +50,7 @@ internal sealed class ForeignKeyBuilder(DefinitionContext context)
             IsValidated = !constraint.IsNotValid,
         };
         Table changed = table with { ForeignKeys = [.. table.ForeignKeys, key], NextPartId = table.NextPartId + 1 };
-        if (ReferenceLink.FindIndex(changed, columns) is not null)
+        if (ForeignKeyLink.FindIndex(changed, columns) is not null)
             return changed;
         TableIndex finder = new()
         {
@@ -69,10 +69,10 @@ internal sealed class ForeignKeyBuilder(DefinitionContext context)
     ];
 
     /// <summary>Starts a new epoch of the referenced table, so that writers who do not know the new foreign key cannot commit.</summary>
-    public void AnnounceTo(long tableId)
+    public void StartNewEpochOf(long tableId)
     {
         Table table = context.Change.GetCurrent(tableId);
-        new TableChange(context).Announce(table, table);
+        new TableChange(context).ReplaceWithNewEpoch(table, table);
     }
 
     private static int Find(Table table, string column, int position)
@@ -131,7 +131,7 @@ internal sealed class ForeignKeyBuilder(DefinitionContext context)
 
     public static void RequireCompatible(string name, Column column, Column target)
     {
-        if (ReferenceLink.AreCompatible(column.Type, target.Type))
+        if (ForeignKeyLink.AreCompatible(column.Type, target.Type))
             return;
         throw new SqlException(SqlState.DatatypeMismatch, $"foreign key constraint \"{name}\" cannot be implemented")
         {

@@ -7,12 +7,12 @@ using ShardForge.Sql.Syntax.Tree;
 namespace ShardForge.Sql.Ddl.Tables;
 
 /// <summary>Builds the index definitions for CREATE INDEX and for PRIMARY KEY and UNIQUE constraints.</summary>
-internal sealed class IndexBuilder(DefinitionContext context)
+internal sealed class IndexBuilder(DdlContext context)
 {
     public async ValueTask CreateAsync(CreateIndex create)
     {
         Table table = context.CreatePlan().GetTable(create.Table);
-        RefuseWhatIsMissing(create);
+        RejectUnsupported(create);
         SizeLimits.CheckIndexColumns(create.Items.Count + create.Include.Count);
         if (create.Name is { } given && context.Catalog.IsTaken(table.Schema, given))
         {
@@ -120,7 +120,7 @@ internal sealed class IndexBuilder(DefinitionContext context)
         index is not { IsUnique: false, Condition: null, Included: [], PlacedBy: [] } ? null : table.Indexes.FirstOrDefault(each =>
             each is { IsHidden: true, IsPrimary: false, Included: [], PlacedBy: [] } && each.Columns.SequenceEqual(index.Columns));
 
-    private static void RefuseWhatIsMissing(CreateIndex create)
+    private static void RejectUnsupported(CreateIndex create)
     {
         if (create.Method is "gin" or "gist" or "spgist" or "brin")
             throw SqlException.NotSupported($"Index method {create.Method}", create.Position);

@@ -9,7 +9,7 @@ namespace ShardForge.Sql.Ddl.Tables;
 /// <summary>
 /// Runs REINDEX, which rebuilds indexes into new key ranges. The primary key is skipped, because it stores the rows themselves.
 /// </summary>
-internal sealed class ReindexRunner(DefinitionContext context)
+internal sealed class ReindexRunner(DdlContext context)
 {
     private const long NoRangeYet = -1;
 
@@ -33,7 +33,7 @@ internal sealed class ReindexRunner(DefinitionContext context)
     private IEnumerable<Table> FindTables(Reindex reindex) => reindex.Kind switch
     {
         ObjectKind.Table => [context.CreatePlan().GetTable(reindex.Name!)],
-        ObjectKind.Index => [new NameRunner(context).FindIndexOwner(reindex.Name!) ?? throw BindContext.MissingRelation(reindex.Name!)],
+        ObjectKind.Index => [new RenameRunner(context).FindIndexOwner(reindex.Name!) ?? throw BindContext.MissingRelation(reindex.Name!)],
         ObjectKind.Schema when context.Catalog.HasSchema(reindex.Name!.Name) =>
             context.Catalog.Tables.Where(table => table.Schema == reindex.Name.Name),
         ObjectKind.Schema => throw new SqlException(SqlState.UndefinedSchema, $"schema \"{reindex.Name!.Name}\" does not exist"),

@@ -11,7 +11,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Ddl.Tables;
 
 /// <summary>Creates and alters sequences, and links them to columns: as an identity, as a default, or by OWNED BY.</summary>
-internal sealed class SequenceRunner(DefinitionContext context)
+internal sealed class SequenceRunner(DdlContext context)
 {
     public void Create(string schema, CreateSequence create) => Store(SequenceBuilder.Apply(
         new Sequence { Id = context.Change.TakeId(), Schema = schema, Name = create.Name.Name }, create.Options, isNew: true),
@@ -40,7 +40,7 @@ internal sealed class SequenceRunner(DefinitionContext context)
 
     public async ValueTask AlterAsync(AlterSequence alter)
     {
-        if (new NameRunner(context).FindSequence(alter.Name, alter.IfExists) is not { } sequence)
+        if (new RenameRunner(context).FindSequence(alter.Name, alter.IfExists) is not { } sequence)
             return;
         await AlterAsync(sequence, alter.Options).ConfigureAwait(false);
         context.Change.Finish();
@@ -57,7 +57,7 @@ internal sealed class SequenceRunner(DefinitionContext context)
             && SqlParser.ParseExpression(text.Value) is ColumnReference parsed)
         {
             ObjectName name = new(text.Position, parsed.Parts.Count > 1 ? parsed.Parts[^2] : null, parsed.Name);
-            long sequence = new NameRunner(context).FindSequence(name, ifExists: false)!.Id;
+            long sequence = new RenameRunner(context).FindSequence(name, ifExists: false)!.Id;
             context.Change.UsedRelations.Add(sequence);
             return column with { Default = null, SequenceId = sequence };
         }
@@ -112,7 +112,7 @@ internal sealed class SequenceRunner(DefinitionContext context)
                 (string sequence, string user) = (DroppedOf(column)!.Name, $"column {column.Name} of table {table.Name}");
                 throw column.Identity == IdentityKind.None
                     ? Dependents.StillNeeded($"sequence {sequence}", [$"default value for {user} depends on sequence {sequence}"])
-                    : new SqlException(SqlState.StillNeeded, $"cannot drop sequence {sequence} because {user} requires it");
+                    : new SqlException(SqlState.DependentObjectsStillExist, $"cannot drop sequence {sequence} because {user} requires it");
             }
 
             context.Change.Replace(table, table with
@@ -176,7 +176,7 @@ internal sealed class SequenceRunner(DefinitionContext context)
         if (column is null)
             return sequence with { OwnerTable = 0, OwnerColumn = 0 };
         ObjectName name = new(0, column.Catalog, column.Schema ?? throw new SqlException(SqlState.SyntaxError, "invalid OWNED BY option"));
-        new DefinitionRights(context).Check(new Alter(0, ObjectKind.Table, name, IfExists: false, []));
+        new DdlPrivileges(context).Check(new Alter(0, ObjectKind.Table, name, IfExists: false, []));
         Table table = context.CreatePlan().GetTable(name);
         return table.Schema == sequence.Schema
             ? sequence with { OwnerTable = table.Id, OwnerColumn = table.Columns[AlterRunner.Find(table, column.Name, position: 0)].Id }

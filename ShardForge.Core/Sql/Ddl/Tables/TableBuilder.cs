@@ -13,17 +13,17 @@ namespace ShardForge.Sql.Ddl.Tables;
 /// <summary>Builds and validates a table definition from CREATE TABLE, before the table is stored.</summary>
 internal sealed class TableBuilder
 {
-    private readonly DefinitionContext _context;
+    private readonly DdlContext _context;
     private readonly string _schema;
     private readonly string _table;
     private readonly List<Column> _columns = [];
     private readonly List<TableIndex> _indexes = [];
-    private readonly List<CheckRule> _checks = [];
+    private readonly List<TableCheckConstraint> _checks = [];
     private readonly List<(Func<Table, CommentKey> FindTarget, string Text)> _comments = [];
     private readonly long _id;
     private int _nextPartId = TableIndex.PrimaryId + 1;
 
-    public TableBuilder(DefinitionContext context, string schema, string table, long id)
+    public TableBuilder(DdlContext context, string schema, string table, long id)
     {
         _context = context;
         _schema = schema;
@@ -91,10 +91,10 @@ internal sealed class TableBuilder
     /// <summary>
     /// Binds the defaults, CHECK constraints and index expressions, so that errors appear now and not with the first row.
     /// </summary>
-    public static void Verify(DefinitionContext context, Table table)
+    public static void Verify(DdlContext context, Table table)
     {
         PlanContext plan = context.CreatePlan();
-        ChangePlanner changes = new(plan);
+        ModifyPlanner changes = new(plan);
         foreach (Column column in table.Columns)
             changes.BindDefault(column);
         RequirePlainSources(table);
@@ -159,7 +159,7 @@ internal sealed class TableBuilder
 
         if (source is null)
             return;
-        foreach (CheckRule check in like.Including.Contains("constraints") ? source.Checks : [])
+        foreach (TableCheckConstraint check in like.Including.Contains("constraints") ? source.Checks : [])
         {
             AddCheck(check.Name, check.Condition, like.Position);
             NoteComment(like, new CommentKey("pg_constraint", Oids.Of(check.Oid)),
@@ -330,7 +330,7 @@ internal sealed class TableBuilder
     {
         if (_checks.Exists(other => other.Name == name))
             throw new SqlException(SqlState.DuplicateObject, $"constraint \"{name}\" for relation \"{_table}\" already exists", position);
-        _checks.Add(new CheckRule(_nextPartId++, name, condition));
+        _checks.Add(new TableCheckConstraint(_nextPartId++, name, condition));
     }
 
     /// <summary>

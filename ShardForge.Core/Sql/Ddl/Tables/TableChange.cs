@@ -7,7 +7,7 @@ using ShardForge.Transactions;
 namespace ShardForge.Sql.Ddl.Tables;
 
 /// <summary>Replaces a table's definition, with as much work on the existing rows as the change needs.</summary>
-internal sealed class TableChange(DefinitionContext context)
+internal sealed class TableChange(DdlContext context)
 {
     /// <summary>
     /// Applies a catalog-only change, such as a rename, a new default or a drop. No row is read, and writers that still use the old
@@ -22,7 +22,7 @@ internal sealed class TableChange(DefinitionContext context)
     /// <summary>
     /// Applies a change that all writers must obey, such as a NOT VALID constraint, by starting a new epoch. Existing rows are not checked.
     /// </summary>
-    public Table Announce(Table old, Table table) => Replace(old, table with { Epoch = context.Store.NextRowId() });
+    public Table ReplaceWithNewEpoch(Table old, Table table) => Replace(old, table with { Epoch = context.Store.NextRowId() });
 
     /// <summary>
     /// Builds the new indexes and validates the new constraints. The rows are rewritten only if <paramref name="rewrite"/> is given.
@@ -35,7 +35,7 @@ internal sealed class TableChange(DefinitionContext context)
         table = await new TableRebuild(context, old, table, rewrite).RunAsync().ConfigureAwait(false);
         if (rewrite is not null)
             context.Store.DroppedKeys.Add(old.Storage.TablePrefix);
-        return context.OnlyValidates ? Replace(old, table) : Announce(old, table);
+        return context.OnlyValidates ? Replace(old, table) : ReplaceWithNewEpoch(old, table);
     }
 
     /// <summary>

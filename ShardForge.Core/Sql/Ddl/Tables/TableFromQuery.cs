@@ -18,7 +18,7 @@ internal static class TableFromQuery
         : statement;
 
     /// <returns>The INSERT that fills the table, or null if the table already existed or WITH NO DATA was given.</returns>
-    public static Insert? Create(DefinitionContext context, CreateTableAs create, PlanContext plan)
+    public static Insert? Create(DdlContext context, CreateTableAs create, PlanContext plan)
     {
         if (create.Source is not Query source)
             throw SqlException.NotSupported("CREATE TABLE AS of a statement that is not a query", create.Position);

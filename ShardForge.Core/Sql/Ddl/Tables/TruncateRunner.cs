@@ -11,7 +11,7 @@ namespace ShardForge.Sql.Ddl.Tables;
 /// <remarks>
 /// A writer that planned with the old storage fails that storage's epoch check, so it cannot commit a row that would be lost.
 /// </remarks>
-internal sealed class TruncateRunner(DefinitionContext context)
+internal sealed class TruncateRunner(DdlContext context)
 {
     public void Run(Truncate truncate)
     {

@@ -13,7 +13,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Ddl.Tables;
 
 /// <summary>Runs CREATE VIEW and ALTER VIEW, and finds the views that depend on a column or a primary key.</summary>
-internal sealed class ViewBuilder(DefinitionContext context)
+internal sealed class ViewBuilder(DdlContext context)
 {
     public void Create(CreateView create)
     {
@@ -51,7 +51,7 @@ internal sealed class ViewBuilder(DefinitionContext context)
             Authorization.CheckType(context.Evaluation, column.Value.DeclaredType);
         if (plan.Parameters.Types.Count > 0)
             throw new SqlException(SqlState.UndefinedParameter, "there is no parameter $1", name.Position);
-        if (plan.Changes.Count > 0)
+        if (plan.ModifyingCtes.Count > 0)
             throw new SqlException(SqlState.FeatureNotSupported, "views must not contain data-modifying statements in WITH");
         if (plan.Relations.Exists(static used => SchemaNames.IsTemporary(used.Schema)))
             name = TemporaryNames.InTemporarySchema(name, context.Evaluation.TemporarySchema!);
@@ -131,7 +131,7 @@ internal sealed class ViewBuilder(DefinitionContext context)
         }
 
         view = view with { Options = kept };
-        return view.CheckOption is null || ChangeTarget.FindSimple(view) is not null ? view
+        return view.CheckOption is null || ModifyTarget.FindSimple(view) is not null ? view
             : throw new SqlException(SqlState.FeatureNotSupported, "WITH CHECK OPTION is supported only on automatically updatable views");
     }
 

@@ -11,7 +11,7 @@ namespace ShardForge.Sql.Executor.Aggregates;
 /// </summary>
 internal sealed class GroupInput(PlanNode input, IReadOnlyList<BoundExpression> keys, IReadOnlyList<AggregateCall> calls)
 {
-    private readonly GroupStage? _parts = GroupStage.TryCreate(keys, calls);
+    private readonly PartialAggregateStage? _parts = PartialAggregateStage.TryCreate(keys, calls);
 
     /// <summary>The number of values that a partial group appends to the row.</summary>
     public int AddedWidth => _parts is null ? 0 : 2 * calls.Count;

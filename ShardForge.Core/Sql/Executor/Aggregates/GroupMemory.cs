@@ -14,7 +14,7 @@ namespace ShardForge.Sql.Executor.Aggregates;
 /// distinct    | group | arguments |          a hash set; entries that do not fit are sorted, and accumulated at the end
 /// array_agg and similar                      only counted: their results must fit in the session's memory
 /// </code>
-/// Starting a group after <see cref="Settle"/> discards all earlier groups.
+/// Starting a group after <see cref="FlushBuffered"/> discards all earlier groups.
 /// </remarks>
 internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDisposable
 {
@@ -76,7 +76,7 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
     }
 
     /// <summary>Feeds all buffered entries to their accumulators.</summary>
-    public void Settle()
+    public void FlushBuffered()
     {
         for (int number = 0; number < calls.Length && !_isSettled; number++)
         {
@@ -131,8 +131,8 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
         // With DISTINCT the arguments are sort keys too, so that duplicates are adjacent.
         private SortKey[] Order => field ??=
         [
-            SortKey.OfPlace(SqlTypes.Int8, 0), .. call.OrderBy.Select(static (key, i) => key.AtPlace(1 + i)),
-            .. call.Arguments.Where(_ => call.IsDistinct).Select((value, i) => SortKey.OfPlace(value.Type, 1 + call.OrderBy.Count + i)),
+            SortKey.OfSlot(SqlTypes.Int8, 0), .. call.OrderBy.Select(static (key, i) => key.AtSlot(1 + i)),
+            .. call.Arguments.Where(_ => call.IsDistinct).Select((value, i) => SortKey.OfSlot(value.Type, 1 + call.OrderBy.Count + i)),
         ];
 
         public IEnumerable<SqlValue[]> ReadSorted() => _sorter?.Read() ?? [];

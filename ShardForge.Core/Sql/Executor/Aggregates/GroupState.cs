@@ -72,7 +72,7 @@ internal sealed class GroupState
     /// </summary>
     public SqlValue[] Finish(RowPacker? packer = null)
     {
-        _memory?.Settle();
+        _memory?.FlushBuffered();
         SqlValue[] row = packer?.Unpack(_row) ?? _row;
         for (int i = 0; i < _calls.Length; i++)
             row[_calls[i].Slot] = _accumulators[i].GetResult();

@@ -8,12 +8,12 @@ internal interface IRowChange
 {
     Table Table { get; }
 
-    bool IsOfOneRow { get; }
+    bool IsSingleRow { get; }
 
     /// <summary>Whether a single-row change reads only the keys that it locks, and so needs no snapshot.</summary>
     bool ReadsOnlyItsKeys { get; }
 
-    /// <summary>Runs the change. Requires <see cref="IsOfOneRow"/>.</summary>
+    /// <summary>Runs the change. Requires <see cref="IsSingleRow"/>.</summary>
     /// <returns>The row for RETURNING, or null if no row was changed.</returns>
     ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot);
 }

@@ -24,9 +24,9 @@ internal sealed class InsertNode : PlanNode, IRowChange
     /// <summary>For each column, its sequence, or null if it has none.</summary>
     public required Sequence?[] Sequences { get; init; }
 
-    public required RowRules Rules { get; init; }
+    public required RowConstraints Rules { get; init; }
 
-    public required StepChecks? Checks { get; init; }
+    public required AsyncChecks? Checks { get; init; }
 
     /// <summary>The ON CONFLICT clause, or null if a duplicate key is an error.</summary>
     public ConflictAction? OnConflict { get; init; }
@@ -37,13 +37,13 @@ internal sealed class InsertNode : PlanNode, IRowChange
     public bool SourceOnlyReads { get; init; }
 
     /// <summary>Whether the operator runs once for each batch of a COPY, with nothing reading the table in between.</summary>
-    public bool IsOfCopy { get; init; }
+    public bool IsCopy { get; init; }
 
     public override IReadOnlyList<PlanNode> Inputs => [Source];
 
     public override IEnumerable<PlanNode> Subplans => OnConflict?.Update?.Steps is { } steps ? [steps] : [];
 
-    public bool IsOfOneRow => Source is ValuesNode { Rows.Count: 1 };
+    public bool IsSingleRow => Source is ValuesNode { Rows.Count: 1 };
 
     public bool ReadsOnlyItsKeys => Checks is null && OnConflict is null && NextValues.Length == 0;
 
@@ -82,7 +82,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
                     foreach (SqlValue[] row in shown)
                     {
                         rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
-                        Rules.Show(rows[^1], row);
+                        Rules.CopyToSlots(rows[^1], row);
                         Rules.Check(rows[^1], row, run);
                     }
                 }
@@ -94,7 +94,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
             }
         }
 
-        if (!IsOfCopy)
+        if (!IsCopy)
             await load.SettleAsync(run.Cancellation).ConfigureAwait(false);
     }
 
@@ -130,7 +130,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
             foreach (SqlValue[] source in shown)
             {
                 SqlValue[] row = await BuildAsync(source, run).ConfigureAwait(false);
-                Rules.Show(row, source);
+                Rules.CopyToSlots(row, source);
                 Rules.Check(row, source, run);
                 if (Checks is not null)
                     await Checks.CheckAsync(row, source, run).ConfigureAwait(false);

@@ -87,7 +87,7 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
                 reopened.Add(row);
                 run.Transaction.Rows.KeepLockOnly(newest.Key);
                 if (newest.State == RowState.Changed)
-                    target.Show(newest.Key, newest.Value!, row);
+                    target.ReplaceVersion(newest.Key, newest.Value!, row);
                 if (newest.State == RowState.Changed && await recheck.HoldsAsync(row, run).ConfigureAwait(false))
                     continue;
                 RowRecheck.SetNull([target.Names], row);

@@ -1,4 +1,4 @@
-using ShardForge.Sql.Executor.CommonTables;
+using ShardForge.Sql.Executor.Ctes;
 
 namespace ShardForge.Sql.Executor.Changes;
 
@@ -9,4 +9,4 @@ namespace ShardForge.Sql.Executor.Changes;
 /// <paramref name="Choice"/> returns the same row instances that satisfy the branch's condition, with the action's subqueries evaluated.
 /// <paramref name="Change"/> is null for DO NOTHING.
 /// </remarks>
-internal sealed record MergeStep(bool IsMatched, WorkingRowsNode Rows, PlanNode Choice, PlanNode? Change);
+internal sealed record MergeStep(bool IsMatched, WorkTableScanNode Rows, PlanNode Choice, PlanNode? Change);

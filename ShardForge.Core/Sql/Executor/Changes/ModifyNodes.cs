@@ -15,7 +15,7 @@ namespace ShardForge.Sql.Executor.Changes;
 /// As in PostgreSQL, the new row is computed and checked before the old row is locked, because the lock mode depends on whether a key
 /// changes. If the old row has changed in the meantime, the new row is computed again.
 /// </remarks>
-internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, IRowChange
+internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode, IRowChange
 {
     private static readonly RowLockLevel s_keepingKeys = new(RowLockMode.NoKeyUpdate, Writes: true);
 
@@ -23,7 +23,7 @@ internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, 
 
     public Table Table => update.Table;
 
-    public bool IsOfOneRow => found.IsLookup && update.Checks is null;
+    public bool IsSingleRow => found.IsLookup && update.Checks is null;
 
     public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false } && update.KeepsUniqueKeys;
 
@@ -97,7 +97,7 @@ internal sealed class UpdateNode(FoundRows found, RowUpdate update) : PlanNode, 
 }
 
 /// <summary>The DELETE operator: deletes the target rows, and passes on their old values for RETURNING.</summary>
-internal sealed class DeleteNode(FoundRows found) : PlanNode, IRowChange
+internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
 {
     public static RowLockLevel Level => new(RowLockMode.Update, Writes: true);
 
@@ -105,7 +105,7 @@ internal sealed class DeleteNode(FoundRows found) : PlanNode, IRowChange
 
     public Table Table => found.Target.Table;
 
-    public bool IsOfOneRow => found.IsLookup;
+    public bool IsSingleRow => found.IsLookup;
 
     public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false };
 

@@ -15,7 +15,7 @@ namespace ShardForge.Sql.Executor.Changes;
 internal sealed record LockedTable(Table Table, ScopeTable Names, int KeySlot, int ValueSlot)
 {
     /// <summary>Replaces the version that was read with another version of the stored row.</summary>
-    public void Show(byte[] key, byte[] value, SqlValue[] row)
+    public void ReplaceVersion(byte[] key, byte[] value, SqlValue[] row)
     {
         SqlValue[] columns = Table.Storage.Read(key, value);
         for (int i = 0; i < columns.Length; i++)

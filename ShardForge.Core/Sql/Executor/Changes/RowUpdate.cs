@@ -8,11 +8,12 @@ namespace ShardForge.Sql.Executor.Changes;
 
 /// <summary>Computes the new version of one row for UPDATE or ON CONFLICT DO UPDATE.</summary>
 /// <remarks><paramref name="Values"/> has the assigned expression for each column, or null for a column that is not assigned.</remarks>
-internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRules Rules, StepChecks? Checks, BoundExpression? Condition)
+internal sealed record RowUpdate(
+    Table Table, BoundExpression?[] Values, RowConstraints Rules, AsyncChecks? Checks, BoundExpression? Condition)
 {
     private bool? _keepsUniqueKeys, _assignsKey;
 
-    /// <summary>The subqueries and calls that <see cref="ComputeIfMeantAsync"/> runs for each row, or null if there are none.</summary>
+    /// <summary>The subqueries and calls that <see cref="ComputeIfQualifiesAsync"/> runs for each row, or null if there are none.</summary>
     public PlanNode? Steps { get; init; }
 
     /// <summary>Whether the update can change neither the primary key nor any unique index entry.</summary>
@@ -31,7 +32,7 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
         Table.Indexes.Any(index => index.IsKey && !index.Columns.All(column => KeepsColumn(column.ColumnId)));
 
     /// <summary>Computes the row of ON CONFLICT DO UPDATE, or null if its condition does not hold.</summary>
-    public async ValueTask<SqlValue[]?> ComputeIfMeantAsync(SqlValue[] old, SqlValue[] shown, StatementRun run)
+    public async ValueTask<SqlValue[]?> ComputeIfQualifiesAsync(SqlValue[] old, SqlValue[] shown, StatementRun run)
     {
         if (Steps is not null)
             (await Steps.ReadAsync(run, shown).FirstAsync(run.Cancellation).ConfigureAwait(false))[0].CopyTo(shown, 0);
@@ -52,7 +53,7 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
         }
 
         Rules.Generate(row, shown, run);
-        Rules.Show(row, shown);
+        Rules.CopyToSlots(row, shown);
         Rules.Check(row, shown, run);
         if (Checks is not null)
             await Checks.CheckAsync(row, shown, run).ConfigureAwait(false);
@@ -67,9 +68,9 @@ internal sealed record RowUpdate(Table Table, BoundExpression?[] Values, RowRule
 /// </remarks>
 internal sealed record ConflictAction(IReadOnlyList<TableIndex>? Indexes, ScopeTable? Excluded, RowUpdate? Update)
 {
-    public bool IsMeant(TableIndex index) => Indexes is null || Indexes.Contains(index);
+    public bool IsArbiter(TableIndex index) => Indexes is null || Indexes.Contains(index);
 
-    public void ShowExcluded(SqlValue[] row, SqlValue[] shown)
+    public void CopyExcluded(SqlValue[] row, SqlValue[] shown)
     {
         for (int i = 0; i < row.Length; i++)
         {

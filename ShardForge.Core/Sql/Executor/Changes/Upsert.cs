@@ -16,7 +16,7 @@ namespace ShardForge.Sql.Executor.Changes;
 /// rows as it can, and releases the locks that it did not use. Only then does it wait for the first blocked key. An upsert therefore never
 /// holds an index entry while it waits for a row, which could deadlock with a DELETE that locks in the other order.
 /// </remarks>
-internal sealed class Upsert(Table table, ConflictAction action, RowRules rules, StatementRun run)
+internal sealed class Upsert(Table table, ConflictAction action, RowConstraints rules, StatementRun run)
 {
     private readonly HashSet<byte[]> _touched = new(ByteOrder.Instance);
 
@@ -51,7 +51,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
     private async ValueTask TryLockAsync(List<NewRow> rows)
     {
         // If a primary key conflict leads to an update, one lock request serves both the insert and the update.
-        bool isUpdatedByKey = action.Update is not null && action.IsMeant(table.PrimaryKey);
+        bool isUpdatedByKey = action.Update is not null && action.IsArbiter(table.PrimaryKey);
         Keys.Forget();
         await LockAsync([.. rows.SelectMany(row => Keys.KeysOfNew(row.Key, row.Values)
             .Select(key => isUpdatedByKey && ReferenceEquals(key, row.Key)
@@ -80,7 +80,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
     /// <summary>Tries to write one row. Returns the key to wait for before trying again, or null if the row is done.</summary>
     private async ValueTask<KeyToLock?> TryWriteAsync(NewRow row, List<SqlValue[]> written)
     {
-        run.InsertedRow = row.Shown;
+        run.InsertedRow = row.StatementRow;
         if (Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes) is { } conflict
             && (action.Indexes is not null || AreKnownBefore(conflict, row)))
         {
@@ -89,19 +89,19 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
 
         if (Keys.KeysOfNew(row.Key, row.Values).FirstOrDefault(key => !Keys.IsKnown(key)) is { } blocked)
         {
-            return ReferenceEquals(blocked, row.Key) && action.IsMeant(table.PrimaryKey)
+            return ReferenceEquals(blocked, row.Key) && action.IsArbiter(table.PrimaryKey)
                 ? RowWish(blocked, RowLockKeep.Always, LockWait.Wait) : Keys.Wish(blocked, RowLockKeep.Never);
         }
 
         if (Keys.FindConflict(row.Key, row.Values, ownKey: null) is { } other)
         {
-            await Keys.RequireGivenUpAsync(other, row.Values).ConfigureAwait(false);
+            await Keys.RequireReleasedAsync(other, row.Values).ConfigureAwait(false);
             return Keys.Wish(other.Key, RowLockKeep.Never);
         }
 
         _writer.Insert(row);
         _touched.Add(row.Key);
-        written.Add(row.Shown);
+        written.Add(row.StatementRow);
         return null;
     }
 
@@ -146,10 +146,10 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
 
         // The row stays locked even if the WHERE condition prevents the update.
         _asked.Remove(key);
-        action.ShowExcluded(row.Values, row.Shown);
-        rules.Show(old, row.Shown);
-        rules.ShowTransaction(new RowReader(found.Value).Transaction, row.Shown);
-        if (await update.ComputeIfMeantAsync(old, row.Shown, run).ConfigureAwait(false) is not { } updated)
+        action.CopyExcluded(row.Values, row.StatementRow);
+        rules.CopyToSlots(old, row.StatementRow);
+        rules.SetXmin(new RowReader(found.Value).Transaction, row.StatementRow);
+        if (await update.ComputeIfQualifiesAsync(old, row.StatementRow, run).ConfigureAwait(false) is not { } updated)
         {
             run.Transaction.Rows.KeepLockOnly(key);
             return null;
@@ -159,7 +159,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowRules rules,
             throw RowVersions.ChangedByFunction();
         await _writer.UpdateAsync([new ChangedRow(key, old, updated)], update.KeepsUniqueKeys).ConfigureAwait(false);
         _touched.Add(table.Storage.KeyOf(updated));
-        written.Add(row.Shown);
+        written.Add(row.StatementRow);
         return null;
     }
 }

@@ -1,5 +1,5 @@
 using ShardForge.Sql.Binder.Expressions;
-using ShardForge.Sql.Executor.CommonTables;
+using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Types;
@@ -22,7 +22,7 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
 
     public override IReadOnlyList<PlanNode> Inputs => [direct, all.Node];
 
-    private SharedRowsNode[] Shared => field ??= [.. all.Node.AndAllBelow().OfType<SharedRowsNode>()];
+    private CteScanNode[] Shared => field ??= [.. all.Node.AndAllBelow().OfType<CteScanNode>()];
 
     /// <summary>Whether the consumers only test for the existence of a row.</summary>
     private bool IgnoresOrder { get; init; }

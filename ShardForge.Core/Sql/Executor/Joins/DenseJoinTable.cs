@@ -41,7 +41,7 @@ internal sealed class DenseJoinTable
     /// <returns>The dense table, or null if the keys are not unique, dense integers.</returns>
     public static DenseJoinTable? TryCreate(JoinTable table, JoinSide side)
     {
-        if (side.Keys is not [{ Type.Format: IntegerFormat }] || (long)table.Count * (side.Places.Length + 1) > ValuesMax)
+        if (side.Keys is not [{ Type.Format: IntegerFormat }] || (long)table.Count * (side.Slots.Length + 1) > ValuesMax)
             return null;
         long lowest = table.Entries.Min(static entry => entry[0].Integer), highest = table.Entries.Max(static entry => entry[0].Integer);
         if (unchecked((ulong)(highest - lowest)) >= (ulong)(PlacesPerRowMax * table.Count))
@@ -54,7 +54,7 @@ internal sealed class DenseJoinTable
             byKey[entry[0].Integer - lowest] = entry;
         }
 
-        return new DenseJoinTable(lowest, byKey, side.Places);
+        return new DenseJoinTable(lowest, byKey, side.Slots);
     }
 
     /// <summary>Copies the values of the row with a key into their slots. Returns false if there is no such row.</summary>

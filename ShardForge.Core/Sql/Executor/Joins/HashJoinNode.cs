@@ -55,7 +55,7 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
         using JoinTable table = await JoinTable.BuildAsync(build, KeepsBuild, keepsOrder: false, run, seed).ConfigureAwait(false);
         bool isStage = !KeepsBuild && !KeepsOrder && table is { IsInMemory: true, Count: > 0 }
             && table.MatchesMax <= stage.FanOutMax
-            && (_isSteady ??= PureExpressions.AreSteady(keys) && PureExpressions.AreSteady(conditions));
+            && (_isSteady ??= PureExpressions.AreStable(keys) && PureExpressions.AreStable(conditions));
         IAsyncEnumerable<List<SqlValue[]>> batches = isStage
             ? probe.ReadThroughAsync(new ProbeStage(this, table, build, seed, stage), run, seed)
             : stage.ApplyAsync(ProbeAsync(table, run, seed), run);
@@ -114,7 +114,7 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
 
     private async IAsyncEnumerable<List<SqlValue[]>> ReadByHashAsync(JoinTable table, StatementRun run, SqlValue[] seed)
     {
-        using ExternalSorter sorter = new(run, [SortKey.OfPlace(SqlTypes.Int8, 0)]);
+        using ExternalSorter sorter = new(run, [SortKey.OfSlot(SqlTypes.Int8, 0)]);
         SqlValue[] key = new SqlValue[keys.Length];
         await foreach (List<SqlValue[]> rows in probe.ReadInAnyOrderAsync(run, seed).ConfigureAwait(false))
         {

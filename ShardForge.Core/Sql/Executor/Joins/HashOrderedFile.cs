@@ -19,7 +19,7 @@ internal sealed class HashOrderedFile(StatementRun run, int width) : IDisposable
     private readonly SpillFile _file = run.Memory.CreateFile(BlockBytes);
     private readonly StatementMemory.Share _memory = run.Memory.Open();
     private readonly List<Block> _blocks = [];
-    private ExternalSorter? _sorter = new(run, [SortKey.OfPlace(SqlTypes.Int8, width - 1)]);
+    private ExternalSorter? _sorter = new(run, [SortKey.OfSlot(SqlTypes.Int8, width - 1)]);
     private (int Number, List<SqlValue[]> Entries)? _lastRead;
 
     private readonly record struct Block(long Offset, int FirstHash, int LastHash);

@@ -9,10 +9,10 @@ internal sealed record JoinSide(PlanNode Node, BoundExpression[] Keys, IReadOnly
 {
     private bool? _isSteady;
 
-    public bool IsSteady => _isSteady ??= PureExpressions.AreSteady(Keys);
+    public bool IsStable => _isSteady ??= PureExpressions.AreStable(Keys);
 
     /// <summary>The slots that this side fills. They are known only after the whole statement is planned.</summary>
-    public int[] Places => field ??=
+    public int[] Slots => field ??=
         [.. Tables.SelectMany(static table => table.Columns).Select(static column => column.FilledSlot).Where(static slot => slot >= 0)];
 }
 

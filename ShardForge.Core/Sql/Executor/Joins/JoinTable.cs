@@ -33,7 +33,7 @@ internal sealed class JoinTable : IDisposable
     private JoinTable(JoinSide side, StatementRun run)
     {
         _formats = Array.ConvertAll(side.Keys, static key => key.Type.Format);
-        _places = side.Places;
+        _places = side.Slots;
         _memory = run.Memory.Open();
     }
 
@@ -60,8 +60,8 @@ internal sealed class JoinTable : IDisposable
         JoinTable table = new(side, run);
         try
         {
-            EntryStage stage = new(side.Keys, side.Places);
-            await foreach (List<SqlValue[]> entries in (keepsOrder || !side.IsSteady ? stage.ApplyAsync(side.Node.ReadAsync(run, seed), run)
+            EntryStage stage = new(side.Keys, side.Slots);
+            await foreach (List<SqlValue[]> entries in (keepsOrder || !side.IsStable ? stage.ApplyAsync(side.Node.ReadAsync(run, seed), run)
                 : side.Node.ReadThroughAsync(stage, run, seed)).ConfigureAwait(false))
             {
                 foreach (SqlValue[] entry in entries)

@@ -64,7 +64,7 @@ internal sealed class MergeJoinNode(PlanNode left, BoundExpression leftKey, Join
             foreach (SqlValue[] match in matches)
             {
                 SqlValue[] both = Copy(row);
-                foreach (int place in right.Places)
+                foreach (int place in right.Slots)
                     both[place] = match[place];
                 if (!FilterNode.Holds(conditions, both, run))
                     continue;

@@ -32,7 +32,7 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
         GroupTable groups = new(_keys);
         using GroupMemory memory = new(Calls, run);
         RowPacker? packer = keys is null ? null : RowPacker.For(seed);
-        KeyedRows? spilled = null;
+        SpilledGroups? spilled = null;
         try
         {
             if (keys is null)
@@ -47,7 +47,7 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
                     }
                     else if (memory.IsFull)
                     {
-                        spilled ??= new KeyedRows(run, Array.ConvertAll(_keys, static key => key.Type));
+                        spilled ??= new SpilledGroups(run, Array.ConvertAll(_keys, static key => key.Type));
                         spilled.Add(groups.Key, WithWidth(row, seed.Length + Source.AddedWidth));
                     }
                     else
@@ -72,7 +72,7 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
     }
 
     // Aggregates the groups that did not fit in memory. Their spilled rows are read back one group at a time.
-    private IEnumerable<SqlValue[]> ReadSpilled(KeyedRows spilled, GroupMemory memory, StatementRun run, int width)
+    private IEnumerable<SqlValue[]> ReadSpilled(SpilledGroups spilled, GroupMemory memory, StatementRun run, int width)
     {
         GroupState? group = null;
         foreach ((SqlValue[] row, bool isFirst) in spilled.Read())

@@ -101,7 +101,7 @@ internal sealed class FilterNode(PlanNode input, IReadOnlyList<BoundExpression> 
     public override string Describe() => "Filter";
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
-        (_isSteady ??= PureExpressions.AreSteady(conditions))
+        (_isSteady ??= PureExpressions.AreStable(conditions))
             ? input.ReadThroughAsync(new FilterStage(conditions, stage), run, seed) : base.RunThroughAsync(stage, run, seed);
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
@@ -144,7 +144,7 @@ internal sealed class ProjectNode(PlanNode input, IReadOnlyList<BoundExpression>
     public override string Describe() => "Project";
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
-        (_isSteady ??= PureExpressions.AreSteady(values))
+        (_isSteady ??= PureExpressions.AreStable(values))
             ? input.ReadThroughAsync(new ProjectStage([.. values], slots, Seed: null, stage), run, seed)
             : base.RunThroughAsync(stage, run, seed);
 

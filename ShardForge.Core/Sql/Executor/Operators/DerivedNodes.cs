@@ -6,7 +6,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Executor.Operators;
 
 /// <summary>Scans a subquery in FROM: stores the subquery's output values in the slots that its columns have in the outer query.</summary>
-internal sealed class DerivedNode(PlanNode input, IReadOnlyList<BoundExpression> values, ScopeTable names) : PlanNode
+internal sealed class SubqueryScanNode(PlanNode input, IReadOnlyList<BoundExpression> values, ScopeTable names) : PlanNode
 {
     private bool? _isSteady;
 
@@ -45,7 +45,7 @@ internal sealed class DerivedNode(PlanNode input, IReadOnlyList<BoundExpression>
     }
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
-        (_isSteady ??= PureExpressions.AreSteady(Used))
+        (_isSteady ??= PureExpressions.AreStable(Used))
             ? input.ReadThroughAsync(new ProjectStage(Used, Slots, seed, stage), run, seed) : base.RunThroughAsync(stage, run, seed);
 }
 

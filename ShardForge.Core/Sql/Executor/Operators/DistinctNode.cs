@@ -38,7 +38,7 @@ internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression
     {
         KeyTable? seen = new(_values);
         using StatementMemory.Share memory = run.Memory.Open();
-        KeyedRows? overflow = null;
+        SpilledGroups? overflow = null;
         long number = 0;
         try
         {
@@ -67,7 +67,7 @@ internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression
                 return false;
             if (memory.IsFull)
             {
-                (overflow ??= new KeyedRows(run, _types)).Add(seen.Key, [SqlValue.From(number++), .. row]);
+                (overflow ??= new SpilledGroups(run, _types)).Add(seen.Key, [SqlValue.From(number++), .. row]);
                 return false;
             }
 
@@ -77,9 +77,9 @@ internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression
         }
     }
 
-    private static IEnumerable<SqlValue[]> ReadFirsts(KeyedRows overflow, StatementRun run)
+    private static IEnumerable<SqlValue[]> ReadFirsts(SpilledGroups overflow, StatementRun run)
     {
-        using ExternalSorter byArrival = new(run, [SortKey.OfPlace(SqlTypes.Int8, 0)]);
+        using ExternalSorter byArrival = new(run, [SortKey.OfSlot(SqlTypes.Int8, 0)]);
         foreach ((SqlValue[] row, bool isFirst) in overflow.Read())
         {
             if (isFirst)

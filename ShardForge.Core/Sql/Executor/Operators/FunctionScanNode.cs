@@ -10,7 +10,7 @@ namespace ShardForge.Sql.Executor.Operators;
 /// Runs set-returning functions in lockstep, for FROM or a select list. The n-th row combines the n-th row of each function, with NULLs for
 /// the functions that have ended. WITH ORDINALITY adds a last column that numbers the rows from 1.
 /// </summary>
-internal sealed class FunctionScanNode(IReadOnlyList<SetCall> calls, ScopeTable names, bool hasOrdinality) : PlanNode
+internal sealed class FunctionScanNode(IReadOnlyList<SetReturningCall> calls, ScopeTable names, bool hasOrdinality) : PlanNode
 {
     public override IEnumerable<BoundExpression?> Reads => calls.SelectMany(static call => call.Arguments);
 

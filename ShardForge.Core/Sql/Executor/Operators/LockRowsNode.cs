@@ -88,7 +88,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             {
                 if (locked[i].State != RowState.Changed)
                     continue;
-                some[i % some.Length].Target.Show(locked[i].Key, locked[i].Value!, rows[i / some.Length]);
+                some[i % some.Length].Target.ReplaceVersion(locked[i].Key, locked[i].Value!, rows[i / some.Length]);
                 changed.Add(rows[i / some.Length]);
             }
 

@@ -51,7 +51,7 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
                 : SqlValue.From(values[1].Array.Elements.Any(each => !each.IsNull && blockers.Contains((int)each.Integer)));
         }
 
-        SessionLocks locks = run.Session.Locks;
+        SessionAdvisoryLocks locks = run.Session.Locks;
         bool isShared = function.EndsWith("_shared", StringComparison.Ordinal);
         if (function == "pg_advisory_unlock_all")
         {

@@ -25,7 +25,7 @@ internal sealed class SetOperationNode(PlanNode left, PlanNode right, IReadOnlyL
     {
         Dictionary<SqlValue[], long> counts = new(new RowComparer(_types));
         using StatementMemory.Share memory = run.Memory.Open();
-        using KeyedRows overflow = new(run, _types);
+        using SpilledGroups overflow = new(run, _types);
         await foreach (List<SqlValue[]> rows in right.ReadInAnyOrderAsync(run, seed).ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)
@@ -62,7 +62,7 @@ internal sealed class SetOperationNode(PlanNode left, PlanNode right, IReadOnlyL
     }
 
     /// <summary>Processes the spilled rows. Rows of the right side were spilled as a key with no values.</summary>
-    private IEnumerable<SqlValue[]> ReadOverflow(KeyedRows overflow)
+    private IEnumerable<SqlValue[]> ReadOverflow(SpilledGroups overflow)
     {
         long count = 0;
         foreach ((SqlValue[] row, bool isFirst) in overflow.Read())

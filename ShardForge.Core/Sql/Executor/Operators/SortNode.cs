@@ -15,7 +15,7 @@ internal sealed class SortNode(PlanNode input, IReadOnlyList<SortKey> keys, Boun
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
     // A packed row begins with its keys.
-    private SortKey[] PackedKeys => field ??= [.. keys.Select(static (key, i) => key.AtPlace(i))];
+    private SortKey[] PackedKeys => field ??= [.. keys.Select(static (key, i) => key.AtSlot(i))];
 
     public override IEnumerable<BoundExpression?> Reads => [limit, offset, .. keys.Select(static key => key.Value)];
 
@@ -28,10 +28,10 @@ internal sealed class SortNode(PlanNode input, IReadOnlyList<SortKey> keys, Boun
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         long wanted = LimitNode.CountWanted(limit, offset, run, seed);
-        RowPacker? packer = wanted > TopStage.CountMax ? RowPacker.For(seed) : null;
+        RowPacker? packer = wanted > TopNStage.CountMax ? RowPacker.For(seed) : null;
         using ExternalSorter sorter = new(run, packer is null ? keys : PackedKeys, wanted);
-        RowStage stage = wanted is > 0 and <= TopStage.CountMax && keys.All(static key => PureExpressions.IsSteady(key.Value))
-            ? new TopStage(keys, (int)wanted) : CollectStage.Instance;
+        RowStage stage = wanted is > 0 and <= TopNStage.CountMax && keys.All(static key => PureExpressions.IsStable(key.Value))
+            ? new TopNStage(keys, (int)wanted) : CollectStage.Instance;
         await foreach (List<SqlValue[]> rows in input.ReadThroughAsync(stage, run, seed).ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)

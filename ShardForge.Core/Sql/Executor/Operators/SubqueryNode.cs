@@ -1,6 +1,6 @@
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
-using ShardForge.Sql.Executor.CommonTables;
+using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -24,9 +24,9 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
     // For each subquery, the slots that its result depends on, which form its cache key. Null if it cannot be cached, or runs only once
     // anyway.
     private int[]?[] Places => field ??= [.. queries.Select(static query => query is { Query.IsCorrelated: true, HasSideEffects: false }
-        ? ReadPlaces.Find(query.Query.Node, query.Shown)?.ToArray() : null)];
+        ? ColumnPruning.Find(query.Query.Node, query.Outputs)?.ToArray() : null)];
 
-    public override IEnumerable<BoundExpression?> Reads => queries.SelectMany(static query => query.Inputs.Concat(query.Shown));
+    public override IEnumerable<BoundExpression?> Reads => queries.SelectMany(static query => query.Inputs.Concat(query.Outputs));
 
     public IReadOnlyList<Subquery> Queries => queries;
 
@@ -51,7 +51,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
 
     private async IAsyncEnumerable<List<SqlValue[]>> ComputeAsync(IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run)
     {
-        KnownResults?[]? known = null;
+        SubqueryCache?[]? known = null;
         long rowCount = 0;
         await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
@@ -61,7 +61,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
                 {
                     await run.YieldIfDue();
                     if (++rowCount == RowsBeforeKeeping)
-                        known = Array.ConvertAll(Places, places => places is null ? null : new KnownResults(places, queries.Count));
+                        known = Array.ConvertAll(Places, places => places is null ? null : new SubqueryCache(places, queries.Count));
                     for (int i = 0; i < queries.Count; i++)
                     {
                         if (FilterNode.Holds(queries[i].Guards, row, run))
@@ -78,7 +78,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         }
     }
 
-    private static async ValueTask<SqlValue> EvaluateAsync(Subquery query, KnownResults? known, SqlValue[] row, StatementRun run)
+    private static async ValueTask<SqlValue> EvaluateAsync(Subquery query, SubqueryCache? known, SqlValue[] row, StatementRun run)
     {
         foreach ((BoundExpression value, int slot) in query.Outer)
             row[slot] = value.Evaluate(row, run);
@@ -96,7 +96,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         if (run.FindResult<object>(query.Query) is not { } kept)
         {
             kept = query.Comparison is null ? await ReduceAsync(query, node, row, run).ConfigureAwait(false)
-                : await HashedInList.TryBuildAsync(query, row, run).ConfigureAwait(false) ?? (object)new SharedRowsNode(node, "subquery");
+                : await HashedInList.TryBuildAsync(query, row, run).ConfigureAwait(false) ?? (object)new CteScanNode(node, "subquery");
             run.KeepResult(query.Query, kept);
         }
 

@@ -50,7 +50,7 @@ internal sealed class TableScanNode : PlanNode
     public bool IsReverse { get; init; }
 
     /// <summary>The pushed-down LIMIT and OFFSET, each null if absent. A shard need not send more rows than their sum.</summary>
-    public (BoundExpression? Limit, BoundExpression? Offset) Wanted { get; init; }
+    public (BoundExpression? Limit, BoundExpression? Offset) PushedLimit { get; init; }
 
     /// <summary>
     /// Returns a copy with a pushed-down LIMIT, or null if the scan has a filter, because the limit then does not bound the rows read.
@@ -62,23 +62,23 @@ internal sealed class TableScanNode : PlanNode
             PromisedOrder = PromisedOrder,
             KeySlot = KeySlot,
             ValueSlot = ValueSlot,
-            Wanted = (limit, offset),
+            PushedLimit = (limit, offset),
         };
 
     /// <summary>Returns a copy that projects these pure expressions, and decodes only the columns that they and the filter need.</summary>
-    public TableScanNode Showing(BoundExpression[] shown)
+    public TableScanNode WithProjection(BoundExpression[] shown)
     {
         // If the outputs are distinct plain columns, they are decoded directly into the result row.
-        int[] positions = Array.ConvertAll(Places, place => Array.FindIndex(shown, each => each is SlotValue slot && slot.Slot == place));
+        int[] positions = Array.ConvertAll(Slots, place => Array.FindIndex(shown, each => each is SlotValue slot && slot.Slot == place));
         bool isPlain = _filter.Length == 0 && _names.TransactionSlot < 0 && positions.Count(static at => at >= 0) == shown.Length;
         return new(_table, _names, _range, _filter)
         {
             IsReverse = IsReverse,
-            Wanted = Wanted,
+            PushedLimit = PushedLimit,
             _shown = shown,
             _showsAsDecoded = isPlain,
             _places = isPlain ? positions
-                : Array.ConvertAll(Places, place => shown.Concat(_filter).Any(expression => Uses(expression, place)) ? place : -1),
+                : Array.ConvertAll(Slots, place => shown.Concat(_filter).Any(expression => Uses(expression, place)) ? place : -1),
         };
     }
 
@@ -87,9 +87,9 @@ internal sealed class TableScanNode : PlanNode
     /// </summary>
     public int? CountWanted(StatementRun run, SqlValue[] seed)
     {
-        if (Wanted.Limit?.Evaluate(seed, run) is not { IsNull: false } limit)
+        if (PushedLimit.Limit?.Evaluate(seed, run) is not { IsNull: false } limit)
             return null;
-        Int128 count = (Int128)limit.Integer + (Wanted.Offset?.Evaluate(seed, run).Integer ?? 0);
+        Int128 count = (Int128)limit.Integer + (PushedLimit.Offset?.Evaluate(seed, run).Integer ?? 0);
         return count >= 0 && count < int.MaxValue ? (int)count : null;
     }
 
@@ -108,7 +108,7 @@ internal sealed class TableScanNode : PlanNode
     /// <summary>The expressions that are evaluated before any row is read, and so cannot use the table's columns.</summary>
     public IEnumerable<BoundExpression?> RangeReads =>
     [
-        Wanted.Limit, Wanted.Offset, _range.Low?.Value, _range.High?.Value,
+        PushedLimit.Limit, PushedLimit.Offset, _range.Low?.Value, _range.High?.Value,
         .. _range.Conditions.SelectMany(static condition => condition.Values.Append(condition.ArrayOfValues)),
     ];
 
@@ -119,7 +119,7 @@ internal sealed class TableScanNode : PlanNode
         string name = _names.Name == _table.Name ? _table.Name : $"{_table.Name} {_names.Name}";
         string direction = IsReverse ? " Backward" : "";
         if (!_range.Index.IsPrimary)
-            return $"Index {(IsCovered ? "Only " : "")}Scan{direction} using {_range.Index.Name} on {name}";
+            return $"Index {(IsIndexOnly ? "Only " : "")}Scan{direction} using {_range.Index.Name} on {name}";
         if (_range.IsExact)
             return $"Key Lookup on {name}";
         return _range.Conditions.Count == 0 && _range.Low is null && _range.High is null
@@ -128,25 +128,25 @@ internal sealed class TableScanNode : PlanNode
     }
 
     // Computed lazily, because the used columns are known only after the whole statement is planned.
-    private int[] Places => _places ??= [.. _names.Columns.Take(_table.Columns.Count).Select(static column => column.FilledSlot)];
+    private int[] Slots => _places ??= [.. _names.Columns.Take(_table.Columns.Count).Select(static column => column.FilledSlot)];
 
-    private RowDecoder Decoder => field ??= _table.Storage.CreateDecoder(Places) with { TransactionPlace = _names.TransactionSlot };
+    private RowDecoder Decoder => field ??= _table.Storage.CreateDecoder(Slots) with { XminSlot = _names.TransactionSlot };
 
     private IndexLayout Layout => field ??= _table.Storage.LayoutOf(_range.Index);
 
     // An index-only scan: the index entries hold all needed columns, so no table row is read.
-    private bool IsCovered => _isCovered ??= !_range.Index.IsPrimary && KeySlot < 0 && _names.TransactionSlot < 0 && Layout.Covers(Places);
+    private bool IsIndexOnly => _isCovered ??= !_range.Index.IsPrimary && KeySlot < 0 && _names.TransactionSlot < 0 && Layout.Covers(Slots);
 
     public bool HasFilter => _filter.Length > 0;
 
     private bool IsFilterPure => _isFilterPure ??= PureExpressions.AreAll(_filter);
 
-    private bool IsFilterSteady => _isFilterSteady ??= PureExpressions.AreSteady(_filter);
+    private bool IsFilterStable => _isFilterSteady ??= PureExpressions.AreStable(_filter);
 
-    private bool CanPushDown => _range.Index.IsPrimary && !_range.IsExact && IsFilterSteady;
+    private bool CanPushDown => _range.Index.IsPrimary && !_range.IsExact && IsFilterStable;
 
     /// <summary>Whether the shards could run the stages of the operators above, which gives the rows in no order.</summary>
-    public bool CanPushStagesDown => CanPushDown && KeySlot < 0 && Wanted.Limit is null && Order.Count == 0;
+    public bool CanPushStagesDown => CanPushDown && KeySlot < 0 && PushedLimit.Limit is null && Order.Count == 0;
 
     /// <summary>Whether the shards could run the filter, while the scan keeps the rows in key order.</summary>
     public bool CanPushFilterDown => CanPushDown && HasFilter && !IsReverse;
@@ -165,9 +165,9 @@ internal sealed class TableScanNode : PlanNode
     {
         if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushStagesDown)
             return base.RunThroughAsync(stage, run, seed);
-        RowProgram program = new(Decoder, _filter, stage, seed, run);
+        PushdownProgram program = new(Decoder, _filter, stage, seed, run);
         return _range.BuildPrefixes(_table.Storage, seed, run).Select(prefix => RangeOf(prefix, run, seed)).OfType<PlacedRange>()
-            .ToAsyncEnumerable().SelectMany(range => ProgramScans.RunAsync(program, range));
+            .ToAsyncEnumerable().SelectMany(range => PushdownScans.RunAsync(program, range));
     }
 
     private PlacedRange? RangeOf(ReadOnlySpan<byte> prefix, StatementRun run, SqlValue[] seed)
@@ -180,12 +180,13 @@ internal sealed class TableScanNode : PlanNode
     /// <summary>Whether the scan reads a single range, and evaluates only <see cref="PureExpressions"/>.</summary>
     public bool IsPureRange => IsFilterPure && _range.IsSingle && PureExpressions.AreAll(_range.Conditions
         .SelectMany(static condition => condition.Values)
-        .Concat(new[] { _range.Low?.Value, _range.High?.Value, Wanted.Limit, Wanted.Offset }.OfType<BoundExpression>()));
+        .Concat(new[] { _range.Low?.Value, _range.High?.Value, PushedLimit.Limit, PushedLimit.Offset }.OfType<BoundExpression>()));
 
     /// <summary>
-    /// Returns the projected result row for a stored row, or null if the filter rejects it. Requires a scan from <see cref="Showing"/>.
+    /// Returns the projected result row for a stored row, or null if the filter rejects it. Requires a scan from
+    /// <see cref="WithProjection"/>.
     /// </summary>
-    public SqlValue[]? Show(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, SqlValue[] seed, StatementRun run)
+    public SqlValue[]? Project(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, SqlValue[] seed, StatementRun run)
     {
         SqlValue[] row = _showsAsDecoded ? new SqlValue[_shown.Length] : seed;
         return !TryRead(key, value, row, run) ? null : _showsAsDecoded ? row : BoundExpression.EvaluateAll(_shown, row, run);
@@ -194,7 +195,7 @@ internal sealed class TableScanNode : PlanNode
     /// <summary>
     /// The secondary index whose entries point to the rows to fetch, or null if the scanned entries hold everything needed.
     /// </summary>
-    public IndexLayout? Naming => _range.Index.IsPrimary || IsCovered ? null : Layout;
+    public IndexLayout? SecondaryIndex => _range.Index.IsPrimary || IsIndexOnly ? null : Layout;
 
     /// <summary>Whether the scan looks up complete keys of a unique index, each of which has at most one entry.</summary>
     public bool IsUniqueLookup => _range.IsExact && _range.Index.IsUnique;
@@ -247,8 +248,8 @@ internal sealed class TableScanNode : PlanNode
     /// <returns>Whether the row passes the filter.</returns>
     public bool TryRead(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, SqlValue[] row, StatementRun run)
     {
-        if (IsCovered)
-            Layout.Read(key, value, Places, row);
+        if (IsIndexOnly)
+            Layout.Read(key, value, Slots, row);
         else
             Decoder.Read(key, value, row);
         return _filter.Length == 0 || FilterNode.Holds(_filter, row, run);
@@ -331,7 +332,7 @@ internal sealed class TableScanNode : PlanNode
     private void AddEntry(
         List<SqlValue[]> rows, ref List<ReadOnlyMemory<byte>>? rowKeys, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
     {
-        if (_range.Index.IsPrimary || IsCovered)
+        if (_range.Index.IsPrimary || IsIndexOnly)
             AddRow(rows, key, value, run, seed);
         else
             (rowKeys ??= []).Add(Layout.RowKeyOf(key, value));
@@ -387,9 +388,9 @@ internal sealed class TableScanNode : PlanNode
                         (rows, keys, batchBytes) = ([], null, 0);
                     }
 
-                    if (isFiltered || ++readCount < RareOneIn * ProgramScans.FirstRows)
+                    if (isFiltered || ++readCount < RareOneIn * PushdownScans.FirstRows)
                         continue;
-                    if (passedCount < ProgramScans.FirstRows && (entries = TryFilterAtShards(range, key, run, seed)) is not null)
+                    if (passedCount < PushdownScans.FirstRows && (entries = TryPushDownFilter(range, key, run, seed)) is not null)
                         break;
                     (readCount, passedCount) = (0, 0);
                 }
@@ -410,20 +411,20 @@ internal sealed class TableScanNode : PlanNode
     /// Pushes the filter down for the rest of the range, after <paramref name="key"/>. Returns null if the entries must be filtered on this
     /// node.
     /// </summary>
-    private IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryFilterAtShards(
+    private IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryPushDownFilter(
         PlacedRange range, byte[] key, StatementRun run, SqlValue[] seed)
     {
         if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushFilterDown || range.Slots != SlotRange.All)
             return null;
-        RowProgram program = new RowProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants();
-        if (run.Store.TryCompute(MergedScan.RangeAfter(range.Keys, key, reverse: false), program, run.Cancellation) is not { } results)
+        PushdownProgram program = new PushdownProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants();
+        if (run.Store.TryPushDown(MergedScan.RangeAfter(range.Keys, key, reverse: false), program, run.Cancellation) is not { } results)
             return null;
         run.Store.Instruments.Count(FastPaths.Pushdown);
-        return ProgramScans.InKeyOrderAsync(results);
+        return PushdownScans.InKeyOrderAsync(results);
     }
 
     private RowDecoder FilterDecoder => field ??=
-        Decoder with { Stored = Array.FindAll(Decoder.Stored, stored => _filter.Any(condition => Uses(condition, stored.Place))) };
+        Decoder with { Stored = Array.FindAll(Decoder.Stored, stored => _filter.Any(condition => Uses(condition, stored.Slot))) };
 
     private static bool Uses(BoundExpression expression, int place) => SlotFinder.Any(expression, slot => slot == place);
 }

@@ -43,7 +43,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
     }
 
     /// <summary>Whether everything written so far could be serialized. If not, the bytes must be discarded.</summary>
-    public bool IsWhole { get; private set; } = true;
+    public bool IsSerializable { get; private set; } = true;
 
     private ShardWriter Writer => new(target);
 
@@ -51,7 +51,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
 
     public void Write(SqlType type)
     {
-        IsWhole &= SqlTypes.TryGet(type.Oid, out SqlType? known) && ReferenceEquals(known, type)
+        IsSerializable &= SqlTypes.TryGet(type.Oid, out SqlType? known) && ReferenceEquals(known, type)
             && (type.Element ?? type).Category is not (TypeCategory.Pseudo or TypeCategory.Unknown);
         Writer.Int32((int)type.Oid);
     }
@@ -59,7 +59,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
     public void Write(SqlType type, SqlValue value)
     {
         Write(!value.IsNull);
-        if (value.IsNull || !IsWhole)
+        if (value.IsNull || !IsSerializable)
             return;
         _value.ResetWrittenCount();
         StoredValue.Write(_value, type, value);
@@ -68,7 +68,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
 
     public void Write(SqlFunction function)
     {
-        IsWhole &= Named(function.Name).Contains(function);
+        IsSerializable &= Named(function.Name).Contains(function);
         Writer.OptionalText(function.Name);
         Writer.Count(function.Arguments.Count);
         foreach (SqlType type in function.Arguments)
@@ -85,8 +85,8 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
     public void Write(BoundExpression expression)
     {
         Kind kind = KindOf(expression);
-        IsWhole &= kind != Kind.None && RuntimeHelpers.TryEnsureSufficientExecutionStack();
-        if (!IsWhole)
+        IsSerializable &= kind != Kind.None && RuntimeHelpers.TryEnsureSufficientExecutionStack();
+        if (!IsSerializable)
             return;
         Write(expression.Type);
         Writer.Int32(expression.Modifier);

@@ -13,7 +13,7 @@ internal abstract record PassingStage(RowStage Next) : RowStage
 
     public override int FanOutMax => Next.FanOutMax;
 
-    public override IEnumerable<BoundExpression> Demands => Next.Demands;
+    public override IEnumerable<BoundExpression> RuntimeFilters => Next.RuntimeFilters;
 
     protected RowSink BeginNext(StatementRun run)
     {
@@ -51,8 +51,8 @@ internal sealed record FilterStage(IReadOnlyList<BoundExpression> Conditions, Ro
 /// </summary>
 internal sealed record ProjectStage(BoundExpression[] Values, int[] Slots, SqlValue[]? Seed, RowStage Next) : PassingStage(Next)
 {
-    public override IEnumerable<BoundExpression> Demands =>
-        Next.Demands.Select(demand => SlotFinder.Replace(demand, SourceOf)).OfType<BoundExpression>();
+    public override IEnumerable<BoundExpression> RuntimeFilters =>
+        Next.RuntimeFilters.Select(demand => SlotFinder.Replace(demand, SourceOf)).OfType<BoundExpression>();
 
     public override RowSink Begin(StatementRun run) => new Sink(Values, Slots, Seed is null ? null : [.. Seed], BeginNext(run), run);
 

@@ -17,8 +17,8 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
 
     public override int FanOutMax => Next.FanOutMax / Table.MatchesMax;
 
-    public override IEnumerable<BoundExpression> Demands => Join.KeepsProbe || Table.Count > DemandedKeysMax
-        ? Next.Demands : Join.Keys.Select(TryDemand).OfType<BoundExpression>().Concat(Next.Demands);
+    public override IEnumerable<BoundExpression> RuntimeFilters => Join.KeepsProbe || Table.Count > DemandedKeysMax
+        ? Next.RuntimeFilters : Join.Keys.Select(TryDemand).OfType<BoundExpression>().Concat(Next.RuntimeFilters);
 
     public override RowSink Begin(StatementRun run) => new Sink(this, BeginNext(run), run);
 
@@ -46,7 +46,7 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
             bool isMatched = _dense is null ? PassAll(row) : _dense.TryCopyTo(_denseKey!.Evaluate(row, run), row) && TryPass(row);
             if (isMatched || !stage.Join.KeepsProbe)
                 return;
-            foreach (int place in stage.Build.Places)
+            foreach (int place in stage.Build.Slots)
                 row[place] = stage.Seed[place];
             Next.Add(row);
         }

@@ -39,7 +39,7 @@ internal abstract record RowStage
     /// <summary>
     /// Conditions that cannot fail, and that a row must satisfy to affect this stage's output. A remote node need not send other rows.
     /// </summary>
-    public virtual IEnumerable<BoundExpression> Demands => [];
+    public virtual IEnumerable<BoundExpression> RuntimeFilters => [];
 
     public abstract RowSink Begin(StatementRun run);
 

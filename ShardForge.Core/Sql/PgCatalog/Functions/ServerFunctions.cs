@@ -10,7 +10,7 @@ namespace ShardForge.Sql.PgCatalog.Functions;
 /// <summary>Registers the system information functions (chapter 9.26 of PostgreSQL's manual).</summary>
 /// <remarks>
 /// Tools fail on a missing function, but not on one that returns NULL. So every function that tools call exists, and those that always
-/// return NULL are in <see cref="SilentFunctions"/>.
+/// return NULL are in <see cref="NullFunctions"/>.
 /// </remarks>
 internal static class ServerFunctions
 {
@@ -24,7 +24,7 @@ internal static class ServerFunctions
         CommentRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);
         WaitingFunctions.AddTo(catalog);
-        SilentFunctions.AddTo(catalog);
+        NullFunctions.AddTo(catalog);
     }
 
     /// <summary>

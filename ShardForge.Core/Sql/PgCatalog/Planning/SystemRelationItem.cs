@@ -60,10 +60,10 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
         _ => 50,
     };
 
-    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         double rows = Math.Max(RowsAssumed * new Selectivity(plan, [this]).Of(conditions), 1);
-        Access best = new(new SystemScanNode(relation, names, keyColumn: -1, key: null, conditions), rows, RowsAssumed);
+        AccessPath best = new(new SystemScanNode(relation, names, keyColumn: -1, key: null, conditions), rows, RowsAssumed);
         foreach (BoundExpression condition in conditions)
         {
             if (condition is not FunctionValue { Function.Name: "=", Operands: [var left, var right] })
@@ -76,9 +76,9 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
                 continue;
             BoundExpression[] others = [.. conditions.Where(other => other != condition)];
             // Rows that are not cached are rebuilt for each lookup.
-            double cost = relation.Rows.IsKept ? RowsPerValue(column) : RowsAssumed - (1 / RowsPerValue(column));
+            double cost = relation.Rows.IsCached ? RowsPerValue(column) : RowsAssumed - (1 / RowsPerValue(column));
             if (cost < best.Cost)
-                best = new Access(new SystemScanNode(relation, names, column, value, others), rows, cost);
+                best = new AccessPath(new SystemScanNode(relation, names, column, value, others), rows, cost);
         }
 
         return best;

@@ -34,7 +34,7 @@ internal sealed class SystemScanNode(
         foreach (object entry in key is null ? table.Rows : table.Find(keyColumn, key.Evaluate(seed, run), source.Context))
         {
             if (relation.Schema == SystemRelation.InformationSchema
-                && !RightsRelations.IsShown((entry as SystemRows.PartRow)?.Row ?? entry, run.Context))
+                && !PrivilegeRelations.IsShown((entry as SystemRows.PartRow)?.Row ?? entry, run.Context))
                 continue;
             SqlValue[] row = Copy(seed);
             foreach ((int column, int slot) in used)
@@ -57,7 +57,7 @@ internal sealed class SystemScanNode(
     /// Privileges are checked against the current catalog, but relations such as <c>pg_roles</c> are read at the snapshot, like any table.
     /// </summary>
     private StatementRun AtSnapshot(StatementRun run) =>
-        run.Context.Server is { } server && relation.Rows.IsKept
+        run.Context.Server is { } server && relation.Rows.IsCached
         && (server.Catalog.Snapshot ?? (run.Store as StoreView)?.Owner.SnapshotCatalog.Outdated) is { } snapshot
             ? run.With(run.Context with { Host = server.With(snapshot) }) : run;
 }

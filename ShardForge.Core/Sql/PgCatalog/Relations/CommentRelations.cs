@@ -27,7 +27,7 @@ internal static class CommentRelations
         .Select(each => new Entry(each.Key, each.Key.NumberIn(server.Catalog), each.Value))
             .Where(static entry => entry.Column is not null))
     {
-        IsKept = true,
+        IsCached = true,
         ["objoid"] = static entry => Number(entry.Key.Oid),
         ["classoid"] = static entry =>
             Number(SystemRelation.TryGet(SystemRelation.PgCatalog, entry.Key.Class, out SystemRelation? found) ? found.Oid : 0),

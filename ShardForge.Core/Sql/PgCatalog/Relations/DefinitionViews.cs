@@ -17,7 +17,7 @@ internal static class DefinitionViews
         ["pg_tables"] = new SystemRows<RelationEntry>(
             static server => server.Objects.Relations.Where(static relation => relation.Kind == 'r'))
         {
-            IsKept = true,
+            IsCached = true,
             ["schemaname"] = static table => Text(table.Schema.Name),
             ["tablename"] = static table => Text(table.Name),
             ["hasindexes"] = static table => Flag(table.Table?.Indexes.Count > 0),
@@ -28,7 +28,7 @@ internal static class DefinitionViews
         ["pg_indexes"] = new SystemRows<RelationEntry>(
             static server => server.Objects.Relations.Where(static relation => relation.Index is not null))
         {
-            IsKept = true,
+            IsCached = true,
             ["schemaname"] = static index => Text(index.Schema.Name),
             ["tablename"] = static index => Text(index.Owner!.Name),
             ["indexname"] = static index => Text(index.Name),
@@ -36,7 +36,7 @@ internal static class DefinitionViews
         },
         ["pg_sequences"] = new SystemRows<RelationEntry>(static server => server.Objects.Sequences)
         {
-            IsKept = true,
+            IsCached = true,
             Load = LoadLastValuesAsync,
             ["schemaname"] = static entry => Text(entry.Schema.Name),
             ["sequencename"] = static entry => Text(entry.Name),
@@ -52,7 +52,7 @@ internal static class DefinitionViews
         ["pg_views"] = new SystemRows<RelationEntry>(
             static server => server.Objects.Relations.Where(static relation => relation.Kind == 'v'))
         {
-            IsKept = true,
+            IsCached = true,
             ["schemaname"] = static view => Text(view.Schema.Name),
             ["viewname"] = static view => Text(view.Name),
             ["definition"] = static view => Text(view.View?.Text),
@@ -60,7 +60,7 @@ internal static class DefinitionViews
         ["pg_matviews"] =
             new SystemRows<RelationEntry>(static server => server.Objects.Relations.Where(static relation => relation.Kind == 'm'))
             {
-                IsKept = true,
+                IsCached = true,
                 ["schemaname"] = static view => Text(view.Schema.Name),
                 ["matviewname"] = static view => Text(view.Name),
                 ["hasindexes"] = static view => Flag(view.Table!.Indexes.Any(static index => !index.IsHidden)),
@@ -79,7 +79,7 @@ internal static class DefinitionViews
     private static SystemRows<RelationEntry> Statistics(Func<RelationEntry, bool> isWanted) =>
         new(server => server.Objects.Relations.Where(relation => relation.Kind == 'r' && isWanted(relation)))
         {
-            IsKept = true,
+            IsCached = true,
             ["relid"] = static table => Number(table.Oid),
             ["schemaname"] = static table => Text(table.Schema.Name),
             ["relname"] = static table => Text(table.Name),

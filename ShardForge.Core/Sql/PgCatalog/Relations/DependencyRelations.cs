@@ -27,7 +27,7 @@ internal static class DependencyRelations
     {
         ["pg_depend"] = new SystemRows<Edge>(Read)
         {
-            IsKept = true,
+            IsCached = true,
             ["classid"] = static edge => Number(ClassOf(edge.From)),
             ["objid"] = static edge => Number(edge.From.Oid),
             ["refclassid"] = static edge => Number(ClassOf(edge.To)),
@@ -43,7 +43,7 @@ internal static class DependencyRelations
     {
         ["pg_depend"] = new SystemRows<DefaultEdge>(ReadDefaults)
         {
-            IsKept = true,
+            IsCached = true,
             ["classid"] = static _ => Number(DefaultClass),
             ["objid"] = static edge => Number(edge.From.ExpressionOid),
             ["refclassid"] = static _ => Number(ObjectRelations.ClassOid),
@@ -53,7 +53,7 @@ internal static class DependencyRelations
     };
 
     // Finding dependencies reads no rows, so it needs no store.
-    private static DefinitionContext ContextOf(ServerView server) =>
+    private static DdlContext ContextOf(ServerView server) =>
         new(store: null!, server.Catalog, server.OwnSession.Context, CancellationToken.None);
 
     private static IEnumerable<DefaultEdge> ReadDefaults(ServerView server)

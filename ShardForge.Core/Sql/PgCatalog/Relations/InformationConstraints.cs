@@ -14,7 +14,7 @@ internal static class InformationConstraints
     /// A constraint, or one of its columns at the 1-based <paramref name="Position"/>. If <paramref name="Rule"/> is null, it is the NOT
     /// NULL constraint of <paramref name="Column"/>.
     /// </summary>
-    private sealed record Part(RelationEntry Table, ConstraintEntry? Rule, ColumnEntry? Column, int Position = 0) : IOfRelation
+    private sealed record Part(RelationEntry Table, ConstraintEntry? Rule, ColumnEntry? Column, int Position = 0) : IRelationPart
     {
         public RelationEntry Relation => Table;
 
@@ -25,7 +25,7 @@ internal static class InformationConstraints
     {
         ["information_schema.table_constraints"] = new SystemRows<Part>(static server => Whole(server).Concat(NotNull(server)))
         {
-            IsKept = true,
+            IsCached = true,
             ["constraint_schema"] = static part => Text(part.Table.Schema.Name),
             ["constraint_name"] = static part => Text(part.Name),
             ["table_schema"] = static part => Text(part.Table.Schema.Name),
@@ -45,7 +45,7 @@ internal static class InformationConstraints
         ["information_schema.referential_constraints"] = new SystemRows<ConstraintEntry>(
             static server => server.Objects.Constraints.Where(static rule => rule.ForeignKey is not null))
         {
-            IsKept = true,
+            IsCached = true,
             ["constraint_schema"] = static rule => Text(rule.Relation.Schema.Name),
             ["constraint_name"] = static rule => Text(rule.Name),
             ["unique_constraint_schema"] = static rule => Text(rule.Referenced!.Schema.Name),
@@ -57,7 +57,7 @@ internal static class InformationConstraints
         ["information_schema.check_constraints"] = new SystemRows<Part>(
             static server => Whole(server).Where(static part => part.Rule!.Check is not null).Concat(NotNull(server)))
         {
-            IsKept = true,
+            IsCached = true,
             ["constraint_schema"] = static part => Text(part.Table.Schema.Name),
             ["constraint_name"] = static part => Text(part.Name),
         }.InDatabase("constraint_catalog").With("check_clause", static (part, context) => Text(part.Rule is { } rule
@@ -66,7 +66,7 @@ internal static class InformationConstraints
         ["information_schema.key_column_usage"] = new SystemRows<Part>(
             static server => Columns(server).Where(static part => part.Rule!.Kind != 'c'))
         {
-            IsKept = true,
+            IsCached = true,
             ["constraint_schema"] = static part => Text(part.Table.Schema.Name),
             ["constraint_name"] = static part => Text(part.Name),
             ["table_schema"] = static part => Text(part.Table.Schema.Name),
@@ -78,7 +78,7 @@ internal static class InformationConstraints
         }.InDatabase("constraint_catalog", "table_catalog"),
         ["information_schema.constraint_column_usage"] = new SystemRows<Part>(UsedColumns)
         {
-            IsKept = true,
+            IsCached = true,
             ["table_schema"] = static part => Text(part.Table.Schema.Name),
             ["table_name"] = static part => Text(part.Table.Name),
             ["column_name"] = static part => Text(part.Column!.Name),
@@ -89,7 +89,7 @@ internal static class InformationConstraints
             static server => Whole(server).Where(static part => part.Rule!.Kind != 'c')
                 .Select(static part => part with { Table = part.Rule!.Referenced ?? part.Table }))
         {
-            IsKept = true,
+            IsCached = true,
             ["table_schema"] = static part => Text(part.Table.Schema.Name),
             ["table_name"] = static part => Text(part.Table.Name),
             ["constraint_schema"] = static part => Text(part.Table.Schema.Name),

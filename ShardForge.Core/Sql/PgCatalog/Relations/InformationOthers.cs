@@ -16,7 +16,7 @@ internal static class InformationOthers
     ];
 
     private sealed record TableRight(RelationEntry Relation, string Owner, string Grantee, Privileges Privilege, bool IsGrantable)
-        : IOfRelation;
+        : IRelationPart;
 
     private sealed record Parameter(BuiltInFunction Function, int Position, string Type);
 
@@ -32,14 +32,14 @@ internal static class InformationOthers
         }.InDatabase("default_collate_catalog"),
         ["information_schema.collations"] = new SystemRows<Collation>(static _ => Collation.All)
         {
-            IsKept = true,
+            IsCached = true,
             ["collation_schema"] = static _ => Text(SystemRelation.PgCatalog),
             ["collation_name"] = static collation => Text(collation.Name),
             ["pad_attribute"] = static _ => Text("NO PAD"),
         }.InDatabase("collation_catalog"),
         ["information_schema.collation_character_set_applicability"] = new SystemRows<Collation>(static _ => Collation.All)
         {
-            IsKept = true,
+            IsCached = true,
             ["collation_schema"] = static _ => Text(SystemRelation.PgCatalog),
             ["collation_name"] = static collation => Text(collation.Name),
             ["character_set_name"] = static _ => Text("UTF8"),
@@ -53,7 +53,7 @@ internal static class InformationOthers
         ["information_schema.role_table_grants"] = TablePrivileges(),
         ["information_schema.routines"] = new SystemRows<BuiltInFunction>(static _ => BuiltInFunction.All)
         {
-            IsKept = true,
+            IsCached = true,
             ["specific_schema"] = static _ => Text(SystemRelation.PgCatalog),
             ["specific_name"] = static function => Text($"{function.Name}_{function.Oid}"),
             ["routine_schema"] = static _ => Text(SystemRelation.PgCatalog),
@@ -79,7 +79,7 @@ internal static class InformationOthers
         ["information_schema.parameters"] = new SystemRows<Parameter>(static _ => BuiltInFunction.All.SelectMany(static function =>
             function.Arguments.Select((type, i) => new Parameter(function, i + 1, type))))
         {
-            IsKept = true,
+            IsCached = true,
             ["specific_schema"] = static _ => Text(SystemRelation.PgCatalog),
             ["specific_name"] = static parameter => Text($"{parameter.Function.Name}_{parameter.Function.Oid}"),
             ["ordinal_position"] = static parameter => Number(parameter.Position),
@@ -93,9 +93,9 @@ internal static class InformationOthers
         }.InDatabase("specific_catalog", "udt_catalog"),
     };
 
-    private static SystemRows<TableRight> TablePrivileges() => new SystemRows<TableRight>(ListRights)
+    private static SystemRows<TableRight> TablePrivileges() => new SystemRows<TableRight>(ListPrivileges)
     {
-        IsKept = true,
+        IsCached = true,
         ["grantor"] = static right => Text(right.Owner),
         ["grantee"] = static right => Text(right.Grantee),
         ["table_schema"] = static right => Text(right.Relation.Schema.Name),
@@ -106,7 +106,7 @@ internal static class InformationOthers
     }.InDatabase("table_catalog");
 
     /// <summary>Lists the table privileges, including those that an owner has by default.</summary>
-    private static IEnumerable<TableRight> ListRights(ServerView server)
+    private static IEnumerable<TableRight> ListPrivileges(ServerView server)
     {
         SecurityImage security = server.Catalog.Security;
         foreach (RelationEntry table in server.Objects.Relations.Where(InformationTables.HasRows))

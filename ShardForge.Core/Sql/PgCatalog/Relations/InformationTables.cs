@@ -14,13 +14,13 @@ internal static class InformationTables
     {
         ["information_schema.schemata"] = new SystemRows<SchemaEntry>(static server => server.Objects.Schemas)
         {
-            IsKept = true,
+            IsCached = true,
             ["schema_name"] = static schema => Text(schema.Name),
         }.InDatabase("catalog_name").With("schema_owner",
             static (schema, context) => Text(context.Server!.Catalog.Security.Find(schema.Role)?.Name)),
         ["information_schema.tables"] = new SystemRows<RelationEntry>(static server => server.Objects.Relations.Where(HasRows))
         {
-            IsKept = true,
+            IsCached = true,
             ["table_schema"] = static table => Text(table.Schema.Name),
             ["table_name"] = static table => Text(table.Name),
             ["table_type"] = static table =>
@@ -33,7 +33,7 @@ internal static class InformationTables
             static server => server.Objects.Relations.Where(HasRows).SelectMany(static table => table.Columns)
                 .Where(static column => column.Type.IsArray))
         {
-            IsKept = true,
+            IsCached = true,
             ["object_schema"] = static column => Text(column.Relation.Schema.Name),
             ["object_name"] = static column => Text(column.Relation.Name),
             ["object_type"] = static column => Text(column.Relation.Kind == 'v' ? "VIEW" : "TABLE"),
@@ -43,9 +43,9 @@ internal static class InformationTables
             ["udt_name"] = static column => Text(column.Type.Element!.Name),
             ["dtd_identifier"] = static column => Text($"a{column.Number}"),
         }.InDatabase("object_catalog", "udt_catalog"),
-        ["information_schema.sequences"] = new SystemRows<RelationEntry>(static server => server.Objects.Sequences.Where(IsOfNobody))
+        ["information_schema.sequences"] = new SystemRows<RelationEntry>(static server => server.Objects.Sequences.Where(IsListed))
         {
-            IsKept = true,
+            IsCached = true,
             ["sequence_schema"] = static entry => Text(entry.Schema.Name),
             ["sequence_name"] = static entry => Text(entry.Name),
             ["data_type"] = static entry => Text(entry.Sequence!.Type.DisplayName),
@@ -61,7 +61,7 @@ internal static class InformationTables
         ["information_schema.views"] = new SystemRows<RelationEntry>(
             static server => server.Objects.Relations.Where(static relation => relation.Kind == 'v'))
         {
-            IsKept = true,
+            IsCached = true,
             ["table_schema"] = static view => Text(view.Schema.Name),
             ["table_name"] = static view => Text(view.Name),
             ["view_definition"] = static view => Text(view.View?.Text),
@@ -75,12 +75,12 @@ internal static class InformationTables
     public static bool HasRows(RelationEntry relation) => relation.Kind is 'r' or 'v';
 
     /// <summary>Whether a sequence is listed. That of an identity column is not, because it counts as part of the column.</summary>
-    private static bool IsOfNobody(RelationEntry sequence) => !sequence.IsIdentity;
+    private static bool IsListed(RelationEntry sequence) => !sequence.IsIdentity;
 
     private static SystemRows<ColumnEntry> Columns() =>
         new SystemRows<ColumnEntry>(static server => server.Objects.Relations.Where(HasRows).SelectMany(static table => table.Columns))
         {
-            IsKept = true,
+            IsCached = true,
             ["table_schema"] = static column => Text(column.Relation.Schema.Name),
             ["table_name"] = static column => Text(column.Relation.Name),
             ["column_name"] = static column => Text(column.Name),
@@ -109,7 +109,8 @@ internal static class InformationTables
             ["is_generated"] = static column => Text(column.Column?.Generated is null ? "NEVER" : "ALWAYS"),
         }.InDatabase("table_catalog", "udt_catalog")
             .With("is_updatable", static (column, context) =>
-                Word(column.Relation.View is { } view ? ChangeTarget.IsUpdatable(view, context, column.Number - 1) : column.Relation.Kind == 'r'))
+                Word(column.Relation.View is { } view ? ModifyTarget.IsUpdatable(view, context, column.Number - 1)
+                    : column.Relation.Kind == 'r'))
             .With("generation_expression", static (column, context) => Text(column.Column?.Generated is { } text
                 ? DefinitionText.OfExpression(text, column.Relation, isPretty: false, context) : null))
             .With("column_default", static (column, context) =>
@@ -123,5 +124,5 @@ internal static class InformationTables
     private static SqlType TypeOf(ColumnEntry column) => column.Type.IsDomain ? column.Type.Parent! : column.Type;
 
     private static SqlValue IsUpdatable(RelationEntry relation, EvaluationContext context) =>
-        Word(relation.View is { } view ? ChangeTarget.IsUpdatable(view, context) : relation.Kind == 'r');
+        Word(relation.View is { } view ? ModifyTarget.IsUpdatable(view, context) : relation.Kind == 'r');
 }

@@ -20,7 +20,7 @@ internal static class ObjectRelations
     {
         ["pg_namespace"] = new SystemRows<SchemaEntry>(static server => server.Objects.Schemas)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static schema => Number(schema.Oid),
             ["nspname"] = static schema => Text(schema.Name),
             ["nspacl"] = static schema => Access(schema.Access),
@@ -29,7 +29,7 @@ internal static class ObjectRelations
         },
         ["pg_class"] = new SystemRows<RelationEntry>(static server => server.Objects.Relations)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static relation => Number(relation.Oid),
             ["relname"] = static relation => Text(relation.Name),
             ["relnamespace"] = static relation => Number(relation.Schema.Oid),
@@ -55,7 +55,7 @@ internal static class ObjectRelations
         ["pg_attribute"] = new SystemRows<ColumnEntry>(
             static server => server.Objects.Relations.SelectMany(static relation => relation.Columns))
         {
-            IsKept = true,
+            IsCached = true,
             ["attrelid"] = static column => Number(column.Relation.Oid),
             ["attname"] = static column => Text(column.Name),
             ["atttypid"] = static column => Number(column.Type.Oid),
@@ -85,7 +85,7 @@ internal static class ObjectRelations
         ["pg_attrdef"] = new SystemRows<ColumnEntry>(
             static server => server.Objects.UserColumns.Where(static column => column.Expression is not null))
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static column => Number(column.ExpressionOid),
             ["adrelid"] = static column => Number(column.Relation.Oid),
             ["adnum"] = static column => Number(column.Number),
@@ -94,7 +94,7 @@ internal static class ObjectRelations
         ["pg_index"] = new SystemRows<RelationEntry>(
             static server => server.Objects.Relations.Where(static relation => relation.Index is not null))
         {
-            IsKept = true,
+            IsCached = true,
             ["indexrelid"] = static index => Number(index.Oid),
             ["indrelid"] = static index => Number(index.Owner!.Oid),
             ["indnatts"] = static index => Number(index.Columns.Count),
@@ -122,7 +122,7 @@ internal static class ObjectRelations
         },
         ["pg_constraint"] = new SystemRows<ConstraintEntry>(static server => server.Objects.Constraints)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static constraint => Number(constraint.Oid),
             ["conname"] = static constraint => Text(constraint.Name),
             ["connamespace"] = static constraint => Number(constraint.Relation.Schema.Oid),
@@ -145,7 +145,7 @@ internal static class ObjectRelations
         },
         ["pg_sequence"] = new SystemRows<RelationEntry>(static server => server.Objects.Sequences)
         {
-            IsKept = true,
+            IsCached = true,
             ["seqrelid"] = static entry => Number(entry.Oid),
             ["seqtypid"] = static entry => Number(entry.Sequence!.Type.Oid),
             ["seqstart"] = static entry => Number(entry.Sequence!.Start),
@@ -159,7 +159,7 @@ internal static class ObjectRelations
             static server => server.Objects.UserColumns.Where(static column => column.Sequence is not null))
         {
             // Tools read these rows to find a column's sequence.
-            IsKept = true,
+            IsCached = true,
             ["classid"] = static _ => Number(ClassOid),
             ["objid"] = static column => Number(column.Sequence!.Oid),
             ["refclassid"] = static _ => Number(ClassOid),

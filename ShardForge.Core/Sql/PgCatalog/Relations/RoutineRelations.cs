@@ -37,7 +37,7 @@ internal static class RoutineRelations
     {
         ["pg_proc"] = new SystemRows<Entry>(RoutinesOf)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static entry => Number(entry.Routine.Oid),
             ["proname"] = static entry => Text(entry.Routine.Name),
             ["pronamespace"] = static entry => Number(entry.Catalog.Objects.FindSchema(entry.Routine.Schema)!.Oid),
@@ -87,7 +87,7 @@ internal static class RoutineRelations
         ["pg_depend"] =
             new SystemRows<Entry>(static server => RoutinesOf(server).Where(static entry => entry.Routine.Extension is not null))
             {
-                IsKept = true,
+                IsCached = true,
                 ["classid"] = static _ => Number(ProcClass),
                 ["objid"] = static entry => Number(entry.Routine.Oid),
                 ["refclassid"] = static _ => Number(ExtensionClass),

@@ -20,7 +20,7 @@ internal static class RuleRelations
     {
         ["pg_rewrite"] = new SystemRows<RelationEntry>(Views)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static view => Number(view.Oid),
             ["rulename"] = static _ => Text("_RETURN"),
             ["ev_class"] = static view => Number(view.Oid),
@@ -30,7 +30,7 @@ internal static class RuleRelations
         },
         ["pg_depend"] = new SystemRows<Edge>(static server => Views(server).SelectMany(EdgesOf))
         {
-            IsKept = true,
+            IsCached = true,
             ["classid"] = static _ => Number(RuleClass),
             ["objid"] = static edge => Number(edge.Rule),
             ["refclassid"] = static _ => Number(ObjectRelations.ClassOid),

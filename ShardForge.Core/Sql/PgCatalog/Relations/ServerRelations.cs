@@ -42,7 +42,7 @@ internal static class ServerRelations
         }.With("oid", static (name, context) => Number(name == context.DatabaseName ? Oids.Database : OtherNameOid)),
         ["pg_tablespace"] = new SystemRows<Tablespace>(static _ => s_tablespaces)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static space => Number(space.Oid),
             ["spcname"] = static space => Text(space.Name),
             ["spcowner"] = static _ => Number(Role.Administrator.Oid),
@@ -54,7 +54,7 @@ internal static class ServerRelations
         ["pg_authid"] = Roles(static role => role.Password),
         ["pg_auth_members"] = new SystemRows<Membership>(static server => server.Catalog.Security.Members)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static membership => Number((membership.Role * 961) ^ (membership.Member * 31) ^ membership.Grantor),
             ["roleid"] = static membership => Number(membership.Role),
             ["member"] = static membership => Number(membership.Member),
@@ -84,7 +84,7 @@ internal static class ServerRelations
 
     private static SystemRows<Role> Roles(Func<Role, string?> showPassword) => new(static server => server.Catalog.Security.Roles)
     {
-        IsKept = true,
+        IsCached = true,
         ["oid"] = static role => Number(role.Oid),
         ["rolname"] = static role => Text(role.Name),
         ["rolsuper"] = static role => Flag(role.Has(RoleAttributes.Superuser)),
@@ -102,7 +102,7 @@ internal static class ServerRelations
     private static SystemRows<Role> Users() =>
         new(static server => server.Catalog.Security.Roles.Where(static role => role.Has(RoleAttributes.Login)))
         {
-            IsKept = true,
+            IsCached = true,
             ["usename"] = static role => Text(role.Name),
             ["usesysid"] = static role => Number(role.Oid),
             ["usecreatedb"] = static role => Flag(role.Has(RoleAttributes.CreateDatabase)),

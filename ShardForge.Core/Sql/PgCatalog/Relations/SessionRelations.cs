@@ -25,7 +25,7 @@ internal static class SessionRelations
             ["tuples_done"] = static change => Number(change.RowsDone),
         },
         ["pg_stat_activity"] = new SystemRows<ClientReport>(
-            static server => server.Loaded.Clients!.Select(client => ClientRights.Restrict(server, client)))
+            static server => server.Loaded.Clients!.Select(client => ClientPrivileges.Restrict(server, client)))
         {
             Load = LoadClientsAsync,
             ["datid"] = static _ => Number(Oids.Database),
@@ -41,8 +41,8 @@ internal static class SessionRelations
             ["query"] = static client => Text(client.Query),
             ["backend_type"] = static client => Text(client.State is null ? null : "client backend"),
             ["datname"] = static client => Text(client.Database),
-        }.With("usesysid", static (client, context) => Optional(client.UserOid ?? ClientRights.RoleOf(context.Server!, client)?.Oid))
-            .With("usename", static (client, context) => Text(ClientRights.RoleOf(context.Server!, client)?.Name))
+        }.With("usesysid", static (client, context) => Optional(client.UserOid ?? ClientPrivileges.RoleOf(context.Server!, client)?.Oid))
+            .With("usename", static (client, context) => Text(ClientPrivileges.RoleOf(context.Server!, client)?.Name))
             .With("wait_event_type", static (client, context) => Text(WaitOf(client, context.Server!).Type))
             .With("wait_event", static (client, context) => Text(WaitOf(client, context.Server!).Event)),
         ["pg_locks"] = LockRelations.Locks,

@@ -31,7 +31,7 @@ internal static class TypeRelations
     {
         ["pg_type"] = new SystemRows<SqlType>(static _ => SqlTypes.WithArrays.Union([SqlTypes.Unknown]))
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static type => Number(type.Oid),
             ["typname"] = static type => Text(type.Name),
             ["typnamespace"] = static _ => Number(PgCatalogOid),
@@ -60,7 +60,7 @@ internal static class TypeRelations
         },
         ["pg_proc"] = new SystemRows<BuiltInFunction>(static _ => BuiltInFunction.All)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static function => Number(function.Oid),
             ["proname"] = static function => Text(function.Name),
             ["pronamespace"] = static _ => Number(PgCatalogOid),
@@ -81,7 +81,7 @@ internal static class TypeRelations
         ["pg_opclass"] = new SystemRows<BaseType>(static _ => BaseType.All.Where(static type => type.OperatorClass != 0)
             .DistinctBy(static type => type.OperatorClass))
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static type => Number(type.OperatorClass),
             ["opcmethod"] = static _ => Number(ObjectRelations.BtreeMethod),
             ["opcname"] = static type => Text(type.OperatorClassName),
@@ -92,14 +92,14 @@ internal static class TypeRelations
         },
         ["pg_am"] = new SystemRows<Method>(static _ => s_methods)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static method => Number(method.Oid),
             ["amname"] = static method => Text(method.Name),
             ["amtype"] = static method => Letter(method.Kind),
         },
         ["pg_language"] = new SystemRows<Language>(static _ => s_languages)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static language => Number(language.Oid),
             ["lanname"] = static language => Text(language.Name),
             ["lanowner"] = static _ => Number(Role.Administrator.Oid),
@@ -108,7 +108,7 @@ internal static class TypeRelations
         },
         ["pg_collation"] = new SystemRows<Collation>(static _ => Collation.All)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static collation => Number(collation.Oid),
             ["collname"] = static collation => Text(collation.Name),
             ["collnamespace"] = static _ => Number(PgCatalogOid),

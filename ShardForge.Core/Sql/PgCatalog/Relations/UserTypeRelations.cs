@@ -32,10 +32,10 @@ internal static class UserTypeRelations
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
         ["pg_type"] =
-            new SystemRows<Entry>(static server => server.Catalog.Types.OfUsers.SelectMany(static type => new[] { type, type.Array },
+            new SystemRows<Entry>(static server => server.Catalog.Types.UserDefined.SelectMany(static type => new[] { type, type.Array },
             (_, type) => new Entry(type, server.Catalog)))
             {
-                IsKept = true,
+                IsCached = true,
                 ["oid"] = static entry => Number(entry.Type.Oid),
                 ["typname"] = static entry => Text(entry.Type.Name),
                 ["typnamespace"] = static entry => Number(entry.SchemaOid),
@@ -66,7 +66,7 @@ internal static class UserTypeRelations
             new SystemRows<Label>(static server => server.Catalog.Defined.Types.Definitions.SelectMany(static type => type.Labels,
             static (type, label) => new Label(type, label)))
             {
-                IsKept = true,
+                IsCached = true,
                 ["oid"] = static label => Number(Oids.Of(label.Value.Id)),
                 ["enumtypid"] = static label => Number(label.Type.Oid),
                 ["enumsortorder"] = static label => SqlValue.From(label.Value.SortOrder),
@@ -74,7 +74,7 @@ internal static class UserTypeRelations
             },
         ["pg_constraint"] = new SystemRows<Check>(ChecksOf)
         {
-            IsKept = true,
+            IsCached = true,
             ["oid"] = static check => Number(Oids.Of(check.Rule.Id)),
             ["conname"] = static check => Text(check.Rule.Name),
             ["connamespace"] = static check => Number(check.Domain.SchemaOid),
@@ -104,7 +104,7 @@ internal static class UserTypeRelations
         }.InDatabase("constraint_catalog", "domain_catalog"),
         ["information_schema.check_constraints"] = new SystemRows<Check>(ChecksOf)
         {
-            IsKept = true,
+            IsCached = true,
             ["constraint_schema"] = static check => Text(check.Domain.Type.Schema),
             ["constraint_name"] = static check => Text(check.Rule.Name),
         }.InDatabase("constraint_catalog").With("check_clause", static (check, context) => Text(Describe(check, isPretty: false, context))),
@@ -182,5 +182,5 @@ internal static class UserTypeRelations
     }
 
     private static PlanContext CreatePlan(EvaluationContext context) =>
-        new(context.Server!.Catalog, context with { ChecksNothing = true }, new ParameterTable([], names: null));
+        new(context.Server!.Catalog, context with { SkipsPrivilegeChecks = true }, new ParameterTable([], names: null));
 }

@@ -21,7 +21,8 @@ internal static class ViewText
     public static string Of(View view, EvaluationContext context)
     {
         CatalogImage catalog = context.Server!.Catalog;
-        PlanContext plan = new(catalog, context.As(Role.Administrator) with { ChecksNothing = true }, new ParameterTable([], names: null));
+        PlanContext plan =
+            new(catalog, context.As(Role.Administrator) with { SkipsPrivilegeChecks = true }, new ParameterTable([], names: null));
         UsedNames bound = plan.Names = new UsedNames();
         QueryPlan query = ViewExpander.Plan(plan, view);
         TokenEdits edits = new(view.Text);

@@ -25,7 +25,7 @@ internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine eng
 
     /// <returns>The authenticated role.</returns>
     /// <exception cref="SqlException">The login was rejected. The caller must send the error to the client.</exception>
-    public async Task<Role> AdmitAsync(StartupRequest request, ClientChannel channel, CancellationToken cancellationToken)
+    public async Task<Role> AuthenticateAsync(StartupRequest request, ClientChannel channel, CancellationToken cancellationToken)
     {
         SecurityImage security = await engine.Roles.ReadAsync(cancellationToken).ConfigureAwait(false);
         Role? role = security.Find(request.User);

@@ -243,7 +243,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         bool isLast = channel.Reader.NextType == 'S';
         ScriptRun script = session.Start(portal.Query.Text, portal.Parameters, !_hasExecuted, isLast, cancellationToken);
         script.MaySuspend = maySuspend;
-        script.Promised = portal.Query.IsPlanned ? portal.Query.Description : null;
+        script.PreparedDescription = portal.Query.IsPlanned ? portal.Query.Description : null;
         _hasExecuted = true;
         portal.Begin(script);
         return script;
@@ -251,7 +251,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     private void Open(Portal portal, StatementResult result, bool isDescribed)
     {
-        portal.Script!.Promised?.RequireSame(result.HasRows ? result.Columns : []);
+        portal.Script!.PreparedDescription?.RequireSame(result.HasRows ? result.Columns : []);
         if (result.HasRows)
             CheckFormats(portal.Formats, result.Columns.Count);
         if (isDescribed)

@@ -10,9 +10,9 @@ using ShardForge.Sql.Syntax.Tree;
 namespace ShardForge.Sql.Planner.Changes;
 
 /// <summary>Binds ON CONFLICT. <paramref name="scope"/> contains the columns of the INSERT's target.</summary>
-internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, ChangeTarget target, Scope scope)
+internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, ModifyTarget target, Scope scope)
 {
-    public ConflictAction Bind(RowRules rules, StepChecks? checks)
+    public ConflictAction Bind(RowConstraints rules, AsyncChecks? checks)
     {
         Table table = target.Item.Table;
         List<TableIndex>? indexes = FindIndexes();
@@ -42,14 +42,14 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Ch
             [.. table.Columns.Select((column, i) => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier)
             {
                 IsHidden = column.IsHidden,
-                Denial = target.Item.Names.Columns[i].Denial,
+                PermissionError = target.Item.Names.Columns[i].PermissionError,
             })])
         {
             RelationOid = target.Item.Names.RelationOid,
         };
         Scope both = new(scope.Outer);
         both.Tables.AddRange([target.Names, target.Rename(excluded)]);
-        BoundExpression?[] assigned = new ChangePlanner(plan).BindAssignments(target, clause.Assignments, both);
+        BoundExpression?[] assigned = new ModifyPlanner(plan).BindAssignments(target, clause.Assignments, both);
         BoundExpression? where = clause.UpdateWhere is null ? null : plan.Expressions.BindCondition(clause.UpdateWhere, both, "WHERE");
         target.RequireStoredColumns(both.Tables[1]);
         plan.HideWritesFrom(both);

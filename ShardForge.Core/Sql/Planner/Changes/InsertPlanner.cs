@@ -16,7 +16,7 @@ namespace ShardForge.Sql.Planner.Changes;
 /// <summary>Plans INSERT, with ON CONFLICT and RETURNING.</summary>
 internal sealed class InsertPlanner(PlanContext plan)
 {
-    private readonly ChangePlanner _changes = new(plan);
+    private readonly ModifyPlanner _changes = new(plan);
 
     /// <summary>The source rows of COPY or MERGE, which replace the statement's own source.</summary>
     public QueryPlan? CopiedRows { get; init; }
@@ -25,7 +25,7 @@ internal sealed class InsertPlanner(PlanContext plan)
     {
         Scope around = _changes.CreateScope(insert.With, outer);
         Privileges needed = insert.OnConflict?.Assignments is null ? Privileges.Insert : Privileges.Insert | Privileges.Update;
-        ChangeTarget target = new(plan, insert.Table, needed);
+        ModifyTarget target = new(plan, insert.Table, needed);
         Table table = target.Item.Table;
         plan.AddTarget(table.Id, TableLockMode.RowExclusive);
         int[] ordinals = BindColumns(target, insert);
@@ -52,7 +52,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         // Such a default must also run before the next VALUES row draws its number, so the numbers cannot be drawn in a batch.
         if (defaults.Subqueries.Count > 0 && source is NumberedValuesNode numbered)
             source = numbered.Inputs[0];
-        (RowRules rules, StepChecks? checks) = _changes.BindRules(table, target.Item.Names);
+        (RowConstraints rules, AsyncChecks? checks) = _changes.BindRules(table, target.Item.Names);
         Scope scope = new(around);
         scope.Tables.Add(target.Names);
         plan.NeedsLocks |= insert.OnConflict is not null
@@ -62,7 +62,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             Source = SubqueryBinder.Apply(source, defaults),
             Table = table,
             SourceOnlyReads = plan.Targets.Count == 1 && !plan.CallsVolatileRoutine,
-            IsOfCopy = CopiedRows is not null,
+            IsCopy = CopiedRows is not null,
             Values = values,
             Sequences = [.. table.Columns.Select(column => column.SequenceId is { } id ? plan.Catalog.GetSequence(id) : null)],
             Rules = rules,
@@ -72,13 +72,13 @@ internal sealed class InsertPlanner(PlanContext plan)
         return _changes.AddReturning(target.Finish(node, hasNewRows: true), insert.Returning, scope);
     }
 
-    private int[] BindColumns(ChangeTarget table, Insert insert)
+    private int[] BindColumns(ModifyTarget table, Insert insert)
     {
         if (insert.Columns.Count == 0)
         {
             int count = insert.Source?.Body is ValuesBody body && !RowBinder.HasStar(body.Rows[0]) ? body.Rows[0].Count
                 : insert.Source is null && CopiedRows is null ? 0 : int.MaxValue;
-            return [.. table.Names.Columns.Where(static column => column.IsShown).Take(count)
+            return [.. table.Names.Columns.Where(static column => column.IsVisible).Take(count)
                 .Select(column => table.Find(column, Privileges.Insert))];
         }
 
@@ -115,7 +115,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             Column column = table.Columns[ordinals[i]];
             int earlier = ordinals.AsSpan(0, i).LastIndexOf(ordinals[i]);
             ConstantValue none = new(column.Type, SqlValue.Null, column.Modifier);
-            wholes[i] = new PartAssignment(plan, scope).Bind(path, earlier < 0 ? none : wholes[earlier]!, bindValue(i));
+            wholes[i] = new SubfieldAssignment(plan, scope).Bind(path, earlier < 0 ? none : wholes[earlier]!, bindValue(i));
             if (earlier >= 0)
                 wholes[earlier] = none;
             if (ordinals.AsSpan().LastIndexOf(ordinals[i]) == i)
@@ -203,12 +203,12 @@ internal sealed class InsertPlanner(PlanContext plan)
     {
         if (column.Generated is not null)
         {
-            throw ChangePlanner.AlwaysGenerated(column, $"cannot insert a non-DEFAULT value into column \"{column.Name}\"");
+            throw ModifyPlanner.AlwaysGenerated(column, $"cannot insert a non-DEFAULT value into column \"{column.Name}\"");
         }
 
         if (column.Identity != IdentityKind.Always || insert.OverridesSystemValue is not null)
             return;
-        SqlException error = ChangePlanner.AlwaysGenerated(column, $"cannot insert a non-DEFAULT value into column \"{column.Name}\"");
+        SqlException error = ModifyPlanner.AlwaysGenerated(column, $"cannot insert a non-DEFAULT value into column \"{column.Name}\"");
         throw new SqlException(error.SqlState, error.Message) { Detail = error.Detail, Hint = "Use OVERRIDING SYSTEM VALUE to override." };
     }
 

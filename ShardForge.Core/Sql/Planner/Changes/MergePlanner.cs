@@ -4,7 +4,7 @@ using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
-using ShardForge.Sql.Executor.CommonTables;
+using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Syntax;
@@ -17,13 +17,13 @@ namespace ShardForge.Sql.Planner.Changes;
 /// </summary>
 internal sealed class MergePlanner(PlanContext plan, Merge merge)
 {
-    private readonly ChangePlanner _changes = new(plan);
+    private readonly ModifyPlanner _changes = new(plan);
 
     public QueryPlan Plan()
     {
         Scope around = _changes.CreateScope(merge.With, around: null);
         (Scope unmatched, Scope matched) = (new(around), new(around));
-        ChangeTarget target = _changes.BindTarget(merge.Target, matched, merge.Branches.Aggregate(Privileges.None,
+        ModifyTarget target = _changes.BindTarget(merge.Target, matched, merge.Branches.Aggregate(Privileges.None,
             static (needed, branch) => needed | branch.Action switch
             {
                 MergeUpdate => Privileges.Update,
@@ -39,7 +39,7 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
             throw new SqlException(SqlState.DuplicateAlias, $"name \"{target.Names.Name}\" specified more than once", merge.Position);
         matched.Tables.AddRange(unmatched.Tables);
         List<BoundExpression> on = Conjunction.Split(plan.Expressions.BindCondition(merge.On, matched, "JOIN/ON"));
-        plan.Subqueries.OfConditions.MoveFrom(matched);
+        plan.Subqueries.ConditionSubqueries.MoveFrom(matched);
 
         List<MergeStep> steps = [];
         foreach (MergeBranch branch in merge.Branches)
@@ -57,14 +57,14 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         return new QueryPlan(new MergeNode(rows, RecheckPlanner.Describe(target.Item), recheck, steps), [], IsCorrelated: false);
     }
 
-    private MergeStep Bind(MergeBranch branch, ChangeTarget target, Scope scope)
+    private MergeStep Bind(MergeBranch branch, ModifyTarget target, Scope scope)
     {
-        (WorkingRowsNode rows, TableItem item) = (new("branch"), target.Item);
+        (WorkTableScanNode rows, TableItem item) = (new("branch"), target.Item);
         BoundExpression[] condition = branch.Condition is null ? [] : [plan.Expressions.BindCondition(branch.Condition, scope, "WHEN")];
         PlanNode choice = new FilterNode(SubqueryBinder.Apply(rows, scope), condition);
         PlanNode? change = branch.Action switch
         {
-            MergeDelete => new DeleteNode(new FoundRows(rows, RecheckPlanner.Describe(item), recheck: null)),
+            MergeDelete => new DeleteNode(new TargetRows(rows, RecheckPlanner.Describe(item), recheck: null)),
             MergeUpdate update => BindUpdate(update, target, rows, scope),
             MergeInsert insert => BindInsert(insert, target, rows, scope),
             _ => null,
@@ -72,21 +72,21 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         return new MergeStep(branch.IsMatched, rows, SubqueryBinder.Apply(choice, scope), change);
     }
 
-    private UpdateNode BindUpdate(MergeUpdate update, ChangeTarget target, PlanNode rows, Scope scope)
+    private UpdateNode BindUpdate(MergeUpdate update, ModifyTarget target, PlanNode rows, Scope scope)
     {
         TableItem item = target.Item;
         BoundExpression?[] values = _changes.BindAssignments(target, update.Assignments, scope);
-        (RowRules rules, StepChecks? checks) = _changes.BindRules(item.Table, item.Names);
+        (RowConstraints rules, AsyncChecks? checks) = _changes.BindRules(item.Table, item.Names);
         return new UpdateNode(
-            new FoundRows(rows, RecheckPlanner.Describe(item), recheck: null),
+            new TargetRows(rows, RecheckPlanner.Describe(item), recheck: null),
             new RowUpdate(item.Table, values, rules, checks, Condition: null));
     }
 
-    private PlanNode BindInsert(MergeInsert action, ChangeTarget target, PlanNode rows, Scope scope)
+    private PlanNode BindInsert(MergeInsert action, ModifyTarget target, PlanNode rows, Scope scope)
     {
         IReadOnlyList<Expression> values = action.Values ?? [];
         IReadOnlyList<AssignmentTarget> columns = action.Columns.Count > 0 ? action.Columns
-            : [.. target.Names.Columns.Where(static column => column.IsShown).Take(values.Count).Select(column =>
+            : [.. target.Names.Columns.Where(static column => column.IsVisible).Take(values.Count).Select(column =>
                 new AssignmentTarget(action.Position, column.Name, new ColumnReference(action.Position, [column.Name])))];
         if (columns.Count != values.Count)
         {

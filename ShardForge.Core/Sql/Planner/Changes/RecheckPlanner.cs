@@ -48,7 +48,7 @@ internal sealed class RecheckPlanner(PlanContext plan, IReadOnlyList<TableItem> 
 
     private void Add(IReadOnlyList<BoundExpression> conditions, JoinItem? nullable)
     {
-        SubquerySet queries = plan.Subqueries.OfConditions;
+        SubquerySet queries = plan.Subqueries.ConditionSubqueries;
         BoundExpression[] affected = [.. conditions.Where(condition =>
             SlotFinder.All([condition, .. queries.NeededBy([condition]).SelectMany(static query => query.Inputs)])
                 .Any(slot => _changing.Exists(item => item.Owns(slot))))];

@@ -15,9 +15,9 @@ internal sealed class Estimates(StatisticsCache? cache)
     private readonly List<(Table Table, StatisticsCache.Entry Entry, TableStatistics Used)> _tables = [];
 
     /// <summary>Whether the planner made a cost-based choice. If it did not, the plan is good whatever the statistics say.</summary>
-    public bool Matter { get; set; }
+    public bool AffectPlan { get; set; }
 
-    public bool AreOutdated => Matter && _tables.Exists(static each => !ReferenceEquals(each.Entry.Current, each.Used));
+    public bool AreOutdated => AffectPlan && _tables.Exists(static each => !ReferenceEquals(each.Entry.Current, each.Used));
 
     public TableStatistics Of(Table table)
     {
@@ -35,7 +35,7 @@ internal sealed class Estimates(StatisticsCache? cache)
 
     public bool AreDue(long now)
     {
-        for (int i = 0; Matter && i < _tables.Count; i++)
+        for (int i = 0; AffectPlan && i < _tables.Count; i++)
         {
             if (_tables[i].Entry.IsDue(now))
                 return true;

@@ -24,16 +24,16 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     /// Chooses the cheapest path. A path that gives <paramref name="order"/> is preferred whatever it costs, because the caller compares it
     /// with a sort.
     /// </summary>
-    public Access Choose(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    public AccessPath Choose(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
     {
-        Access always = ChooseScans(conditions, order);
+        AccessPath always = ChooseScans(conditions, order);
         if (always.Node is TableScanNode { IsKeyLookup: true } || conditions.Any(VolatilityCheck.IsVolatile))
             return always;
 
         // Some paths are usable only for certain parameter values. They are tried at run time, cheapest first. The estimates remain those
         // of the unconditional path.
         PlanNode node = always.Node;
-        foreach ((BoundExpression unless, Access way) in FindOptionalWays(conditions, always, order)
+        foreach ((BoundExpression unless, AccessPath way) in FindOptionalWays(conditions, always, order)
             .Where(each => each.Way.Cost < always.Cost).OrderByDescending(static each => each.Way.Cost))
         {
             node = new ChoiceNode(unless, node, way.Node);
@@ -42,18 +42,18 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         return node == always.Node ? always : always.Then(node);
     }
 
-    private IEnumerable<(BoundExpression Unless, Access Way)> FindOptionalWays(
-        IReadOnlyList<BoundExpression> conditions, Access always, IReadOnlyList<SortKey> order)
+    private IEnumerable<(BoundExpression Unless, AccessPath Way)> FindOptionalWays(
+        IReadOnlyList<BoundExpression> conditions, AccessPath always, IReadOnlyList<SortKey> order)
     {
         foreach (BoundExpression condition in conditions)
         {
             if (new ImpliedBounds(plan, item).FindOptional(condition) is not var (unless, implied))
                 continue;
             BoundExpression[] all = [.. conditions, .. implied];
-            Access way = ChooseScans(all, []);
+            AccessPath way = ChooseScans(all, []);
             if (always.IsOrdered)
             {
-                Access sorted = way.Then(new SortNode(way.Node, order), CostModel.Sort(way.Rows, way.Rows));
+                AccessPath sorted = way.Then(new SortNode(way.Node, order), CostModel.Sort(way.Rows, way.Rows));
                 way = ChooseIndex(all, order) is { IsOrdered: true } ordered && ordered.Cost <= sorted.Cost ? ordered : sorted;
             }
 
@@ -61,15 +61,15 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         }
     }
 
-    private Access ChooseScans(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    private AccessPath ChooseScans(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
     {
-        Access best = ChooseIndex(conditions, order);
+        AccessPath best = ChooseIndex(conditions, order);
         foreach (BoundExpression choice in conditions.Where(condition => order.Count == 0 && condition is LogicValue { IsAnd: false }))
             best = TryUnion(choice, conditions, best) ?? best;
         return best;
     }
 
-    private Access ChooseIndex(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    private AccessPath ChooseIndex(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
     {
         BoundExpression[] known = [.. conditions, .. conditions.SelectMany(new ImpliedBounds(plan, item).Of)];
         IndexPath[] paths = [.. item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true)
@@ -77,7 +77,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
             .Where(match => match.Layout is { IsOutdated: false, DependsOnSession: false } && match.HoldsAllRowsOf(conditions))
             .Select(match => new IndexPath(item, match, known, order)).Where(static path => path.IsUseful)];
         IndexPath best = paths.MinBy(path => (!path.IsOrdered, CostOf(path), -path.Used.Count))!;
-        plan.Estimates.Matter |= paths.Length > 1 && !best.IsOneRow;
+        plan.Estimates.AffectPlan |= paths.Length > 1 && !best.IsOneRow;
 
         // Conditions that the key range guarantees need no filter.
         TableScanNode scan = new(item.Table, item.Names, best.Range, [.. conditions.Except(best.Covered)])
@@ -87,7 +87,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
             KeySlot = item.KeySlot,
             ValueSlot = item.ValueSlot,
         };
-        return new Access(scan, best.IsOneRow ? 1 : Math.Max(_rows * _selectivity.Of(conditions), 1), CostOf(best))
+        return new AccessPath(scan, best.IsOneRow ? 1 : Math.Max(_rows * _selectivity.Of(conditions), 1), CostOf(best))
         {
             IsOrdered = best.IsOrdered,
             UsesRange = best.Used.Exists(condition => !item.IsOwn(condition) && condition is not FunctionValue { Function.Name: "=" }),
@@ -116,17 +116,17 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     /// Plans an OR as a union of index scans, one for each operand. Each scan excludes the rows of the earlier scans. Returns null unless
     /// the union is cheaper.
     /// </summary>
-    private Access? TryUnion(BoundExpression choice, IReadOnlyList<BoundExpression> conditions, Access single)
+    private AccessPath? TryUnion(BoundExpression choice, IReadOnlyList<BoundExpression> conditions, AccessPath single)
     {
         if (conditions.Any(VolatilityCheck.IsVolatile) || single.Node is TableScanNode { IsKeyLookup: true })
             return null;
-        plan.Estimates.Matter = true;
+        plan.Estimates.AffectPlan = true;
         BoundExpression[] operands = [.. choice.Operands];
         List<PlanNode> scans = [];
         double cost = 0;
         foreach ((int i, BoundExpression operand) in operands.Index())
         {
-            Access part = ChooseIndex([.. Conjunction.Split(operand), .. conditions.Where(other => other != choice)], []);
+            AccessPath part = ChooseIndex([.. Conjunction.Split(operand), .. conditions.Where(other => other != choice)], []);
             cost += part.Cost + CostModel.Rerun;
             if (cost >= single.Cost)
                 return null;
@@ -134,6 +134,6 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
             scans.Add(i == 0 ? part.Node : new FilterNode(part.Node, [new BooleanTestValue(earlier, expected: true, isNegated: true)]));
         }
 
-        return new Access(new AppendNode(scans), single.Rows, cost) { UsesRange = !item.IsOwn(choice) };
+        return new AccessPath(new AppendNode(scans), single.Rows, cost) { UsesRange = !item.IsOwn(choice) };
     }
 }

@@ -40,7 +40,8 @@ internal sealed record ColumnCondition(BoundExpression Source, KeyCondition? Equ
         }
 
         bool IsKey(BoundExpression column, BoundExpression value, SqlType type) =>
-            match.IsColumn(position, column) && item.IsFree(value) && KeyTypes.HaveSameKeys(match.Layout.Columns[position].Type, type);
+            match.IsColumn(position, column) && item.IsKnownBeforeScan(value)
+                && KeyTypes.HaveSameKeys(match.Layout.Columns[position].Type, type);
     }
 
     private static ColumnCondition FromComparison(BoundExpression source, string symbol, BoundExpression value, bool isReversed)

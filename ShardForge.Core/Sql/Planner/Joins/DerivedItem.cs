@@ -1,7 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor;
-using ShardForge.Sql.Executor.CommonTables;
+using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Costs;
 
@@ -12,12 +12,12 @@ namespace ShardForge.Sql.Planner.Joins;
 /// </summary>
 internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
 {
-    private readonly List<(IReadOnlyList<BoundExpression> Conditions, Access Access)> _planned = [];
+    private readonly List<(IReadOnlyList<BoundExpression> Conditions, AccessPath Access)> _planned = [];
     private readonly Dictionary<int, ColumnEstimate> _estimates = [];
     private QueryPlan _query = query;
 
     /// <summary>Whether this is a recursive CTE's reference to itself (the working table).</summary>
-    public bool IsRecursion => _query.Node is WorkingRowsNode;
+    public bool IsRecursion => _query.Node is WorkTableScanNode;
 
     public bool FiltersOneTable => _query.Source?.FiltersOneTable == true;
 
@@ -44,16 +44,16 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
         }
     }
 
-    public override bool IsKnownEmpty(ConstantChoices constants) => _query.Source?.IsKnownEmpty(constants) == true;
+    public override bool IsKnownEmpty(ConstantFoldingEffects constants) => _query.Source?.IsKnownEmpty(constants) == true;
 
-    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         if (goal.IsAll && _planned.Find(each => AreSame(each.Conditions, conditions)).Access is { } known)
             return known;
-        (Access inner, List<BoundExpression> rest) =
-            _query.Narrow(plan, conditions, goal, slot => _query.Columns.ElementAtOrDefault(names.FindSlot(slot))?.Value);
+        (AccessPath inner, List<BoundExpression> rest) =
+            _query.PushDown(plan, conditions, goal, slot => _query.Columns.ElementAtOrDefault(names.FindSlot(slot))?.Value);
         BoundExpression[] values = [.. _query.Columns.Select(static column => column.Value)];
-        Access access = inner.Then(new DerivedNode(inner.Node, values, names), inner.Rows * CostModel.OutputRow)
+        AccessPath access = inner.Then(new SubqueryScanNode(inner.Node, values, names), inner.Rows * CostModel.OutputRow)
             .Filter(rest, new Selectivity(plan, [this]).Of(rest));
         if (goal.IsAll)
             _planned.Add((conditions, access));

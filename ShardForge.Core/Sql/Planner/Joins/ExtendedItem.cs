@@ -15,11 +15,11 @@ internal sealed class ExtendedItem(JoinItem item, ScopeTable added, IReadOnlyLis
 
     public override IReadOnlyList<JoinItem> Parts => [StackGuard.Descend(item)];
 
-    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         StackGuard.Check();
         ILookup<bool, BoundExpression> needAdded = conditions.ToLookup(each => SlotFinder.Any(each, slot => added.FindSlot(slot) >= 0));
-        Access inner = item.Plan(plan, [.. needAdded[false]], RowGoal.All);
+        AccessPath inner = item.Plan(plan, [.. needAdded[false]], RowGoal.All);
         return inner.Then(new ProjectNode(inner.Node, values, [.. added.Columns.Select(static column => column.Slot)]))
             .Filter([.. needAdded[true]], Selectivity.Unknown);
     }

@@ -13,7 +13,7 @@ namespace ShardForge.Sql.Planner.Joins;
 internal sealed class FullJoinItem(JoinItem left, JoinItem right, IReadOnlyList<BoundExpression> on, IReadOnlyList<Subquery> queries)
     : JoinItem
 {
-    private Access? _whole;
+    private AccessPath? _whole;
 
     public override IReadOnlyList<ScopeTable> Tables { get; } = [.. left.Tables, .. right.Tables];
 
@@ -21,16 +21,16 @@ internal sealed class FullJoinItem(JoinItem left, JoinItem right, IReadOnlyList<
 
     protected override IEnumerable<BoundExpression> Conditions => on;
 
-    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
+    public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         (_whole ??= PlanWhole(plan)).Filter(conditions, Selectivity.Unknown);
 
     private bool IsReadByQueries(JoinItem side) => SlotFinder.All(queries.SelectMany(static query => query.Inputs)).Any(side.Owns);
 
-    private Access PlanWhole(PlanContext plan)
+    private AccessPath PlanWhole(PlanContext plan)
     {
         StackGuard.Check();
-        plan.Estimates.Matter = true;
-        (Access probe, Access build, JoinItem built) = (left.Plan(plan, [], RowGoal.All), right.Plan(plan, [], RowGoal.All), right);
+        plan.Estimates.AffectPlan = true;
+        (AccessPath probe, AccessPath build, JoinItem built) = (left.Plan(plan, [], RowGoal.All), right.Plan(plan, [], RowGoal.All), right);
         if (IsReadByQueries(left) && IsReadByQueries(right))
             throw SqlException.NotSupported("A subquery that reads both sides in the condition of a full join");
         if (IsReadByQueries(right) || (build.Rows > 2 * probe.Rows && !IsReadByQueries(left)))

@@ -10,7 +10,8 @@ using ShardForge.Sql.Types.Formats;
 namespace ShardForge.Sql.Planner.Joins;
 
 /// <summary>A function call in FROM, or several with ROWS FROM. <paramref name="inner"/> are the subqueries in the arguments.</summary>
-internal sealed class FunctionItem(PlanNode node, ScopeTable names, IReadOnlyList<SetCall> calls, IReadOnlyList<Subquery> inner) : JoinItem
+internal sealed class FunctionItem(PlanNode node, ScopeTable names, IReadOnlyList<SetReturningCall> calls, IReadOnlyList<Subquery> inner)
+    : JoinItem
 {
     private const double RowsDefault = 50;
 
@@ -32,9 +33,9 @@ internal sealed class FunctionItem(PlanNode node, ScopeTable names, IReadOnlyLis
 
     public override bool HasSideEffects => Arguments.Any(VolatilityCheck.IsVolatile) || inner.Any(static query => query.HasSideEffects);
 
-    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
-        Access access = new(node, _rows, _rows);
+        AccessPath access = new(node, _rows, _rows);
         if (inner.Count > 0)
             access = access.After(new SubqueryNode(new SingleRowNode(), inner));
         return access.Filter(conditions, new Selectivity(plan, [this]).Of(conditions));

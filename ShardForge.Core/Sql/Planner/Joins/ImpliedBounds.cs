@@ -43,21 +43,22 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
     /// </code></remarks>
     public (BoundExpression Unless, IReadOnlyList<BoundExpression> Implied)? FindOptional(BoundExpression condition)
     {
-        if (condition is LogicValue { IsAnd: false } && condition.Operands.ToLookup(item.IsFree) is { Count: 2 } parts)
+        if (condition is LogicValue { IsAnd: false } && condition.Operands.ToLookup(item.IsKnownBeforeScan) is { Count: 2 } parts)
         {
             return (new LogicValue(isAnd: false, [.. parts[true]]),
                 parts[false].ToArray() is var rest && rest is [var only] ? Conjunction.Split(only) : [new LogicValue(isAnd: false, rest)]);
         }
 
         if (condition is DistinctTestValue { IsNegated: true, Operands: [_, _, var equality] }
-            && Comparison.Of(equality, item.Owns) is { Value: { Type.IsRow: false } other } && item.IsFree(other))
+            && Comparison.Of(equality, item.Owns) is { Value: { Type.IsRow: false } other } && item.IsKnownBeforeScan(other))
         {
             return (new NullTestValue(other, isNegated: false), [equality]);
         }
 
         return Comparison.Of(condition, item.Owns) switch
         {
-            { Symbol: "=", Value: CoalesceValue { Operands: [var given, _] } } equal when item.IsFree(given) && !given.Type.IsRow =>
+            { Symbol: "=", Value: CoalesceValue { Operands: [var given, _] } } equal when item.IsKnownBeforeScan(given)
+                && !given.Type.IsRow =>
                 (new NullTestValue(given, isNegated: false), [Operate(equal.Column, "=", given)]),
             { Value: not ConstantValue } match when IsMatch(match) =>
                 (new NullTestValue(new PatternBound(match.Symbol, match.Value, isEnd: false), isNegated: false), OfPrefix(match)),
@@ -76,7 +77,7 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
 
     private bool IsMatch(Comparison match) =>
         PatternBound.IsMatch(match.Symbol) && match.Value.Type == SqlTypes.Text && match.Column.Type == SqlTypes.Text
-        && item.IsFree(match.Value);
+        && item.IsKnownBeforeScan(match.Value);
 
     private BoundExpression[] OfPrefix(Comparison match)
     {

@@ -36,7 +36,7 @@ internal sealed class JoinGraph
         IsRepeated = Relations.Exists(static relation =>
             relation is { IsLateral: false, Item: DerivedItem or FunctionItem, Item.IsCorrelated: true })
             || SlotFinder.All(conditions.Concat(Relations.SelectMany(static relation => relation.On)))
-                .Any(slot => !_owners.ContainsKey(slot) && plan.Subqueries.OfConditions.Find(slot) is null);
+                .Any(slot => !_owners.ContainsKey(slot) && plan.Subqueries.ConditionSubqueries.Find(slot) is null);
         conditions.RemoveAll(condition => TryAddFilter(condition, all));
         Equalities = new EqualityClasses(conditions, slot => _owners.GetValueOrDefault(slot));
         foreach (BoundExpression condition in conditions.Concat(Equalities.Derive(plan)))
@@ -104,7 +104,7 @@ internal sealed class JoinGraph
     }
 
     public List<Subquery> QueriesOf(IEnumerable<BoundExpression> conditions) =>
-        [.. _plan.Subqueries.OfConditions.NeededBy(conditions).Except(_computed)];
+        [.. _plan.Subqueries.ConditionSubqueries.NeededBy(conditions).Except(_computed)];
 
     /// <summary>
     /// Makes a condition with subqueries a join step of its own. Conditions that share a subquery, as the halves of BETWEEN do, share a

@@ -32,14 +32,14 @@ internal abstract class JoinItem
     /// Plans the item. <paramref name="conditions"/> read only this item and the relations already joined, and the returned plan enforces
     /// all of them.
     /// </summary>
-    public abstract Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal);
+    public abstract AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal);
 
     /// <summary>Returns estimates for the item's column in <paramref name="slot"/>, or null if there are none.</summary>
     public virtual ColumnEstimate? Describe(PlanContext plan, int slot) =>
         Parts.FirstOrDefault(part => part.Owns(slot))?.Describe(plan, slot);
 
     /// <summary>See <see cref="QuerySource.IsKnownEmpty"/>.</summary>
-    public virtual bool IsKnownEmpty(ConstantChoices constants) => false;
+    public virtual bool IsKnownEmpty(ConstantFoldingEffects constants) => false;
 
     public virtual bool Owns(int slot)
     {

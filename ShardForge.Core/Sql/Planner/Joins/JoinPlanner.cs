@@ -39,17 +39,17 @@ internal sealed class JoinPlanner
 
     /// <summary>
     /// Plans the join of <paramref name="items"/> under all the <paramref name="conditions"/>, whose subqueries are in
-    /// <see cref="SubqueryBinder.OfConditions"/>.
+    /// <see cref="SubqueryBinder.ConditionSubqueries"/>.
     /// </summary>
-    public static Access Plan(PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    public static AccessPath Plan(PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         StackGuard.Check();
         if (items.Count == 0)
-            return Check(conditions, plan.Subqueries.OfConditions.NeededBy(conditions));
+            return Check(conditions, plan.Subqueries.ConditionSubqueries.NeededBy(conditions));
         if (items is [TableItem table] && goal.IsAll && conditions.All(condition => condition is FunctionValue && table.IsOwn(condition)))
             return table.Plan(plan, conditions, goal);
         JoinPlanner lazy = new(plan, new JoinGraph(plan, items, conditions, computed: []));
-        Access access = lazy.Plan(goal);
+        AccessPath access = lazy.Plan(goal);
 
         // An uncorrelated scalar subquery can supply an index key if it is evaluated before the scan. Unless that is much cheaper, it is
         // evaluated only when a row needs it, because it may fail.
@@ -57,21 +57,21 @@ internal sealed class JoinPlanner
             .SelectMany(static relation => relation.Queries).Where(static query => query.IsSingleValue).Distinct()];
         if (first.Length == 0 || conditions.Any(static condition => condition is ConstantValue { Value.Boolean: false }))
             return access;
-        Access start = Check([], first);
-        Access eager = new JoinPlanner(plan, new JoinGraph(plan, items, conditions, first)).Plan(goal, start.Node);
+        AccessPath start = Check([], first);
+        AccessPath eager = new JoinPlanner(plan, new JoinGraph(plan, items, conditions, first)).Plan(goal, start.Node);
         return lazy.Rank(eager, goal) < lazy.Rank(access with { Setup = access.Setup - start.Setup }, goal) / 2
             ? eager with { Setup = eager.Setup + start.Setup, Cost = eager.Cost + start.Cost } : access;
     }
 
     /// <summary>Returns a plan that produces one row if the conditions, which read no table, are true.</summary>
-    private static Access Check(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<Subquery> queries) =>
-        new Access(new SingleRowNode(), Rows: 1, CostModel.OutputRow).Compute(queries).Filter(conditions, fraction: 1);
+    private static AccessPath Check(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<Subquery> queries) =>
+        new AccessPath(new SingleRowNode(), Rows: 1, CostModel.OutputRow).Compute(queries).Filter(conditions, fraction: 1);
 
-    private Access Plan(RowGoal goal, PlanNode? start = null)
+    private AccessPath Plan(RowGoal goal, PlanNode? start = null)
     {
-        _plan.Estimates.Matter |= _graph.Relations.Count > 1;
+        _plan.Estimates.AffectPlan |= _graph.Relations.Count > 1;
         JoinRelation[] firsts = [.. _graph.Relations.Where(static relation => relation.CanBeFirst)];
-        Access best = Search([.. firsts.Select(relation => Start(relation, RowGoal.All))], streams: false);
+        AccessPath best = Search([.. firsts.Select(relation => Start(relation, RowGoal.All))], streams: false);
         if (!goal.IsAll && PlanStreaming(firsts, goal, best) is { } streaming && Rank(streaming, goal) <= Rank(best, goal))
             best = streaming;
         if (_graph.Gates.Count > 0)
@@ -82,17 +82,17 @@ internal sealed class JoinPlanner
     }
 
     /// <summary>Looks for a plan that needs no sort, and so stops reading its first relation when the consumer has enough rows.</summary>
-    private Access? PlanStreaming(JoinRelation[] firsts, RowGoal goal, Access whole)
+    private AccessPath? PlanStreaming(JoinRelation[] firsts, RowGoal goal, AccessPath whole)
     {
         List<JoinOrder> starts = [];
         bool isAlone = _graph.Relations.Count == 1;
         foreach (JoinRelation relation in firsts.Where(relation => goal.Order.All(key => relation.Item!.IsOwn(key.Value))))
         {
             JoinOrder start = Start(relation, isAlone ? goal : new RowGoal(goal.Order));
-            Access first = start.Access;
+            AccessPath first = start.Access;
             if (goal.Order.Count > 0 && !first.IsOrdered)
                 continue;
-            _plan.Estimates.Matter |= first.Cost > whole.Cost;
+            _plan.Estimates.AffectPlan |= first.Cost > whole.Cost;
 
             // Matching rows are seldom spread evenly, so assume that twice the proportional share must be read.
             double share = first.IsOrdered || relation.Item is TableItem ? Math.Min(2 * goal.Rows / (isAlone ? first : whole).Rows, 1) : 1;
@@ -103,13 +103,13 @@ internal sealed class JoinPlanner
         return starts.Count == 0 ? null : Search(starts, streams: true);
     }
 
-    private Access Search(List<JoinOrder> orders, bool streams)
+    private AccessPath Search(List<JoinOrder> orders, bool streams)
     {
         int count = _graph.Relations.Count;
         for (int size = 1; size < count; size++)
         {
             if (count > ExhaustiveRelationsMax)
-                orders = [.. orders.OrderBy(Promise).Take(Math.Max(BeamBudget / count, 1))];
+                orders = [.. orders.OrderBy(BeamRank).Take(Math.Max(BeamBudget / count, 1))];
             Dictionary<RelationSet, JoinOrder> best = [];
             foreach (JoinOrder longer in orders.SelectMany(order => Extend(order, streams)))
             {
@@ -149,13 +149,13 @@ internal sealed class JoinPlanner
         return _steps.TryGetValue(key, out JoinStep? step) ? step : _steps[key] = new JoinStep(_plan, _graph, relation, joined);
     }
 
-    private double Rank(Access access) => access.Cost + (access.Setup / (_graph.IsRepeated ? CostModel.CorrelatedRuns : 1));
+    private double Rank(AccessPath access) => access.Cost + (access.Setup / (_graph.IsRepeated ? CostModel.CorrelatedRuns : 1));
 
-    private double Rank(Access access, RowGoal goal) =>
+    private double Rank(AccessPath access, RowGoal goal) =>
         Rank(access) + (goal.Order.Count == 0 || access.IsOrdered ? 0 : CostModel.Sort(access.Rows, goal.Rows));
 
     /// <summary>
     /// Ranks a partial order for the beam search: its cost so far, plus a charge for each row that the remaining steps must process.
     /// </summary>
-    private double Promise(JoinOrder order) => Rank(order.Access) + (order.Access.Rows * _graph.Relations.Count);
+    private double BeamRank(JoinOrder order) => Rank(order.Access) + (order.Access.Rows * _graph.Relations.Count);
 }

@@ -45,49 +45,49 @@ internal sealed class JoinStep
 
     private double Runs => _graph.IsRepeated ? CostModel.CorrelatedRuns : 1;
 
-    private Access Whole => field ??= Item.Plan(_plan, _local, RowGoal.All);
+    private AccessPath Whole => field ??= Item.Plan(_plan, _local, RowGoal.All);
 
-    private Lookup Lookup => field ??= new Lookup(_plan, Item, _matching, RowGoal.All);
+    private ParameterizedLookup Lookup => field ??= new ParameterizedLookup(_plan, Item, _matching, RowGoal.All);
 
     private JoinKeys Keys => field ??= new JoinKeys(Item, _joining);
 
     /// <summary>
     /// The plan for the nullable side of an outer join whose ON has subqueries. That side runs like a correlated subquery.
     /// </summary>
-    private Access WithQueries => field ??= JoinPlanner.Plan(_plan, [Item], _matching, RowGoal.All);
+    private AccessPath WithQueries => field ??= JoinPlanner.Plan(_plan, [Item], _matching, RowGoal.All);
 
     /// <summary>Plans the relation as the first in the join order.</summary>
-    public Access Start(RowGoal goal) => _graph.IsRepeated
-        ? (goal.IsAll ? Lookup : new Lookup(_plan, Item, _local, goal)).For(Runs)
+    public AccessPath Start(RowGoal goal) => _graph.IsRepeated
+        ? (goal.IsAll ? Lookup : new ParameterizedLookup(_plan, Item, _local, goal)).For(Runs)
         : goal.IsAll ? Whole : Item.Plan(_plan, _local, goal);
 
     /// <summary>
     /// Joins the relation to <paramref name="left"/>. If <paramref name="streams"/> is true, the join must preserve the order of the left
     /// rows.
     /// </summary>
-    public Access Extend(JoinOrder left, bool streams)
+    public AccessPath Extend(JoinOrder left, bool streams)
     {
         if (_relation.Item is null)
             return left.Access.Compute(_relation.Queries).Filter(_relation.On, Selectivity.Unknown);
-        Access best = _relation.Queries.Count > 0
+        AccessPath best = _relation.Queries.Count > 0
             ? Loop(left.Access, WithQueries, left.Access.Rows * WithQueries.Rows, CostModel.Rerun)
             : Candidates(left, streams).MinBy(access => access.CostOf(Runs))!;
         return best.Filter(_afterwards, Selectivity.Unknown);
     }
 
-    private IEnumerable<Access> Candidates(JoinOrder order, bool streams)
+    private IEnumerable<AccessPath> Candidates(JoinOrder order, bool streams)
     {
-        Access left = order.Access;
+        AccessPath left = order.Access;
         double rows = left.Rows * Math.Max(_fanOut ??= Whole.Rows * EstimateFraction(), _relation.IsOuter ? 1 : 0);
         bool isKept = _graph.IsRepeated && !Item.IsCorrelated && !Item.HasSideEffects;
         if (_relation.IsLateral || isKept || (_joining.Count > 0 && !Item.HasSideEffects && !Item.IsCorrelated))
         {
-            Access? batched = Lookup.Batched;
+            AccessPath? batched = Lookup.Batched;
             if (batched is not null)
                 yield return Loop(left, batched, rows, isKept ? 0 : CostModel.BatchedRow);
             if (_relation.IsLateral || isKept)
                 yield return Loop(left, Lookup.For(left.Rows * Runs), rows, CostModel.Rerun);
-            else if (batched is null && (streams || !Lookup.IsAsDearAsAll))
+            else if (batched is null && (streams || !Lookup.IsFullScan))
                 yield return Loop(left, Lookup.For(left.Rows, streams ? 1 : CostModel.LookupFactor), rows, CostModel.Rerun);
         }
 
@@ -113,7 +113,7 @@ internal sealed class JoinStep
             yield return merged;
     }
 
-    private Access Loop(Access left, Access right, double rows, double rerun) => left.Then(
+    private AccessPath Loop(AccessPath left, AccessPath right, double rows, double rerun) => left.Then(
         new NestedLoopNode(left.Node, right.Node, _relation.IsOuter), (left.Rows * (right.Cost + rerun)) + (rows * CostModel.OutputRow),
         rows) with
     {
@@ -129,16 +129,16 @@ internal sealed class JoinStep
     /// <summary>
     /// Plans a merge join of two tables, if indexes give both in key order. Tried only when neither table fits in a hash table.
     /// </summary>
-    private Access? TryMerge(JoinStep first, double rows)
+    private AccessPath? TryMerge(JoinStep first, double rows)
     {
         if (Keys is not { Own: [var own], Outer: [var outer] } || _graph.IsRepeated)
             return null;
-        Access left = first.Start(new RowGoal([SortKey.Ascending(outer)]));
-        Access right = Item.Plan(_plan, _local, new RowGoal([SortKey.Ascending(own)]));
+        AccessPath left = first.Start(new RowGoal([SortKey.Ascending(outer)]));
+        AccessPath right = Item.Plan(_plan, _local, new RowGoal([SortKey.Ascending(own)]));
         if (!left.IsOrdered || !right.IsOrdered)
             return null;
         PlanNode node = new MergeJoinNode(left.Node, outer, new JoinSide(right.Node, [own], Item.Tables), Keys.Rest, _relation.IsOuter);
-        return new Access(node, Math.Max(rows, 1),
+        return new AccessPath(node, Math.Max(rows, 1),
             left.CostOf(1) + right.CostOf(1) + ((left.Rows + right.Rows + rows) * CostModel.OutputRow));
     }
 

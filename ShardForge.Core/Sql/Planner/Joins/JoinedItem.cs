@@ -18,11 +18,11 @@ internal sealed class JoinedItem(IReadOnlyList<JoinItem> items, IReadOnlyList<Bo
     public static JoinItem Of(IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> on) =>
         items.Count == 1 && on.Count == 0 ? items[0] : new JoinedItem(items, on);
 
-    public override bool IsKnownEmpty(ConstantChoices constants) =>
+    public override bool IsKnownEmpty(ConstantFoldingEffects constants) =>
         on.Any(constants.NeverHolds) || Parts.Any(item => item.IsKnownEmpty(constants));
 
     public override bool Owns(int slot) => Parts.Any(item => item.Owns(slot));
 
-    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
+    public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         JoinPlanner.Plan(plan, [this], conditions, goal);
 }

@@ -21,10 +21,10 @@ internal sealed class OuterJoinItem(JoinItem left, JoinItem right, IReadOnlyList
 
     protected override IEnumerable<BoundExpression> Conditions => on;
 
-    public override bool IsKnownEmpty(ConstantChoices constants) => Left.IsKnownEmpty(constants);
+    public override bool IsKnownEmpty(ConstantFoldingEffects constants) => Left.IsKnownEmpty(constants);
 
     public override bool Owns(int slot) => Right.Owns(slot) || Left.Owns(slot);
 
-    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
+    public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         JoinPlanner.Plan(plan, [this], conditions, goal);
 }

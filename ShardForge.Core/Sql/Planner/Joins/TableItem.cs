@@ -39,7 +39,7 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
     public IEnumerable<SlotValue> ReadKey() =>
         Table.PrimaryKey.Columns.Select(key => Names.Columns[Table.IndexOfColumn(key.ColumnId)].Read(table: null, isStored: true));
 
-    public override Access Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
+    public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         new AccessPlanner(plan, this).Choose(conditions, goal.Order);
 
     /// <summary>
@@ -50,7 +50,8 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
     /// <summary>
     /// Returns whether an expression can be evaluated once before the scan: it reads no column of this table and is not volatile.
     /// </summary>
-    public bool IsFree(BoundExpression expression) => !SlotFinder.Any(expression, Owns) && !VolatilityCheck.IsVolatile(expression);
+    public bool IsKnownBeforeScan(BoundExpression expression) =>
+        !SlotFinder.Any(expression, Owns) && !VolatilityCheck.IsVolatile(expression);
 
     public Column? FindColumn(int slot) => Table.Columns.ElementAtOrDefault(Names.FindSlot(slot));
 

@@ -8,13 +8,13 @@ namespace ShardForge.Sql.Planner.Joins;
 /// <summary>
 /// Rewrites IN, EXISTS and NOT EXISTS conditions as semi-joins and anti-joins, so that the planner can choose the join order.
 /// </summary>
-/// <remarks>Other subqueries run once for each row. <see cref="Lookup"/> keeps that from taking quadratic time.</remarks>
+/// <remarks>Other subqueries run once for each row. <see cref="ParameterizedLookup"/> keeps that from taking quadratic time.</remarks>
 internal static class Unnesting
 {
     /// <summary>Applies the rewrite in place to <paramref name="items"/> and <paramref name="conditions"/>.</summary>
     public static void Apply(PlanContext plan, Scope scope, List<JoinItem> items, List<BoundExpression> conditions)
     {
-        SubquerySet queries = plan.Subqueries.OfConditions;
+        SubquerySet queries = plan.Subqueries.ConditionSubqueries;
         queries.MoveFrom(scope);
         foreach (BoundExpression condition in conditions.ToArray())
         {
@@ -22,7 +22,7 @@ internal static class Unnesting
             if ((isNegated ? condition.Operands[0] : condition) is not SlotValue slot
                 || queries.Find(slot.Slot) is not { Guards: [] } query
                 || !(query.Kind == SubqueryKind.Exists || (query.Kind == SubqueryKind.Any && !isNegated))
-                || Untie(query) is not var (inner, ties))
+                || Decorrelate(query) is not var (inner, ties))
                 continue;
             BoundExpression[] outer = [.. ties.Select(static tie => tie.Value)];
             // The anti-join detects unmatched rows with IS NULL, which would also be true for a composite value whose fields are all NULL.
@@ -46,7 +46,7 @@ internal static class Unnesting
     /// Decorrelates a subquery. Returns the uncorrelated query and the equalities that join it to the outer row, or null if that is not
     /// possible.
     /// </summary>
-    private static (QueryPlan Inner, List<Comparison> Ties)? Untie(Subquery query)
+    private static (QueryPlan Inner, List<Comparison> Ties)? Decorrelate(Subquery query)
     {
         List<Comparison> ties = [];
         foreach (BoundExpression part in query.Comparison is null ? [] : Conjunction.Split(query.Comparison))

@@ -68,7 +68,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         ArrayComparisonValue any => Bracket(
             $"{PrintOperand(any.Operands[0])} {any.Comparison.Name} {(any.IsAll ? "ALL" : "ANY")} ({Print(any.Operands[1])})"),
         CoalesceValue coalesce => $"COALESCE({PrintAll(coalesce.Operands)})",
-        ExtremeValue extreme => $"{(extreme.IsGreatest ? "GREATEST" : "LEAST")}({PrintAll(extreme.Operands)})",
+        GreatestLeastValue extreme => $"{(extreme.IsGreatest ? "GREATEST" : "LEAST")}({PrintAll(extreme.Operands)})",
         ArrayValue array => $"ARRAY[{PrintAll(array.Operands)}]",
         CaseValue @case => PrintCase(@case.Operands),
         _ => throw SqlException.NotSupported($"The text of {expression.GetType().Name}"),

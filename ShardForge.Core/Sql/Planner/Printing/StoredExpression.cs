@@ -29,7 +29,7 @@ internal static class StoredExpression
     public static string WriteIndexKey(Table table, string expression, bool isPretty, EvaluationContext context)
     {
         string text = WriteOfIndex(table, expression, isPretty, context);
-        return SqlParser.ParseExpression(expression) is FunctionCall or CoalesceExpression or NullIfExpression or ExtremeExpression
+        return SqlParser.ParseExpression(expression) is FunctionCall or CoalesceExpression or NullIfExpression or GreatestLeastExpression
             ? text : $"({text})";
     }
 

@@ -8,7 +8,7 @@ namespace ShardForge.Sql.Planner.Sources;
 /// <summary>A bound query that can be planned again with pushed-down conditions or a row goal.</summary>
 internal abstract class QuerySource
 {
-    public abstract Access Whole { get; }
+    public abstract AccessPath Whole { get; }
 
     public bool HasWith { get; set; }
 
@@ -16,13 +16,13 @@ internal abstract class QuerySource
     /// Whether PostgreSQL would pull this subquery up, replacing its columns with their expressions. Valid once the whole statement is
     /// bound.
     /// </summary>
-    public virtual bool IsPlain => false;
+    public virtual bool CanBePulledUp => false;
 
-    /// <summary>Whether the query <see cref="IsPlain"/> and is only a filtered scan of one table.</summary>
+    /// <summary>Whether the query <see cref="CanBePulledUp"/> and is only a filtered scan of one table.</summary>
     public virtual bool FiltersOneTable => false;
 
     /// <summary>Returns whether PostgreSQL's planner would prove that the query has no rows.</summary>
-    public virtual bool IsKnownEmpty(ConstantChoices constants) => false;
+    public virtual bool IsKnownEmpty(ConstantFoldingEffects constants) => false;
 
     /// <summary>Returns whether a condition on the query's columns can be pushed down without changing the result.</summary>
     public abstract bool Accepts(BoundExpression expression);
@@ -30,11 +30,11 @@ internal abstract class QuerySource
     /// <summary>
     /// Plans the query with additional conditions and a row goal. Returns null if filtering <see cref="Whole"/> is the better plan.
     /// </summary>
-    public abstract Access? Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal);
+    public abstract AccessPath? PushDown(IReadOnlyList<BoundExpression> conditions, RowGoal goal);
 
     /// <summary>Returns the same query with a different select list.</summary>
     /// <returns>The new query, or null if it would not eliminate any subquery.</returns>
-    public virtual QuerySource? Showing(List<OutputColumn> columns) => null;
+    public virtual QuerySource? WithColumns(List<OutputColumn> columns) => null;
 
     public virtual ColumnEstimate? Describe(BoundExpression column) => null;
 }

@@ -38,20 +38,20 @@ internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset,
         _ => CountDefault,
     };
 
-    public Access Apply(Access input, IReadOnlyList<SortKey> order)
+    public AccessPath Apply(AccessPath input, IReadOnlyList<SortKey> order)
     {
-        LimitNode node = new(IsFixed ? Tell(input.Node) : input.Node, Limit, Offset, WithTies ? order : []);
-        Access limited = input.Then(node, rows: Math.Min(input.Rows, Rows));
+        LimitNode node = new(IsFixed ? PushDown(input.Node) : input.Node, Limit, Offset, WithTies ? order : []);
+        AccessPath limited = input.Then(node, rows: Math.Min(input.Rows, Rows));
         return Queries.Count == 0 ? limited : limited.After(new SubqueryNode(new SingleRowNode(), Queries));
     }
 
     /// <summary>Pushes the limit down into operators that can do less work when they know how many rows are needed.</summary>
-    private PlanNode Tell(PlanNode node) => StackGuard.Descend(node) switch
+    private PlanNode PushDown(PlanNode node) => StackGuard.Descend(node) switch
     {
         TableScanNode scan => scan.WithLimit(Limit, Offset) ?? node,
         LockRowsNode locking => locking.WithLimit(Limit, Offset),
         SortNode sort => sort.WithLimit(Limit, Offset),
-        AdaptiveLookupNode lookup => lookup.WithDirect(Tell(lookup.Inputs[0]), IgnoresOrder),
+        AdaptiveLookupNode lookup => lookup.WithDirect(PushDown(lookup.Inputs[0]), IgnoresOrder),
         _ => node,
     };
 }

@@ -7,10 +7,10 @@ namespace ShardForge.Sql.Planner.Sources;
 
 /// <summary>The bound clauses of a SELECT that apply after FROM and WHERE.</summary>
 internal sealed record SelectOutput(List<OutputColumn> Columns, GroupList? Groups, BoundExpression? Having, List<SortKey> Order,
-    List<BoundExpression> DistinctOn, AggregateList Aggregates, WindowList Windows, SetCallList Functions)
+    List<BoundExpression> DistinctOn, AggregateList Aggregates, WindowList Windows, SetReturningCallList Functions)
 {
     /// <summary>The set-returning functions that run before grouping, as in <c>select unnest(tags), count(*) ... group by 1</c>.</summary>
-    public required SetCallList GroupedFunctions { get; init; }
+    public required SetReturningCallList GroupedFunctions { get; init; }
 
     public bool IsGrouped => Groups is not null || Having is not null || Aggregates.Calls.Count > 0;
 

@@ -20,13 +20,13 @@ namespace ShardForge.Sql.Planner.Sources;
 internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions,
     SelectOutput output, IReadOnlyList<Subquery> queries) : QuerySource
 {
-    private readonly SetCallList _groupedFunctions = output.GroupedFunctions;
+    private readonly SetReturningCallList _groupedFunctions = output.GroupedFunctions;
     private readonly List<(BoundExpression Value, int Slot)> _pinned = output.PinVolatileColumns(plan.Layout);
     private readonly Selectivity _selectivity = new(plan, items);
 
     public bool IsDistinct { get; init; }
 
-    public LockedRows? Locks { get; init; }
+    public LockingClauses? Locks { get; init; }
 
     public RowLimit? Limit { get; init; }
 
@@ -35,11 +35,11 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     /// <summary>The number of references to outer queries.</summary>
     public int OuterUses { get; init; }
 
-    public override bool IsPlain => output is { Streams: true, Order: [] } && !IsDistinct && Limit is null && !HasWith;
+    public override bool CanBePulledUp => output is { Streams: true, Order: [] } && !IsDistinct && Limit is null && !HasWith;
 
-    public override Access Whole => field ??= Narrow([], RowGoal.All);
+    public override AccessPath Whole => field ??= PushDown([], RowGoal.All);
 
-    private IEnumerable<BoundExpression> Shown => output.Columns.Select(static column => column.Value);
+    private IEnumerable<BoundExpression> Outputs => output.Columns.Select(static column => column.Value);
 
     /// <summary>
     /// Whether set-returning functions run after DISTINCT ON. They do unless DISTINCT ON or the sort may need their results.
@@ -48,11 +48,11 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         && !SlotFinder.All(output.Order.Select(static key => key.Value).Concat(output.DistinctOn)).Any(slot => output.Functions.Owns(slot)
             || queries.Any(query => query.Slot == slot) || _pinned.Exists(each => each.Slot == slot));
 
-    public override QuerySource? Showing(List<OutputColumn> columns)
+    public override QuerySource? WithColumns(List<OutputColumn> columns)
     {
         SubquerySet all = new(queries);
         return IsVolatile || (IsDistinct && output.DistinctOn.Count == 0) || _pinned.Count > 0 || !_groupedFunctions.IsEmpty
-            || all.NeededBy(columns.Select(static column => column.Value)).Count == all.NeededBy(Shown).Count
+            || all.NeededBy(columns.Select(static column => column.Value)).Count == all.NeededBy(Outputs).Count
             ? null
             : new SelectSource(plan, items, conditions, output with { Columns = columns }, queries)
             {
@@ -64,10 +64,11 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
             };
     }
 
-    public override bool FiltersOneTable => IsPlain && items is [TableItem] && conditions.Count > 0;
+    public override bool FiltersOneTable => CanBePulledUp && items is [TableItem] && conditions.Count > 0;
 
     // PostgreSQL notices a constant false condition only if it is a table's single condition or a join condition.
-    public override bool IsKnownEmpty(ConstantChoices constants) => output is { Streams: true, Order: [] } && !IsDistinct && Limit is null
+    public override bool IsKnownEmpty(ConstantFoldingEffects constants) =>
+        output is { Streams: true, Order: [] } && !IsDistinct && Limit is null
         && (items.Any(item => item.IsKnownEmpty(constants))
             || (items is not ([] or [DerivedItem { FiltersOneTable: true }]) && conditions.Any(constants.NeverHolds)));
 
@@ -111,17 +112,17 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
             ? null : (new SelectSource(plan, items, rest, output, queries), ties);
     }
 
-    public override Access Narrow(IReadOnlyList<BoundExpression> pushed, RowGoal goal)
+    public override AccessPath PushDown(IReadOnlyList<BoundExpression> pushed, RowGoal goal)
     {
         IReadOnlyList<SortKey> order = output.Order.Count > 0 ? output.Order : goal.Order;
         RowGoal wanted = !output.Streams || order.Any(static key => VolatilityCheck.IsVolatile(key.Value)) ? RowGoal.All
             : IsDistinct ? new RowGoal(order) : new RowGoal(order, Limit?.Rows ?? goal.Rows);
         BoundExpression[] all = [.. conditions, .. pushed];
-        Access access = JoinPlanner.Plan(plan, items, all, wanted);
+        AccessPath access = JoinPlanner.Plan(plan, items, all, wanted);
         access = TryFirstRows(all, access, order, Limit?.Rows ?? goal.Rows) ?? access;
         SubquerySet pending = new(queries);
         if (output.IsGrouped)
-            access = Group(TryExtremes(all, access) ?? access, pending);
+            access = Group(TryMinMaxIndexScan(all, access) ?? access, pending);
         if (output.Having is { } having)
             access = access.Compute(pending.Take([having])).Filter(Conjunction.Split(having), Selectivity.Unknown);
         access = access.Compute(pending.Take(output.Windows.Values.Concat(output.Windows.Calls
@@ -129,13 +130,13 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         access = access.Then(output.Windows.Apply(access.Node), output.Windows.Calls.Count * CostModel.Sort(access.Rows, access.Rows));
         if (!GivesRowsLast)
             access = access.Then(output.Functions.Apply(access.Node, pending));
-        Access finished = Finish(access, all, pending, isReadWhole: Limit is null && goal.IsAll);
+        AccessPath finished = Finish(access, all, pending, isReadWhole: Limit is null && goal.IsAll);
         return finished with { IsOrdered = access.IsOrdered && output.Order.Count == 0 };
     }
 
-    private Access Finish(Access access, BoundExpression[] all, SubquerySet pending, bool isReadWhole)
+    private AccessPath Finish(AccessPath access, BoundExpression[] all, SubquerySet pending, bool isReadWhole)
     {
-        List<BoundExpression> distinct = !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Shown];
+        List<BoundExpression> distinct = !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Outputs];
         BoundExpression[] keys = [.. output.Order.Select(static key => key.Value), .. distinct];
         bool pinsEarly = _pinned.Exists(each => SlotFinder.All(keys).Contains(each.Slot));
         access = (pinsEarly ? Pin(access, pending) : access).Compute(pending.Take(keys));
@@ -158,15 +159,15 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         }
 
         access = Limit?.Apply(access, output.Order) ?? access;
-        access = access.Compute(pending.TakeRest(Shown.Concat(_pinned.Select(static each => each.Value))));
+        access = access.Compute(pending.TakeRest(Outputs.Concat(_pinned.Select(static each => each.Value))));
         return pinsEarly ? access : Pin(access, pending);
     }
 
-    private Access Deduplicate(Access access, List<BoundExpression> values, bool isReadWhole) =>
+    private AccessPath Deduplicate(AccessPath access, List<BoundExpression> values, bool isReadWhole) =>
         access.Then(new DistinctNode(access.Node, values) { IsReadWhole = isReadWhole }, access.Rows * CostModel.HashProbe,
             _selectivity.CountGroups(values, access.Rows));
 
-    private Access Pin(Access access, SubquerySet pending)
+    private AccessPath Pin(AccessPath access, SubquerySet pending)
     {
         if (_pinned.Count == 0)
             return access;
@@ -175,11 +176,11 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         return access.Then(new ProjectNode(access.Node, values, [.. _pinned.Select(static each => each.Slot)]));
     }
 
-    private Access Group(Access access, SubquerySet pending)
+    private AccessPath Group(AccessPath access, SubquerySet pending)
     {
         IReadOnlyList<BoundExpression> values = output.Groups?.Values ?? [];
         access = access.Then(_groupedFunctions.Apply(access.Node, pending)).Compute(pending.Take(values));
-        PlanNode input = output.Aggregates.ApplyInner(access.Node);
+        PlanNode input = output.Aggregates.ApplySubqueries(access.Node);
         PlanNode node = output.Groups is { Sets: not null } sets
             ? new GroupingSetsNode(input, sets, output.Aggregates.Calls)
             : access.IsOrdered ? new OrderedAggregateNode(input, values, output.Aggregates.Calls)
@@ -187,7 +188,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         return access.Then(node, access.Rows * CostModel.HashProbe, _selectivity.CountGroups(values, access.Rows));
     }
 
-    private Access? TryFirstRows(BoundExpression[] all, Access whole, IReadOnlyList<SortKey> order, double wanted)
+    private AccessPath? TryFirstRows(BoundExpression[] all, AccessPath whole, IReadOnlyList<SortKey> order, double wanted)
     {
         if (whole.IsOrdered || order.Count == 0 || IsVolatile || output.Windows.Calls.Count > 0 || !output.Functions.IsEmpty
             || !_groupedFunctions.IsEmpty)
@@ -195,7 +196,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
             return null;
         }
 
-        FirstRows first = new(plan, items, all, whole);
+        FastStartPlanner first = new(plan, items, all, whole);
         if (output.IsGrouped)
         {
             // The rows of each group must be adjacent, so every sort key must be a grouping expression.
@@ -206,7 +207,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         }
 
         // With a locking clause a candidate row may be skipped later, so the limit cannot be applied early.
-        return IsDistinct ? first.OfGroups(order, output.DistinctOn.Count > 0 ? output.DistinctOn : Shown, wanted)
+        return IsDistinct ? first.OfGroups(order, output.DistinctOn.Count > 0 ? output.DistinctOn : Outputs, wanted)
             : Limit is { IsFixed: true } && Locks?.IsEmpty != false && output.Order.Count > 0 ? first.Candidates(order, Limit) : null;
     }
 
@@ -214,11 +215,11 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     /// Plans a query whose aggregates are all min or max as index scans that each read one row. Returns null if that is not possible or not
     /// cheaper.
     /// </summary>
-    private Access? TryExtremes(BoundExpression[] all, Access whole)
+    private AccessPath? TryMinMaxIndexScan(BoundExpression[] all, AccessPath whole)
     {
         if (items is not [TableItem table] || output.Groups is not null || output.Aggregates.Calls.Count == 0 || IsVolatile)
             return null;
-        List<Access> ends = [];
+        List<AccessPath> ends = [];
         foreach (AggregateCall call in output.Aggregates.Calls)
         {
             if (call is not { Function.Name: "min" or "max", Filter: null, Arguments: [var value] })
@@ -226,7 +227,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
             bool isMax = call.Function.Name == "max";
             BoundExpression[] wanted = value is SlotValue slot && table.FindColumn(slot.Slot) is { IsNotNull: true }
                 ? all : [.. all, new NullTestValue(value, isNegated: true)];
-            Access? end = new[] { isMax, !isMax }
+            AccessPath? end = new[] { isMax, !isMax }
                 .Select(isNullsFirst => JoinPlanner.Plan(plan, items, wanted, new RowGoal([new SortKey(value, isMax, isNullsFirst)], 1)))
                 .FirstOrDefault(static access => access.IsOrdered);
             if (end is null)
@@ -236,6 +237,6 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
         double cost = ends.Sum(static end => end.Cost);
         return cost > whole.Cost * ends.Count ? null
-            : new Access(new AppendNode(ends.ConvertAll(static end => end.Node)), ends.Count, cost);
+            : new AccessPath(new AppendNode(ends.ConvertAll(static end => end.Node)), ends.Count, cost);
     }
 }

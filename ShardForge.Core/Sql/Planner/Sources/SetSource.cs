@@ -22,7 +22,7 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
     /// <summary>Whether no column of either side needed a cast.</summary>
     public bool HasSameTypes { get; init; }
 
-    public override Access Whole => field ??= Narrow([], RowGoal.All);
+    public override AccessPath Whole => field ??= PushDown([], RowGoal.All);
 
     /// <summary>EXCEPT keeps a condition out that could tell equal values apart. Pushed down, <c>extract(month from i) = 1</c> would take
     /// <c>'30 days'</c> out of the right side, so that <c>'1 month'</c> of the left side would stay.</summary>
@@ -48,11 +48,11 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
         return most is null ? null : most with { Statistics = null };
     }
 
-    public override Access Narrow(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    public override AccessPath PushDown(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         if (operation is { Kind: SetOperationKind.Union, IsAll: true } && TryMerge(conditions, goal) is { } merged)
             return merged;
-        (Access first, Access second) = (PlanSide(left, conditions, RowGoal.All), PlanSide(right, conditions, RowGoal.All));
+        (AccessPath first, AccessPath second) = (PlanSide(left, conditions, RowGoal.All), PlanSide(right, conditions, RowGoal.All));
         PlanNode node = (operation.Kind, operation.IsAll) switch
         {
             (SetOperationKind.Union, true) => new AppendNode([first.Node, second.Node]),
@@ -66,33 +66,33 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
     /// <summary>
     /// Plans UNION ALL as a merge of ordered inputs, for a consumer that wants only the first rows in an order that indexes provide.
     /// </summary>
-    private Access? TryMerge(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    private AccessPath? TryMerge(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         if (goal.Order.Count == 0 || double.IsInfinity(goal.Rows) || left.HasSideEffects || right.HasSideEffects)
             return null;
-        Access[] sides = [PlanSide(left, conditions, goal), PlanSide(right, conditions, goal)];
+        AccessPath[] sides = [PlanSide(left, conditions, goal), PlanSide(right, conditions, goal)];
         if (!Array.Exists(sides, static side => side.IsOrdered)
             || Array.Exists(sides, static side => !side.IsOrdered && side.Rows > SortedRowsMax))
         {
             return null;
         }
 
-        (Access first, Access second) = (InOrder(sides[0]), InOrder(sides[1]));
+        (AccessPath first, AccessPath second) = (InOrder(sides[0]), InOrder(sides[1]));
         return first.Then(new MergeAppendNode(first.Node, second.Node, goal.Order), second.Cost, first.Rows + second.Rows) with
         {
             Setup = first.Setup + second.Setup,
             IsOrdered = true,
         };
 
-        Access InOrder(Access side) =>
+        AccessPath InOrder(AccessPath side) =>
             side.IsOrdered ? side : side.Then(new SortNode(side.Node, goal.Order), CostModel.Sort(side.Rows, side.Rows));
     }
 
-    private Access PlanSide(QueryPlan side, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    private AccessPath PlanSide(QueryPlan side, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         BoundExpression[] values = [.. side.Columns.Select(static column => column.Value)];
-        (Access access, List<BoundExpression> rest) =
-            side.Narrow(plan, conditions, goal, slot => values.ElementAtOrDefault(Array.IndexOf(_slots, slot)));
+        (AccessPath access, List<BoundExpression> rest) =
+            side.PushDown(plan, conditions, goal, slot => values.ElementAtOrDefault(Array.IndexOf(_slots, slot)));
         return access.Then(new ProjectNode(access.Node, values, _slots)).Filter(rest, Selectivity.Unknown);
     }
 }

@@ -33,7 +33,7 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
         if (values.Length == 0 || !IsComparable(type))
             return plain;
         List<SqlValue[]> sorted = [.. values.Select(static value => new[] { value })];
-        new RowSorter([SortKey.OfPlace(type, 0)], [0], cancellationToken).Sort(sorted);
+        new RowSorter([SortKey.OfSlot(type, 0)], [0], cancellationToken).Sort(sorted);
         List<(SqlValue Value, int Count)> runs = [];
         foreach (SqlValue value in sorted.Select(static row => row[0]))
         {

@@ -92,7 +92,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     public void Replace(Table? old, Table? table)
     {
         if (table is { Oid: 0 })
-            Adopt(ObjectKind.Table, table.Id, table.Schema);
+            AssignOwner(ObjectKind.Table, table.Id, table.Schema);
         if (table is null)
             Forget(Oids.Of(old!.Id));
         else
@@ -191,7 +191,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     public void Put(View view)
     {
         if (view.Id >= catalog.NextId)
-            Adopt(ObjectKind.View, view.Id, view.Schema);
+            AssignOwner(ObjectKind.View, view.Id, view.Schema);
         RequireNoType(view.Schema, view.Name);
         NoteName(view.Schema, view.Name);
         ChangedRelations.Add(view.Id);
@@ -212,7 +212,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         if (defined is UserType type)
             catalog.Defined.Types.With(type);
         if (defined.Id >= catalog.NextId)
-            Adopt(NamedObject.Of(defined).Kind, defined.Id, defined.Schema);
+            AssignOwner(NamedObject.Of(defined).Kind, defined.Id, defined.Schema);
         NewNames.Add((defined.Schema, defined.Name));
         Put(ObjectTables.RowOf(defined));
     }
@@ -226,7 +226,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     public void Put(Sequence sequence)
     {
         if (sequence.Id >= catalog.NextId)
-            Adopt(ObjectKind.Sequence, sequence.Id, sequence.Schema, sequence.OwnerTable);
+            AssignOwner(ObjectKind.Sequence, sequence.Id, sequence.Schema, sequence.OwnerTable);
         if (sequence.StateId >= catalog.NextId)
             NewStates.TryAdd(sequence.Id, null);
         _sequences[sequence.Id] = sequence;
@@ -257,7 +257,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     {
         long oid = TakeId();
         NewNames.Add(("", name));
-        Adopt(new NamedObject(ObjectKind.Schema, Oids.Of(oid), null, name), (owner ?? Owner ?? Role.Administrator).Oid);
+        AssignOwner(new NamedObject(ObjectKind.Schema, Oids.Of(oid), null, name), (owner ?? Owner ?? Role.Administrator).Oid);
         Put(CatalogRows.OfSchema(name, oid));
     }
 
@@ -280,12 +280,12 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
 
     // ---- owners and privileges
 
-    private void Adopt(ObjectKind kind, long id, string schema, long table = 0) =>
-        Adopt(new NamedObject(kind, Oids.Of(id), schema, ""),
+    private void AssignOwner(ObjectKind kind, long id, string schema, long table = 0) =>
+        AssignOwner(new NamedObject(kind, Oids.Of(id), schema, ""),
         table > 0 && table < catalog.NextId ? catalog.Security.OwnerOf(Oids.Of(table)) : (Owner ?? Role.Administrator).Oid);
 
     /// <summary>Gives a new object its owner and the owner's default privileges.</summary>
-    private void Adopt(NamedObject item, uint owner)
+    private void AssignOwner(NamedObject item, uint owner)
     {
         if (owner == Owner?.Oid && catalog.Security.Find(owner) is null)
             throw new SqlException(SqlState.UndefinedObject, $"role {owner} was concurrently dropped");

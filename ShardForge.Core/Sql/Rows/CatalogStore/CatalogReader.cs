@@ -154,7 +154,7 @@ internal sealed class CatalogReader
             Oid = row[5].Integer,
             Columns = [.. columns],
             Indexes = [.. indexes.Select(ToIndex)],
-            Checks = [.. checks.Select(static check => new CheckRule((int)check[1].Integer, check[2].Text, check[3].Text)
+            Checks = [.. checks.Select(static check => new TableCheckConstraint((int)check[1].Integer, check[2].Text, check[3].Text)
             {
                 Oid = check[4].Integer,
                 IsValidated = check[5].Boolean,

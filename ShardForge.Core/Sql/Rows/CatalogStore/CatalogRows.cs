@@ -39,7 +39,7 @@ internal static class CatalogRows
                 SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion));
         }
 
-        foreach (CheckRule check in table.Checks)
+        foreach (TableCheckConstraint check in table.Checks)
         {
             yield return Row(SystemTables.Constraints, id, SqlValue.From((long)check.Id), Text(check.Name), Text(check.Condition),
                 SqlValue.From(check.Oid), SqlValue.From(check.IsValidated));

@@ -17,7 +17,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// 9 views         (id)              schema, name, query, columns, sources, their columns, options, flags
 /// 20 sequence values (state)        last, is called, node, reservation
 /// 21 epochs       (table, part)     see TableEpoch
-/// 22 dropped      (prefix of keys)  see DroppedRows
+/// 22 dropped      (prefix of keys)  see DroppedRangeSweeper
 /// 23 to 25        schema changes    see StorageIds, JobRows
 /// 25 to 28        sessions          see AdvisoryRows, LeaseRows
 /// 30 to 34        roles, privileges see SecurityTables

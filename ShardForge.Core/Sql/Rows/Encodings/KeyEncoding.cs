@@ -45,7 +45,7 @@ internal static class KeyEncoding
         || type == SqlTypes.Char || type == SqlTypes.Interval || type.Category == TypeCategory.Enum || IsContainer(type);
 
     private static bool IsContainer(SqlType type) =>
-        type.Format is ArrayFormat or CompositeFormat or RangeFormat or JsonbFormat or TimeTzFormat;
+        type.Format is ArrayFormat or RowTypeFormat or RangeFormat or JsonbFormat or TimeTzFormat;
 
     /// <exception cref="SqlException">0A000: the type cannot be used in a key.</exception>
     public static void Append(ArrayBufferWriter<byte> key, KeyColumn column, SqlValue value)
@@ -195,7 +195,7 @@ internal static class KeyEncoding
     public static SqlValue Read(ref ReadOnlySpan<byte> key, KeyColumn column)
     {
         if (key.IsEmpty)
-            throw Damaged();
+            throw Corrupt();
         if (key[0] == (column.IsNullsFirst ? NullFirst : Null))
         {
             key = key[1..];
@@ -260,7 +260,7 @@ internal static class KeyEncoding
         bool isNegative = head < Zero;
         int count = isNegative ? Zero - 1 - head : head - Zero;
         if (count > 8)
-            throw Damaged();
+            throw Corrupt();
         long value = isNegative ? -1 : 0;
         foreach (byte each in Take(ref key, count))
             value = (value << 8) | each;
@@ -285,18 +285,18 @@ internal static class KeyEncoding
             bytes.Add(key[i]);
         }
 
-        throw Damaged();
+        throw Corrupt();
     }
 
     internal static ReadOnlySpan<byte> Take(ref ReadOnlySpan<byte> key, int count)
     {
         if (count > key.Length)
-            throw Damaged();
+            throw Corrupt();
         ReadOnlySpan<byte> taken = key[..count];
         key = key[count..];
         return taken;
     }
 
-    internal static CorruptionException Damaged() =>
+    internal static CorruptionException Corrupt() =>
         new("a key of a table", 0, "it ends inside a column, or holds an invalid value for the column's type.");
 }

@@ -70,7 +70,7 @@ internal static class NumericKey
                 key = key[^rest.Length..];
                 return value;
             default:
-                throw KeyEncoding.Damaged();
+                throw KeyEncoding.Corrupt();
         }
     }
 
@@ -87,7 +87,7 @@ internal static class NumericKey
 
         long places = 2 * (count - exponent);
         if (Math.Abs(places) > 1_000_000)
-            throw KeyEncoding.Damaged();
+            throw KeyEncoding.Corrupt();
         return places >= 0
             ? SqlNumeric.Create(digits, (int)places).WithoutTrailingZeros()
             : SqlNumeric.Create(digits * SqlNumeric.PowerOfTen((int)-places), 0);

@@ -5,13 +5,13 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Rows.Encodings;
 
-/// <summary>A primary key column to decode. <paramref name="Place"/> is the slot for its value, or -1 to skip the column.</summary>
-internal readonly record struct KeyField(KeyColumn Column, int Place);
+/// <summary>A primary key column to decode. <paramref name="Slot"/> is the slot for its value, or -1 to skip the column.</summary>
+internal readonly record struct KeyField(KeyColumn Column, int Slot);
 
 /// <summary>
 /// A non-key column to decode. <paramref name="Missing"/> is its value in rows that were written before the column was added.
 /// </summary>
-internal sealed record StoredField(int Id, SqlType Type, int Place, SqlValue Missing)
+internal sealed record StoredField(int Id, SqlType Type, int Slot, SqlValue Missing)
 {
     public bool IsInteger { get; } = StoredValue.IsInteger(Type);
 
@@ -29,17 +29,17 @@ internal sealed record StoredField(int Id, SqlType Type, int Place, SqlValue Mis
 internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[] Stored)
 {
     /// <summary>The slot for <c>xmin</c>, or -1 if it is not needed.</summary>
-    public int TransactionPlace { get; init; } = -1;
+    public int XminSlot { get; init; } = -1;
 
     public bool Fills(int place) =>
-        place == TransactionPlace || Array.Exists(Key, each => each.Place == place) || Array.Exists(Stored, each => each.Place == place);
+        place == XminSlot || Array.Exists(Key, each => each.Slot == place) || Array.Exists(Stored, each => each.Slot == place);
 
     public void Read(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Span<SqlValue> target)
     {
         if (Key.Length > 0)
             ReadKey(NamespaceKey.BytesOf(key)[PrefixBytes..], target);
-        if (TransactionPlace >= 0)
-            target[TransactionPlace] = SqlValue.From((long)new RowReader(value).Transaction);
+        if (XminSlot >= 0)
+            target[XminSlot] = SqlValue.From((long)new RowReader(value).Transaction);
         if (Stored.Length > 0 && !TryReadShort(value, target))
             ReadAny(value, target);
     }
@@ -71,7 +71,7 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
             if (index == count || row[IdsAt + index] != field.Id)
             {
                 bool isNull = field.Missing.IsNull || (field.Id <= byte.MaxValue && row[(IdsAt + count)..endsAt].Contains((byte)field.Id));
-                target[field.Place] = isNull ? SqlValue.Null : field.Missing;
+                target[field.Slot] = isNull ? SqlValue.Null : field.Missing;
                 continue;
             }
 
@@ -80,11 +80,11 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
                 return false;
             ReadOnlySpan<byte> bytes = row.Slice(valuesAt + start, end - start);
             if (field.IsInteger && bytes.Length <= sizeof(long))
-                SqlValue.From(ReadInteger(row, valuesAt + end, bytes)).CopyTo(ref target[field.Place]);
+                SqlValue.From(ReadInteger(row, valuesAt + end, bytes)).CopyTo(ref target[field.Slot]);
             else if (field.IsNumeric)
-                SqlValue.From(StoredValue.ReadNumeric(bytes)).CopyTo(ref target[field.Place]);
+                SqlValue.From(StoredValue.ReadNumeric(bytes)).CopyTo(ref target[field.Slot]);
             else
-                target[field.Place] = field.IsText ? SqlValue.From(Texts.FromUtf8(bytes))
+                target[field.Slot] = field.IsText ? SqlValue.From(Texts.FromUtf8(bytes))
                     : StoredValue.Read(bytes, field.Type);
         }
 
@@ -105,6 +105,6 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
     {
         RowReader reader = new(row);
         foreach (StoredField field in Stored)
-            target[field.Place] = reader.Read(field.Id, field.Type, out SqlValue read) == StoredColumn.Missing ? field.Missing : read;
+            target[field.Slot] = reader.Read(field.Id, field.Type, out SqlValue read) == StoredColumn.Missing ? field.Missing : read;
     }
 }

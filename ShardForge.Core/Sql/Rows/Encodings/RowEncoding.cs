@@ -95,12 +95,12 @@ internal readonly ref struct RowReader
         _row = row;
         _width = row.Length < RowEncoding.HeaderBytes + 2 ? 0 : RowEncoding.WidthOf(row[0]);
         if (_width == 0 || row.Length < RowEncoding.HeaderBytes + (2 * _width))
-            throw Damaged();
+            throw Corrupt();
         _valueCount = Number(0);
         _nullCount = Number(1);
         if (_valueCount < 0 || _nullCount < 0 || ValuesAt > row.Length
             || (_valueCount > 0 && ValuesAt + Number(EndsAt + _valueCount - 1) > row.Length))
-            throw Damaged();
+            throw Corrupt();
     }
 
     /// <summary>The low 32 bits of the id of the transaction that wrote the row (<c>xmin</c>).</summary>
@@ -119,7 +119,7 @@ internal readonly ref struct RowReader
         int start = index == 0 ? 0 : Number(EndsAt + index - 1);
         int end = Number(EndsAt + index);
         if (start > end || ValuesAt + end > _row.Length)
-            throw Damaged();
+            throw Corrupt();
         value = StoredValue.Read(_row.Slice((int)ValuesAt + start, end - start), type);
         return StoredColumn.Value;
     }
@@ -155,5 +155,5 @@ internal readonly ref struct RowReader
         };
     }
 
-    private static CorruptionException Damaged() => new("a row of a table", 0, "its length does not match its header.");
+    private static CorruptionException Corrupt() => new("a row of a table", 0, "its length does not match its header.");
 }

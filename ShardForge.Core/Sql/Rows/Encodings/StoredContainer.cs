@@ -41,7 +41,7 @@ internal static class StoredContainer
 
     public static SqlValue Read(ReadOnlySpan<byte> bytes, SqlType type)
     {
-        if (type.Format is CompositeFormat composite)
+        if (type.Format is RowTypeFormat composite)
         {
             SqlValue[] fields = new SqlValue[type.Fields!.Count];
             for (int i = 0; !bytes.IsEmpty; i++)

@@ -41,7 +41,7 @@ internal static class StoredValue
             case EnumFormat:
                 WriteInteger(output, value.Integer);
                 break;
-            case CompositeFormat or ArrayFormat when type.IsUserDefined:
+            case RowTypeFormat or ArrayFormat when type.IsUserDefined:
                 StoredContainer.Write(output, type, value);
                 break;
             default:
@@ -55,16 +55,16 @@ internal static class StoredValue
         switch (type.Format)
         {
             case BooleanFormat or IntegerFormat or OidFormat or DateFormat or MicrosecondsFormat:
-                return bytes.Length <= sizeof(long) ? SqlValue.From(ReadInteger(bytes)) : throw Damaged(type);
+                return bytes.Length <= sizeof(long) ? SqlValue.From(ReadInteger(bytes)) : throw Corrupt(type);
             case NumericFormat:
                 return SqlValue.From(ReadNumeric(bytes));
             case TextFormat and not InternalCharFormat:
                 return SqlValue.From(System.Text.Encoding.UTF8.GetString(bytes));
             case JsonbFormat:
-                return SqlValue.From(JsonValue.OfOwnText(System.Text.Encoding.UTF8.GetString(bytes)));
+                return SqlValue.From(JsonValue.FromCanonicalText(System.Text.Encoding.UTF8.GetString(bytes)));
             case EnumFormat labels:
                 return labels.FromOrder(Read(bytes, SqlTypes.Int8).Integer);
-            case CompositeFormat or ArrayFormat when type.IsUserDefined:
+            case RowTypeFormat or ArrayFormat when type.IsUserDefined:
                 return StoredContainer.Read(bytes, type);
             default:
                 return type.Format.Read(bytes);
@@ -109,7 +109,7 @@ internal static class StoredValue
     public static SqlNumeric ReadNumeric(ReadOnlySpan<byte> bytes)
     {
         if (!Varint.TryRead(bytes, out uint scale, out int length) || scale > SpecialScale)
-            throw Damaged(SqlTypes.Numeric);
+            throw Corrupt(SqlTypes.Numeric);
         ReadOnlySpan<byte> digits = bytes[length..];
         if (scale < SpecialScale)
         {
@@ -122,9 +122,9 @@ internal static class StoredValue
             [0] => SqlNumeric.NaN,
             [1] => SqlNumeric.Infinity,
             [2] => SqlNumeric.NegativeInfinity,
-            _ => throw Damaged(SqlTypes.Numeric),
+            _ => throw Corrupt(SqlTypes.Numeric),
         };
     }
 
-    private static CorruptionException Damaged(SqlType type) => new("a row of a table", 0, $"it has an invalid value of type {type}.");
+    private static CorruptionException Corrupt(SqlType type) => new("a row of a table", 0, $"it has an invalid value of type {type}.");
 }

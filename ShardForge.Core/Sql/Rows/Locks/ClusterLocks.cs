@@ -29,7 +29,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     public NodeTableLocks Local { get; } = new();
 
     /// <returns>Whether the requested lock has no conflict on any node.</returns>
-    public async Task<bool> TellAsync(StrongLockMessage message)
+    public async Task<bool> BroadcastAsync(StrongLockMessage message)
     {
         ValueTask<bool> here = Local.AnswerAsync(message);
         Task<byte[]?[]> others = AskOthersAsync(new LockRequest(message));

@@ -57,7 +57,8 @@ internal sealed class OlderNodeGates(NodeTableLocks local, PeerBroadcast peers) 
             TableLock wanted = new(table, TableLockMode.ShareRowExclusive);
             StrongLockMessage message = new(unchecked((ulong)(numbers[1] + table)), unchecked((ulong)numbers[2]), ProcessId: 0,
                 Interlocked.Increment(ref _version), Held: [], numbers[0] == Open ? null
-                : new StrongLockWish(wanted, Ticket: 1, HeldModes: 0, numbers[0] == Close ? StrongLockStep.Claim : StrongLockStep.Watch));
+                : new StrongLockRequest(wanted, Ticket: 1, HeldModes: 0, numbers[0] == Close ? StrongLockStep.Claim
+                    : StrongLockStep.Watch));
 
             // The older node may commit without a reservation here, so its end counts as a release in any case.
             if (numbers is [Open, _, _, _, _, not 0, ..])

@@ -57,7 +57,7 @@ internal sealed class SessionTableLocks : IDisposable
     {
         for (TimeSpan hold = s_firstHold; !Holds(wanted); hold *= 2)
         {
-            StrongLockWish watch = await WishAsync(wanted, StrongLockStep.Watch, cancellationToken).ConfigureAwait(false);
+            StrongLockRequest watch = await WishAsync(wanted, StrongLockStep.Watch, cancellationToken).ConfigureAwait(false);
             try
             {
                 await _session.Waits.RunAsync(new SessionWait(WaitKind.Table) { Table = wanted }, async cancellation =>
@@ -114,7 +114,7 @@ internal sealed class SessionTableLocks : IDisposable
 
     private async ValueTask<bool> TakeStrongAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
     {
-        StrongLockWish wish = await WishAsync(wanted, StrongLockStep.Claim, cancellationToken).ConfigureAwait(false);
+        StrongLockRequest wish = await WishAsync(wanted, StrongLockStep.Claim, cancellationToken).ConfigureAwait(false);
         wish = wish with { HeldModes = ModesToPassWaiters(wanted, waits) };
         bool isHeld = false, stepsAside = false;
         try
@@ -161,19 +161,19 @@ internal sealed class SessionTableLocks : IDisposable
         }
     }
 
-    private async ValueTask<StrongLockWish> WishAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken) => new(
+    private async ValueTask<StrongLockRequest> WishAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken) => new(
         wanted, (await _session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value,
         Shared.ModesOn(wanted), step);
 
     // A session passes the waiters that wait for a mode which it holds. With NOWAIT it fails behind them, as in PostgreSQL 16.
     private int ModesToPassWaiters(TableLock wanted, bool waits) => waits ? Shared.ModesOn(wanted) : 0;
 
-    private StrongLockMessage NewMessage(StrongLockWish? wish) => new(Shared.Id.High, Shared.Id.Low, Shared.ProcessId, ++_version,
+    private StrongLockMessage NewMessage(StrongLockRequest? wish) => new(Shared.Id.High, Shared.Id.Low, Shared.ProcessId, ++_version,
         [.. Shared.Held.Select(static each => each.Lock).Where(static held => !held.Mode.IsWeak())], wish);
 
-    private Task<bool> TellAsync(StrongLockWish wish, CancellationToken cancellationToken)
+    private Task<bool> TellAsync(StrongLockRequest wish, CancellationToken cancellationToken)
     {
-        Task<bool> telling = _cluster.TellAsync(_told = NewMessage(wish));
+        Task<bool> telling = _cluster.BroadcastAsync(_told = NewMessage(wish));
         if (Interlocked.Exchange(ref _isRenewing, 1) == 0)
             _context.Background.Track(RenewAsync());
         return telling.WaitAsync(cancellationToken);
@@ -181,7 +181,7 @@ internal sealed class SessionTableLocks : IDisposable
 
     private void Announce()
     {
-        Task telling = _cluster.TellAsync(_told = NewMessage(wish: null));
+        Task telling = _cluster.BroadcastAsync(_told = NewMessage(wish: null));
         _context.Background.Track(Released = Released.IsCompleted ? telling : Task.WhenAll(Released, telling));
     }
 
@@ -194,7 +194,7 @@ internal sealed class SessionTableLocks : IDisposable
             {
                 await Task.Delay(NodeTableLocks.Poll, _context.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 if (_told is ({ Held.Length: > 0 } or { Wish: not null }) and var told && Shared.Transaction?.IsOverdue != true)
-                    _context.Background.Track(_cluster.TellAsync(told));
+                    _context.Background.Track(_cluster.BroadcastAsync(told));
             }
 
             Volatile.Write(ref _isRenewing, 0);

@@ -134,7 +134,7 @@ internal sealed class SessionWaits(IRowsSession session)
 
         if (isEarly)
             return null;
-        if (what.Promote is { } promote && graph.IsCycleOfQueueOrder(self))
+        if (what.Promote is { } promote && graph.IsInSoftDeadlock(self))
             await promote().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         else if (!graph.IsInCycle(self))
             what.HasPassedCheck = true;

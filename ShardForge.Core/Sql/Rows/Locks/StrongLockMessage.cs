@@ -19,14 +19,14 @@ internal enum StrongLockStep
 /// A session's request for a strong lock. <paramref name="Ticket"/> is a timestamp from the oracle, so that all nodes order the requests
 /// alike. <paramref name="HeldModes"/> is a bit mask of the modes that the session holds on the same target.
 /// </summary>
-internal sealed record StrongLockWish(TableLock Lock, ulong Ticket, int HeldModes, StrongLockStep Step, bool IsPromoted = false);
+internal sealed record StrongLockRequest(TableLock Lock, ulong Ticket, int HeldModes, StrongLockStep Step, bool IsPromoted = false);
 
 /// <summary>The held and requested strong locks of one session, as broadcast to every node (R63).</summary>
 /// <remarks>
 /// Each message has the full state and an increasing <paramref name="Version"/>, so it may be lost, repeated or reordered.
 /// </remarks>
 internal sealed record StrongLockMessage(ulong SessionHigh, ulong SessionLow, int ProcessId, long Version, TableLock[] Held,
-    StrongLockWish? Wish)
+    StrongLockRequest? Wish)
 {
     [JsonIgnore]
     public OperationId Session => new(SessionHigh, SessionLow);

@@ -63,7 +63,7 @@ internal sealed class WaitForGraph
     public bool IsInCycle(int self) => FindPath(self, self, static edge => !edge.IsOfQueueOrder) is not null;
 
     /// <summary>Whether the session is in a soft deadlock, which is resolved by moving it ahead in its queue.</summary>
-    public bool IsCycleOfQueueOrder(int self) => !IsInCycle(self)
+    public bool IsInSoftDeadlock(int self) => !IsInCycle(self)
         && _edges[self].Any(edge => edge.IsOfQueueOrder && FindPath(edge.Blocker, self, static _ => true) is not null);
 
     /// <summary>Whether the session waits, directly or through others, for a session that no node has reported.</summary>

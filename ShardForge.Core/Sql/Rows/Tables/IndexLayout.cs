@@ -237,7 +237,7 @@ internal sealed class IndexLayout
     /// </summary>
     public Slot SlotOf(ReadOnlySpan<byte> columns)
     {
-        if (_table.IsOfCatalog)
+        if (_table.IsSystemTable)
             return SystemTables.Slot;
         if (_isPlacedAsEncoded)
             return Slot.OfPartitionKey(columns);

@@ -122,7 +122,7 @@ internal sealed class TableStorage
                                           where places[ordinal] >= 0
                                           let column = Table.Columns[ordinal]
                                           select new StoredField(column.Id, column.Type, places[ordinal], column.MissingValue);
-        return new RowDecoder(_rowPrefix.Length, key[..(Array.FindLastIndex(key, static field => field.Place >= 0) + 1)], [.. stored]);
+        return new RowDecoder(_rowPrefix.Length, key[..(Array.FindLastIndex(key, static field => field.Slot >= 0) + 1)], [.. stored]);
     }
 
     /// <summary>Decodes all columns of a stored row.</summary>

@@ -10,8 +10,8 @@ namespace ShardForge.Sql.Rows.Tables;
 /// <summary>The old and new values of an updated row. <paramref name="Key"/> is the old row's key.</summary>
 internal readonly record struct ChangedRow(byte[] Key, SqlValue[] Old, SqlValue[] New);
 
-/// <summary>A row that is about to be inserted. <paramref name="Shown"/> is the statement's row, which expressions read.</summary>
-internal readonly record struct NewRow(byte[] Key, SqlValue[] Values, SqlValue[] Shown);
+/// <summary>A row that is about to be inserted. <paramref name="StatementRow"/> is the statement's row, which expressions read.</summary>
+internal readonly record struct NewRow(byte[] Key, SqlValue[] Values, SqlValue[] StatementRow);
 
 /// <summary>
 /// Writes one batch of a table's rows, with their index entries. Every row change that other transactions can see goes through this class.
@@ -48,10 +48,10 @@ internal sealed class TableWriter
                 .Select(key => Keys.Wish(key, RowLockKeep.IfAbsent)), stopsAtDuplicate: true).ConfigureAwait(false);
             for (; next < rows.Count; next++)
             {
-                _run.InsertedRow = rows[next].Shown;
+                _run.InsertedRow = rows[next].StatementRow;
                 if (Keys.FindConflict(rows[next].Key, rows[next].Values, ownKey: null) is { } conflict)
                 {
-                    await Keys.RequireGivenUpAsync(conflict, rows[next].Values).ConfigureAwait(false);
+                    await Keys.RequireReleasedAsync(conflict, rows[next].Values).ConfigureAwait(false);
                     break;
                 }
 
@@ -110,7 +110,7 @@ internal sealed class TableWriter
         {
             byte[] key = keepsUniqueKeys ? row.Key : Storage.KeyOf(row.New);
             while (!keepsUniqueKeys && Keys.FindConflict(key, row.New, row.Key) is { } conflict)
-                await Keys.RequireGivenUpAsync(conflict, row.New).ConfigureAwait(false);
+                await Keys.RequireReleasedAsync(conflict, row.New).ConfigureAwait(false);
             Update(key, row);
         }
     }

@@ -157,7 +157,7 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     /// Raises a unique violation, unless a concurrent transaction is changing the conflicting row and ends up freeing the value.
     /// </summary>
     /// <exception cref="SqlException">23505: the value is still taken.</exception>
-    public async ValueTask RequireGivenUpAsync(RowConflict conflict, SqlValue[] row)
+    public async ValueTask RequireReleasedAsync(RowConflict conflict, SqlValue[] row)
     {
         if (!conflict.Index.IsPrimary)
         {

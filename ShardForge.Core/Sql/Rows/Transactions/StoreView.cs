@@ -141,7 +141,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     }
 
     /// <remarks>Own writes in the range allow pushdown only if they are frozen, since otherwise they may be newer than the scan.</remarks>
-    public IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanPushdown program, CancellationToken cancellationToken) =>
+    public IAsyncEnumerable<IScanResult>? TryPushDown(KeyRange range, IScanPushdown program, CancellationToken cancellationToken) =>
         IsValidated(range.Start.Span) || IsHidden(range.Start.Span) ? null
         : !Own.HasAny(range) ? Reads.ComputeAsync(range, MomentOf(range.Start.Span), program, cancellationToken)
         : Frozen is null ? null : Reads.TryCompute(range, MomentOf(range.Start.Span), Frozen, program, cancellationToken);

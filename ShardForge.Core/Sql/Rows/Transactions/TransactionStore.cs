@@ -38,7 +38,7 @@ internal sealed class TransactionStore : StoreView
         : this(transaction, session.Engine.Client)
     {
         Session = session;
-        Tables = new TransactionTables(this, session, lockClock);
+        Tables = new TransactionTableLocks(this, session, lockClock);
         session.TableLocks.Shared.Transaction = transaction;
         transaction.OnEnd += End;
     }
@@ -51,7 +51,7 @@ internal sealed class TransactionStore : StoreView
     public IRowsSession? Session { get; }
 
     /// <summary>The transaction's table locks, or null for a transaction that takes no locks.</summary>
-    public TransactionTables? Tables { get; }
+    public TransactionTableLocks? Tables { get; }
 
     public RowLocker Rows => field ??= new RowLocker(this);
 
@@ -104,7 +104,7 @@ internal sealed class TransactionStore : StoreView
     /// <summary>Derives a 32-bit id. The low half of an operation id is a per-node counter, so the random high half is mixed in.</summary>
     public static uint RowMarkOf(OperationId id) => unchecked((uint)(id.High + id.Low));
 
-    /// <summary>Whether the key is in a range that only this transaction knows. See <c>SchemaWork</c>.</summary>
+    /// <summary>Whether the key is in a range that only this transaction knows. See <c>TransactionDdl</c>.</summary>
     public bool IsPrivate(ReadOnlySpan<byte> key) => Schema?.IsPrivate(key) == true;
 
     // ---- statements

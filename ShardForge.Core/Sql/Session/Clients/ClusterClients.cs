@@ -92,9 +92,9 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
             return false;
         }
 
-        bool isAllowed = ClientRights.RoleOf(server, client) is { IsSuperuser: true }
-            ? server.User.IsSuperuser : ClientRights.IsIn(server, ClientRights.RoleOf(server, client))
-                || ClientRights.IsIn(server, "pg_signal_backend");
+        bool isAllowed = ClientPrivileges.RoleOf(server, client) is { IsSuperuser: true }
+            ? server.User.IsSuperuser : ClientPrivileges.IsIn(server, ClientPrivileges.RoleOf(server, client))
+                || ClientPrivileges.IsIn(server, "pg_signal_backend");
         if (!isAllowed)
             throw AccessErrors.Denied($"permission denied to {(signal == ClientSignal.Cancel ? "cancel query" : "terminate process")}");
         bool isSent = await SignalAsync(client, signal, cancellationToken).ConfigureAwait(false);

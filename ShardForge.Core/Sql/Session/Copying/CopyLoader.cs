@@ -37,7 +37,7 @@ internal sealed class CopyLoader
         _lineSlot = plan.Layout.Allocate();
         _filter = copy.Where is null ? [] : [BindFilter(copy.Where, table, names, plan)];
         Scope steps = new(outer: null);
-        _defaults = options.Default is null ? [] : [.. columns.Select(column => new ChangePlanner(plan).BindDefault(column, steps))];
+        _defaults = options.Default is null ? [] : [.. columns.Select(column => new ModifyPlanner(plan).BindDefault(column, steps))];
         if (steps.Subqueries.Count > 0)
             throw SqlException.NotSupported("The option DEFAULT for a default that runs statements");
         AssignmentTarget[] targets = [.. columns.Select(

@@ -72,7 +72,8 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
         if (count != 0 && fetch.Direction is FetchDirection.Forward or FetchDirection.Backward)
         {
             return fetch.Direction == FetchDirection.Backward != count < 0
-                ? Counted(GoBack(Math.Abs(count))) : await GoOnAsync(Math.Abs(count), fetch.IsMove, cancellationToken).ConfigureAwait(false);
+                ? Counted(FetchBackward(Math.Abs(count)))
+                    : await FetchForwardAsync(Math.Abs(count), fetch.IsMove, cancellationToken).ConfigureAwait(false);
         }
 
         long from = fetch.Direction == FetchDirection.Absolute ? 0 : _position;
@@ -105,7 +106,7 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
 
     private static long Advance(long row, long count) => (long)Int128.Clamp((Int128)row + count, 0, long.MaxValue);
 
-    private async ValueTask<(List<SqlValue[]>, long)> GoOnAsync(long count, bool onlyCounts, CancellationToken cancellationToken)
+    private async ValueTask<(List<SqlValue[]>, long)> FetchForwardAsync(long count, bool onlyCounts, CancellationToken cancellationToken)
     {
         long last = Advance(_position, count);
         await ReadToAsync(last, firstWanted: onlyCounts ? last : _position + 1, cancellationToken).ConfigureAwait(false);
@@ -118,7 +119,7 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
         return (found, passed);
     }
 
-    private List<SqlValue[]> GoBack(long count)
+    private List<SqlValue[]> FetchBackward(long count)
     {
         if (canScroll == false)
             throw OnlyForward();

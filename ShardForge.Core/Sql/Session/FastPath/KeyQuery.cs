@@ -36,7 +36,7 @@ internal sealed class KeyQuery
     public KeyQuery(StatementPlan plan, SqlType[] givenTypes, string settings)
     {
         (_plan, _givenTypes, _settings) = (plan, givenTypes, settings);
-        _scan = FastPathPlanner.FindPureScan(plan)!.Showing([.. plan.Rows.Columns.Select(static column => column.Value)]);
+        _scan = FastPathPlanner.FindPureScan(plan)!.WithProjection([.. plan.Rows.Columns.Select(static column => column.Value)]);
         _range = new ShortScan(_scan);
         Columns = ResultRows.Describe(plan);
         _isOneRow = (plan.FastPaths & FastPaths.PointRead) != FastPaths.None;
@@ -64,7 +64,7 @@ internal sealed class KeyQuery
                 && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
                 ? Finish(context, run, row, key, value, room) : null;
         }
-        catch (Exception error) when (ShortRun.GivesUpAt(error))
+        catch (Exception error) when (FastPathRun.GivesUpAt(error))
         {
             return null;
         }
@@ -100,7 +100,7 @@ internal sealed class KeyQuery
             return catalogs.IsVersionOf(await version.WaitAsync(cancellationToken).ConfigureAwait(false), _plan.Catalog)
                 ? ResultOf(Finish(context, run, row, key, value, room)) : null;
         }
-        catch (Exception error) when (ShortRun.GivesUpAt(error) && !cancellationToken.IsCancellationRequested)
+        catch (Exception error) when (FastPathRun.GivesUpAt(error) && !cancellationToken.IsCancellationRequested)
         {
             return null;
         }
@@ -134,15 +134,15 @@ internal sealed class KeyQuery
     {
         if (session.Settings.View.Key != _settings || !PreparedText.HasTypes(_givenTypes, parameters))
             return default;
-        ShortRun run = ShortRun.Begin(session, _plan, parameters, _mayReadClock);
-        return (run.Statement, run.Places, _isOneRow ? _scan.SingleKeyOf(run.Statement, run.Places) : null);
+        FastPathRun run = FastPathRun.Begin(session, _plan, parameters, _mayReadClock);
+        return (run.Statement, run.Row, _isOneRow ? _scan.SingleKeyOf(run.Statement, run.Row) : null);
     }
 
     private List<SqlValue[]> Finish(
         TransactionContext context, StatementRun run, SqlValue[] row, byte[] key, byte[]? value, List<SqlValue[]> room)
     {
         room.Clear();
-        if (value is not null && _scan.Show(key, value, row, run) is { } shown)
+        if (value is not null && _scan.Project(key, value, row, run) is { } shown)
             room.Add(shown);
         context.Instruments.Count(FastPaths.PointRead);
         return room;

@@ -1,6 +1,6 @@
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
-using ShardForge.Sql.Executor.Changes.References;
+using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Transactions;
@@ -77,7 +77,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         }
 
         undo?.Invoke();
-        session.TakeBackUnsent(unsent);
+        session.DiscardUnsent(unsent);
         return null;
 
         async ValueTask<bool> IsConfirmedAsync() =>
@@ -86,8 +86,8 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
 
     private async ValueTask<StatementResult> ChangeAsync(SqlSession session, ScriptRun script, TransactionStore store, bool hasSnapshot)
     {
-        script.Promised?.RequireSame(ResultRows.Describe(plan));
-        ReferenceQueue? references = _hasReferences ? new(plan.Catalog, store.Deferred) : null;
+        script.PreparedDescription?.RequireSame(ResultRows.Describe(plan));
+        ForeignKeyQueue? references = _hasReferences ? new(plan.Catalog, store.Deferred) : null;
         StatementRun run = session.CreateRun(plan, script, store, session.CreateContext(plan.Catalog), references, script.Cancellation);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
         SqlValue[]? row = await _change.ChangeOneAsync(run, new SqlValue[plan.Width], hasSnapshot).ConfigureAwait(false);
@@ -99,7 +99,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
 
     private StatementResult Show(SqlValue[]? row, StatementRun run)
     {
-        List<SqlValue[]> rows = row is null ? [] : [ResultRows.Show(plan, row, run)];
+        List<SqlValue[]> rows = row is null ? [] : [ResultRows.Project(plan, row, run)];
         return new StatementResult
         {
             Tag = plan.Tag,

@@ -108,7 +108,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
         if (block.Handlers.Count == 0)
             return await RunAsync(block.Steps).ConfigureAwait(false);
         (SqlException? outer, int count) = (_handled, _variables.Count);
-        Action undo = await session.Transaction.OpenPartAsync(cancellationToken).ConfigureAwait(false);
+        Action undo = await session.Transaction.BeginSubtransactionAsync(cancellationToken).ConfigureAwait(false);
         try
         {
             return await RunAsync(block.Steps).ConfigureAwait(false);
@@ -120,7 +120,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
         }
         finally
         {
-            session.Transaction.ClosePart();
+            session.Transaction.EndSubtransaction();
         }
 
         _variables.Leave(count);

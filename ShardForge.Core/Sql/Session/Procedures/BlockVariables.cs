@@ -34,7 +34,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
         TransactionStore store = await session.Transaction.GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
         await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
         _context = session.CreateContext(await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false))
-            .EndedBy(cancellationToken);
+            .WithCancellation(cancellationToken);
         Forget();
     }
 
@@ -108,7 +108,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
 
     public void Assign(Expression target, StatementParameter value)
     {
-        ColumnReference name = PartAssignment.RootOf(target);
+        ColumnReference name = SubfieldAssignment.RootOf(target);
         int index = IndexOf(name.Name);
         if (_declared[index].Declaration.IsConstant)
             throw new SqlException(SqlState.ErrorInAssignment, $"variable \"{name.Name}\" is declared CONSTANT");
@@ -116,7 +116,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
         {
             PlanContext plan = CreatePlan();
             Scope scope = new(outer: null);
-            BoundExpression whole = new PartAssignment(plan, scope)
+            BoundExpression whole = new SubfieldAssignment(plan, scope)
                 .Bind(target, plan.Expressions.Bind(name, scope), new ConstantValue(value.Type, value.Value));
             value = scope.Subqueries.Count == 0 ? new StatementParameter(whole.Type, Evaluate(whole))
                 : throw SqlException.NotSupported("A subquery in the target of an assignment");
@@ -132,7 +132,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
         {
             SqlType type = _declared[index].Declaration.Type is null ? shape : _values[index].Type.Base;
             SqlValue[] fields = [.. type.Fields!.Select((field, i) => Convert(ColumnAt(i), field.Type, field.Modifier))];
-            Assign(only, new StatementParameter(type, new CompositeFormat(type.Fields!).Create(fields)));
+            Assign(only, new StatementParameter(type, new RowTypeFormat(type.Fields!).Create(fields)));
             return;
         }
 

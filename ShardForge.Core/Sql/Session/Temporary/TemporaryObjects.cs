@@ -33,7 +33,7 @@ internal sealed class TemporaryObjects(SqlSession session)
     private string? Schema => session.Settings.TemporarySchema;
 
     /// <summary>Creates the temporary schema if needed, and calls <paramref name="run"/> to create the object in it.</summary>
-    public async ValueTask<StatementResult> CreateAsync(Statement statement, DefinitionContext context, Func<Statement, CatalogImage,
+    public async ValueTask<StatementResult> CreateAsync(Statement statement, DdlContext context, Func<Statement, CatalogImage,
         ValueTask<StatementResult>> run)
     {
         Authorization.CheckDatabase(context.Evaluation, Privileges.Temporary);
@@ -98,7 +98,7 @@ internal sealed class TemporaryObjects(SqlSession session)
         if (_actions.Count == 0 || store.Transaction.Writes.Count == 0)
             return;
         CatalogImage catalog = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
-        DefinitionContext context = new(store, catalog, session.CreateContext(catalog), cancellationToken);
+        DdlContext context = new(store, catalog, session.CreateContext(catalog), cancellationToken);
         foreach (Table table in catalog.Tables.Where(table => table.Schema == Schema && _actions.ContainsKey(table.Id)))
         {
             ObjectName name = new(0, Schema, table.Name);
@@ -119,9 +119,9 @@ internal sealed class TemporaryObjects(SqlSession session)
         }
     }
 
-    private static async ValueTask DropAsync(DefinitionContext context, ObjectKind kind, ObjectName name)
+    private static async ValueTask DropAsync(DdlContext context, ObjectKind kind, ObjectName name)
     {
-        DefinitionContext own = await context.ReloadAsync(checksNothing: true).ConfigureAwait(false);
+        DdlContext own = await context.ReloadAsync(checksNothing: true).ConfigureAwait(false);
         await new ObjectDrops(own).RunAsync(new Drop(0, kind, [name], IfExists: true, IsCascade: true)).ConfigureAwait(false);
     }
 
@@ -139,7 +139,7 @@ internal sealed class TemporaryObjects(SqlSession session)
 
         TransactionStore store = await session.Transaction.GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
         await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
-        DefinitionContext own = await new DefinitionContext(store, CatalogImage.Empty, session.CreateContext(CatalogImage.Empty),
+        DdlContext own = await new DdlContext(store, CatalogImage.Empty, session.CreateContext(CatalogImage.Empty),
             cancellationToken).ReloadAsync(checksNothing: true).ConfigureAwait(false);
         await new ObjectDrops(own).DropAsync([.. NamedObject.AllOf(own.Catalog).Where(each => each.Schema == schema)], isCascade: true)
             .ConfigureAwait(false);

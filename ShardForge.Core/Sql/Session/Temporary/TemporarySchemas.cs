@@ -20,8 +20,11 @@ internal sealed class TemporarySchemas(SqlEngine engine)
 {
     private CancellationToken Stopping => engine.Client.Context.Stopping;
 
-    public async ValueTask<string> TakeNameAsync(int processId, CancellationToken cancellationToken) =>
-        $"{SchemaNames.TemporaryPrefix}{(await engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value}{processId}";
+    public async ValueTask<string> TakeNameAsync(int processId, CancellationToken cancellationToken)
+    {
+        Timestamp now = await engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        return $"{SchemaNames.TemporaryPrefix}{now.Value}{processId}";
+    }
 
     public async Task DropAsync(string schema, CancellationToken cancellationToken)
     {

@@ -33,7 +33,7 @@ internal sealed class LeaseSweep(SqlEngine engine, PeerBroadcast peers)
                 if (peers.State.FeatureLevel < FeatureLevels.Namespaces)
                     continue;
                 await engine.Leases.EndAbandonedAsync(_stopping).ConfigureAwait(false);
-                if (engine.SchemaChanges.IsOnDuty || !_client.Context.Features.AreKnown(FeatureLevels.Locks))
+                if (engine.SchemaChanges.LeadsCatalogShard || !_client.Context.Features.AreKnown(FeatureLevels.Locks))
                     await SweepAsync().ConfigureAwait(false);
                 else
                     _seen = null;

@@ -28,7 +28,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
             try
             {
                 await Task.Delay(_service.Round, _context.Stopping).ConfigureAwait(false);
-                if (!_service.IsOnDuty)
+                if (!_service.LeadsCatalogShard)
                     continue;
                 foreach ((Table table, TableIndex index) in FindAll(await ReadCatalogAsync().ConfigureAwait(false)))
                     await HandleAsync(table, index).ConfigureAwait(false);

@@ -40,11 +40,11 @@ internal sealed class CallParser(Grammar grammar)
             return ParseCall(new ObjectName(token.Position, null, _tokens.Take().Text));
         if (isFunction && next.Kind == TokenKind.String)
             return ParseTypedLiteral(token.Position);
-        return TokenReader.IsName(token) ? ParseColumn() : ParseBehindFunctionName();
+        return TokenReader.IsName(token) ? ParseColumn() : RejectBareFunctionName();
     }
 
     /// <summary>Reports the syntax error for a keyword that can only be a function name but has no argument list.</summary>
-    private Expression ParseBehindFunctionName()
+    private Expression RejectBareFunctionName()
     {
         _tokens.Take();
         throw _tokens.Unexpected();
@@ -278,7 +278,7 @@ internal sealed class CallParser(Grammar grammar)
             _tokens.Take();
             bool hasPrecision = kind is SessionValueKind.CurrentTime or SessionValueKind.CurrentTimestamp
                 or SessionValueKind.LocalTime or SessionValueKind.LocalTimestamp;
-            return new SessionValue(token.Position, kind, hasPrecision ? _grammar.Types.ParsePrecision() : null);
+            return new SqlValueFunction(token.Position, kind, hasPrecision ? _grammar.Types.ParsePrecision() : null);
         }
 
         if (token.Text == "collation" && _tokens.Peek().Is("for"))
@@ -297,7 +297,7 @@ internal sealed class CallParser(Grammar grammar)
         {
             "cast" => ParseCast(),
             "coalesce" => new CoalesceExpression(token.Position, ParseOperands(0)),
-            "greatest" or "least" => new ExtremeExpression(token.Position, token.Text == "greatest", ParseOperands(0)),
+            "greatest" or "least" => new GreatestLeastExpression(token.Position, token.Text == "greatest", ParseOperands(0)),
             "nullif" => ParseOperands(2) is var pair ? new NullIfExpression(token.Position, pair[0], pair[1]) : null,
             "grouping" => new GroupingCall(token.Position, ParseOperands(0)),
             "extract" => ParseExtract(),

@@ -15,10 +15,10 @@ internal sealed class Grammar
         Calls = new CallParser(this);
         Queries = new QueryParser(this);
         Sources = new TableSourceParser(this);
-        Changes = new ChangeParser(this);
+        Changes = new DmlParser(this);
         Constraints = new ConstraintParser(this);
-        Definitions = new DefinitionParser(this);
-        Alterations = new AlterationParser(this);
+        Definitions = new DdlParser(this);
+        Alterations = new AlterParser(this);
         Sessions = new SessionParser(this);
         Statements = new StatementParser(this);
     }
@@ -48,13 +48,13 @@ internal sealed class Grammar
 
     public TableSourceParser Sources { get; }
 
-    public ChangeParser Changes { get; }
+    public DmlParser Changes { get; }
 
     public ConstraintParser Constraints { get; }
 
-    public DefinitionParser Definitions { get; }
+    public DdlParser Definitions { get; }
 
-    public AlterationParser Alterations { get; }
+    public AlterParser Alterations { get; }
 
     public SessionParser Sessions { get; }
 

@@ -258,7 +258,7 @@ internal sealed class QueryParser(Grammar grammar)
         if (_tokens.Is("order"))
             query = query with { OrderBy = ParseOrderBy() };
         List<RowLock> locks = ParseLocks();
-        query = ParseWindow(query);
+        query = ParseLimitAndOffset(query);
         if (locks.Count == 0)
             locks = ParseLocks();
         if (query.WithTies && query.OrderBy.Count == 0)
@@ -269,7 +269,7 @@ internal sealed class QueryParser(Grammar grammar)
     }
 
     /// <summary>Parses LIMIT (or FETCH) and OFFSET, in either order.</summary>
-    private Query ParseWindow(Query query)
+    private Query ParseLimitAndOffset(Query query)
     {
         while (true)
         {
@@ -367,10 +367,10 @@ internal sealed class QueryParser(Grammar grammar)
     public WithClause ParseWith()
     {
         int position = _tokens.Expect("with");
-        return new WithClause(position, _tokens.Accept("recursive"), _tokens.List(ParseCommonTable));
+        return new WithClause(position, _tokens.Accept("recursive"), _tokens.List(ParseCte));
     }
 
-    private CommonTable ParseCommonTable()
+    private CommonTableExpression ParseCte()
     {
         int position = _tokens.Position;
         string name = _tokens.Name();
@@ -380,7 +380,7 @@ internal sealed class QueryParser(Grammar grammar)
         _tokens.Expect("(");
         Statement body = _grammar.Statements.ParsePreparable();
         _tokens.Expect(")");
-        return new CommonTable(position, name, columns, isMaterialized, body)
+        return new CommonTableExpression(position, name, columns, isMaterialized, body)
         {
             Search = _tokens.Is("search") ? ParseSearch() : null,
             Cycle = _tokens.Is("cycle") ? ParseCycle() : null,

@@ -34,7 +34,7 @@ internal sealed record DefaultValue(int Position) : Expression(Position);
 
 /// <summary>A SQL value function, which is written without parentheses, such as <c>current_timestamp</c>.</summary>
 /// <remarks><paramref name="Precision"/> is the number of fractional digits of seconds, or null for full precision.</remarks>
-internal sealed record SessionValue(int Position, SessionValueKind Kind, int? Precision) : Expression(Position);
+internal sealed record SqlValueFunction(int Position, SessionValueKind Kind, int? Precision) : Expression(Position);
 
 internal enum SessionValueKind
 {
@@ -139,7 +139,7 @@ internal sealed record CoalesceExpression(int Position, IReadOnlyList<Expression
 internal sealed record NullIfExpression(int Position, Expression Left, Expression Right) : Expression(Position);
 
 /// <summary>GREATEST or LEAST.</summary>
-internal sealed record ExtremeExpression(int Position, bool IsGreatest, IReadOnlyList<Expression> Arguments) : Expression(Position);
+internal sealed record GreatestLeastExpression(int Position, bool IsGreatest, IReadOnlyList<Expression> Arguments) : Expression(Position);
 
 /// <summary><c>a::int</c>, <c>cast(a as int)</c> or <c>int '1'</c>.</summary>
 internal sealed record CastExpression(int Position, Expression Operand, TypeReference Type) : Expression(Position);

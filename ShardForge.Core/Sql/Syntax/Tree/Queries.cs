@@ -129,13 +129,13 @@ internal enum LockWait
     NoWait,
 }
 
-internal sealed record WithClause(int Position, bool IsRecursive, IReadOnlyList<CommonTable> Tables) : SyntaxNode(Position);
+internal sealed record WithClause(int Position, bool IsRecursive, IReadOnlyList<CommonTableExpression> Tables) : SyntaxNode(Position);
 
 /// <summary>A common table expression (CTE).</summary>
 /// <remarks>
 /// <paramref name="Body"/> is a query or a data-modifying statement. <paramref name="IsMaterialized"/> is null if the planner may decide.
 /// </remarks>
-internal sealed record CommonTable(int Position, string Name, IReadOnlyList<string> Columns, bool? IsMaterialized, Statement Body)
+internal sealed record CommonTableExpression(int Position, string Name, IReadOnlyList<string> Columns, bool? IsMaterialized, Statement Body)
     : SyntaxNode(Position)
 {
     public SearchClause? Search { get; init; }

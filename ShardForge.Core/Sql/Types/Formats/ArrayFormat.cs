@@ -60,7 +60,7 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
 
     private static void AppendQuoted(StringBuilder text, string element)
     {
-        bool needsQuotes = element.Length == 0 || element.AsSpan().ContainsAny(Texts.ArraySigns)
+        bool needsQuotes = element.Length == 0 || element.AsSpan().ContainsAny(Texts.ArraySpecialChars)
             || element.Equals("null", StringComparison.OrdinalIgnoreCase);
         if (!needsQuotes)
         {

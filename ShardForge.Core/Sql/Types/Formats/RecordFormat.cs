@@ -31,7 +31,7 @@ internal class RecordFormat : TypeFormat
 
     private static void AppendQuoted(StringBuilder text, string field)
     {
-        if (field.Length > 0 && !field.AsSpan().ContainsAny(Texts.RecordSigns))
+        if (field.Length > 0 && !field.AsSpan().ContainsAny(Texts.RecordSpecialChars))
         {
             text.Append(field);
             return;

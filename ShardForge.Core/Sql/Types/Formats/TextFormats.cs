@@ -52,7 +52,7 @@ internal sealed class PaddedTextFormat : TextFormat
 /// <summary>The formats of the catalog's name type, which is text of at most 63 bytes.</summary>
 internal sealed class NameFormat : TextFormat
 {
-    public override SqlValue Parse(string text, EvaluationContext context) => SqlValue.From(Identifiers.Cut(text));
+    public override SqlValue Parse(string text, EvaluationContext context) => SqlValue.From(Identifiers.Truncate(text));
 }
 
 /// <summary>The formats of the catalog's single-byte <c>"char"</c> type.</summary>

@@ -13,8 +13,8 @@ internal static class AggregateFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
     {
-        catalog.AddAggregate("count() int8", static _ => static () => new RowCount());
-        catalog.AddAggregate("count(any) int8", static _ => static () => new RowCount());
+        catalog.AddAggregate("count() int8", static _ => static () => new CountAccumulator());
+        catalog.AddAggregate("count(any) int8", static _ => static () => new CountAccumulator());
         AddSums(catalog);
         AddExtremes(catalog);
         AddBits(catalog);
@@ -70,8 +70,8 @@ internal static class AggregateFunctions
         ];
         foreach (string type in types)
         {
-            catalog.AddAggregate($"min({type}) {type}", static bound => () => new Extreme(bound[0], -1));
-            catalog.AddAggregate($"max({type}) {type}", static bound => () => new Extreme(bound[0], 1));
+            catalog.AddAggregate($"min({type}) {type}", static bound => () => new MinMaxAccumulator(bound[0], -1));
+            catalog.AddAggregate($"max({type}) {type}", static bound => () => new MinMaxAccumulator(bound[0], 1));
         }
     }
 

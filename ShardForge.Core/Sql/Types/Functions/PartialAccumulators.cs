@@ -23,7 +23,7 @@ internal abstract class PartialAccumulator : Accumulator
 }
 
 /// <summary>The accumulator of <c>count(*)</c> and <c>count(value)</c>.</summary>
-internal sealed class RowCount : PartialAccumulator
+internal sealed class CountAccumulator : PartialAccumulator
 {
     public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context) =>
         Count += arguments.IsEmpty || !arguments[0].IsNull ? 1 : 0;
@@ -78,7 +78,7 @@ internal sealed class ExactSum(bool isOfIntegers, Func<SqlNumeric, long, SqlValu
 
 /// <summary>The accumulator of <c>min</c> (sign -1) and <c>max</c> (sign 1).</summary>
 /// <remarks>Among equal values that look different, such as 1.0 and 1.00, the last is kept. For <c>char(n)</c> the first is kept.</remarks>
-internal sealed class Extreme(SqlType type, int sign) : PartialAccumulator
+internal sealed class MinMaxAccumulator(SqlType type, int sign) : PartialAccumulator
 {
     private SqlValue _best;
 

@@ -133,25 +133,25 @@ internal static class TimeFunctions
         catalog.AddOperator("-(time, time) interval", static (arguments, _) =>
             SqlValue.From(new SqlInterval(arguments[0].Integer - arguments[1].Integer, 0, 0)));
         catalog.AddOperator("+(time, interval) time",
-            static (arguments, _) => Turn(arguments[0].Integer, arguments[1].Interval.Microseconds));
+            static (arguments, _) => AddWrapping(arguments[0].Integer, arguments[1].Interval.Microseconds));
         catalog.AddOperator("+(interval, time) time",
-            static (arguments, _) => Turn(arguments[1].Integer, arguments[0].Interval.Microseconds));
+            static (arguments, _) => AddWrapping(arguments[1].Integer, arguments[0].Interval.Microseconds));
         catalog.AddOperator("-(time, interval) time",
-            static (arguments, _) => Turn(arguments[0].Integer, -arguments[1].Interval.Microseconds));
+            static (arguments, _) => AddWrapping(arguments[0].Integer, -arguments[1].Interval.Microseconds));
         catalog.AddOperator("+(timetz, interval) timetz",
-            static (arguments, _) => Turn(arguments[0].TimeWithZone, arguments[1].Interval.Microseconds));
+            static (arguments, _) => AddWrapping(arguments[0].TimeWithZone, arguments[1].Interval.Microseconds));
         catalog.AddOperator("+(interval, timetz) timetz",
-            static (arguments, _) => Turn(arguments[1].TimeWithZone, arguments[0].Interval.Microseconds));
+            static (arguments, _) => AddWrapping(arguments[1].TimeWithZone, arguments[0].Interval.Microseconds));
         catalog.AddOperator("-(timetz, interval) timetz",
-            static (arguments, _) => Turn(arguments[0].TimeWithZone, -arguments[1].Interval.Microseconds));
+            static (arguments, _) => AddWrapping(arguments[0].TimeWithZone, -arguments[1].Interval.Microseconds));
     }
 
     /// <summary>Adds microseconds to a time of day, wrapping around at midnight.</summary>
-    public static SqlValue Turn(long time, long microseconds) =>
+    public static SqlValue AddWrapping(long time, long microseconds) =>
         SqlValue.From(Calendar.Modulo(time + (microseconds % Calendar.MicrosecondsPerDay), Calendar.MicrosecondsPerDay));
 
-    private static SqlValue Turn(TimeWithZone time, long microseconds) =>
-        SqlValue.From(time with { Microseconds = Turn(time.Microseconds, microseconds).Integer });
+    private static SqlValue AddWrapping(TimeWithZone time, long microseconds) =>
+        SqlValue.From(time with { Microseconds = AddWrapping(time.Microseconds, microseconds).Integer });
 
     // ---- current time
 

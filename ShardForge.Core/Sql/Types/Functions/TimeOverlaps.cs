@@ -29,7 +29,7 @@ internal static class TimeOverlaps
 
     private static SqlValue EndOf(SqlType type, SqlValue start, SqlValue length, EvaluationContext context) =>
         start.IsNull || length.IsNull ? SqlValue.Null
-        : type == SqlTypes.Time ? TimeFunctions.Turn(start.Integer, length.Interval.Microseconds)
+        : type == SqlTypes.Time ? TimeFunctions.AddWrapping(start.Integer, length.Interval.Microseconds)
         : SqlValue.From(IntervalMath.AddTo(start.Integer, length.Interval,
             type == SqlTypes.Timestamp ? SqlTimeZone.Utc : context.TimeZone));
 

@@ -23,7 +23,7 @@ internal sealed class JsonObject : JsonValue
         _parts = new(all, MeasureAround(all.Select(static member => member.Value)));
     }
 
-    /// <summary>Wraps canonical text without parsing it; see <see cref="JsonValue.OfOwnText"/>.</summary>
+    /// <summary>Wraps canonical text without parsing it; see <see cref="JsonValue.FromCanonicalText"/>.</summary>
     public JsonObject(string text) => _text = text;
 
     /// <summary>The length of the wrapped text, or null if the object was built from members.</summary>
@@ -45,7 +45,7 @@ internal sealed class JsonObject : JsonValue
     {
         if (_parts is null && ++_searchCount <= SearchesOfTextMax && JsonText.IsPlain(key))
         {
-            value = JsonText.FindMember(_text, key) is [_, ..] member ? OfOwnText(member.ToString()) : null;
+            value = JsonText.FindMember(_text, key) is [_, ..] member ? FromCanonicalText(member.ToString()) : null;
             return value is not null;
         }
 

@@ -52,7 +52,7 @@ internal static class JsonRecords
                 Read(name, json, arguments[1], type.Fields
                     ?? throw new SqlException(SqlState.DatatypeMismatch, $"first argument of {name} must be a row type"), context,
                     arguments[0])
-                    .Select(row => new[] { (type.Format as CompositeFormat ?? new CompositeFormat(type.Fields)).Create(row) });
+                    .Select(row => new[] { (type.Format as RowTypeFormat ?? new RowTypeFormat(type.Fields)).Create(row) });
         }
     }
 
@@ -90,7 +90,7 @@ internal static class JsonRecords
             return SqlValue.Null;
         if (type == SqlTypes.Jsonb)
             return SqlValue.From(value);
-        if (type.Format is CompositeFormat composite && value is not JsonString)
+        if (type.Format is RowTypeFormat composite && value is not JsonString)
             return composite.Create(
                 ReadRow(value.ToString(), "cannot populate a row from an array or a scalar", type.Fields!, context, initial));
         if (type.Element is { } element && value is not JsonString)

@@ -24,7 +24,7 @@ internal abstract class JsonValue : IComparable<JsonValue>
     protected abstract int Rank { get; }
 
     /// <summary>Reads canonical text from <see cref="ToString"/>. An object is parsed lazily, only as far as it is accessed.</summary>
-    public static JsonValue OfOwnText(string text) => text.StartsWith('{') ? new JsonObject(text) : JsonParser.Parse(text);
+    public static JsonValue FromCanonicalText(string text) => text.StartsWith('{') ? new JsonObject(text) : JsonParser.Parse(text);
 
     protected abstract int CompareSame(JsonValue other);
 

@@ -105,7 +105,7 @@ internal static class Casts
     private static IEnumerable<SqlCast> TextTypes()
     {
         static SqlValue Trim(SqlValue value) => SqlValue.From(value.Text.TrimEnd(' '));
-        static SqlValue ToName(SqlValue value) => SqlValue.From(Identifiers.Cut(value.Text));
+        static SqlValue ToName(SqlValue value) => SqlValue.From(Identifiers.Truncate(value.Text));
         static SqlValue ToByte(SqlValue value) => SqlValue.From(value.Text.Length > 1 ? value.Text[..1] : value.Text);
         yield return Cast(SqlTypes.Char, SqlTypes.Text, Implicit, Trim);
         yield return Cast(SqlTypes.Char, SqlTypes.VarChar, Implicit, Trim);

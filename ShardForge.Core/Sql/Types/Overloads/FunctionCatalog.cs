@@ -30,7 +30,7 @@ internal sealed class FunctionCatalog
         EnumFunctions.AddTo(this);
         NetworkFunctions.AddTo(this);
         JsonFunctions.AddTo(this);
-        JsonMakers.AddTo(this);
+        JsonConstructors.AddTo(this);
         JsonRecords.AddTo(this);
         JsonPathFunctions.AddTo(this);
         SetFunctions.AddTo(this);

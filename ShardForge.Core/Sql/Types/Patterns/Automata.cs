@@ -18,7 +18,7 @@ internal enum ScanKind
 internal sealed class Automata
 {
     // The limits on NFA states and on cached DFA states, about 5 MB each. Typical expressions need a few dozen.
-    private const int StepsMax = 200_000, SituationsMax = 2_000;
+    private const int NfaStatesMax = 200_000, DfaStatesMax = 2_000;
 
     private readonly ConcurrentDictionary<(PatternNode, ScanKind), Automaton> _made = new(concurrencyLevel: 1, capacity: 4);
     private int _stepCount, _situationCount;
@@ -30,14 +30,14 @@ internal sealed class Automata
 
     /// <summary>Charges one NFA state to the budget.</summary>
     /// <exception cref="SqlException">The regular expression is too complex (2201B).</exception>
-    public void CountStep()
+    public void CountNfaState()
     {
-        if (_stepCount >= StepsMax || Interlocked.Increment(ref _stepCount) > StepsMax)
+        if (_stepCount >= NfaStatesMax || Interlocked.Increment(ref _stepCount) > NfaStatesMax)
             throw TooComplex();
     }
 
     /// <summary>
     /// Charges one cached DFA state to the budget. Returns false if the budget is used up and the state must not be cached.
     /// </summary>
-    public bool TryCountSituation() => _situationCount < SituationsMax && Interlocked.Increment(ref _situationCount) <= SituationsMax;
+    public bool TryCountDfaState() => _situationCount < DfaStatesMax && Interlocked.Increment(ref _situationCount) <= DfaStatesMax;
 }

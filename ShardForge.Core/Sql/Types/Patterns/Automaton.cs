@@ -9,7 +9,7 @@ namespace ShardForge.Sql.Types.Patterns;
 /// A lazily built DFA that finds the positions where a match of a pattern can end, in one pass over the text. Thread-safe.
 /// </summary>
 /// <remarks>
-/// A DFA state is the set of NFA states (<see cref="PatternSteps"/>) that the text so far can reach. Each transition is computed once and
+/// A DFA state is the set of NFA states (<see cref="PatternNfa"/>) that the text so far can reach. Each transition is computed once and
 /// then cached. Constraints such as <c>\y</c> need the characters on both sides of a position, so a match is detected one character late.
 /// </remarks>
 internal sealed class Automaton
@@ -17,17 +17,17 @@ internal sealed class Automaton
     // The transition table has one slot per ASCII character and one for the end of the text. Other characters share a hashed table.
     private const int NoCharacter = 128, OtherSlots = 128;
 
-    private readonly ConcurrentDictionary<string, Situation> _known = new(concurrencyLevel: 1, capacity: 8, StringComparer.Ordinal);
-    private readonly Situation?[] _starts = new Situation?[(int)Neighbour.Other + 1];
+    private readonly ConcurrentDictionary<string, DfaState> _known = new(concurrencyLevel: 1, capacity: 8, StringComparer.Ordinal);
+    private readonly DfaState?[] _starts = new DfaState?[(int)Neighbour.Other + 1];
     private readonly Automata _all;
-    private readonly PatternSteps _steps;
+    private readonly PatternNfa _steps;
     private readonly bool _isBackward, _beginsAnywhere;
 
     public Automaton(Automata all, PatternNode pattern, ScanKind kind)
     {
         (_all, _isBackward, _beginsAnywhere) =
             (all, kind is ScanKind.Backward or ScanKind.BackwardAnywhere, kind >= ScanKind.ForwardAnywhere);
-        _steps = new PatternSteps(all, pattern, _isBackward);
+        _steps = new PatternNfa(all, pattern, _isBackward);
     }
 
     /// <summary>Scans the text, forward or backward, for positions where a match ends.</summary>
@@ -41,7 +41,7 @@ internal sealed class Automaton
     {
         string text = search.Text;
         Neighbour behind = KindOf(Read(text, from, !_isBackward, out _));
-        Situation situation = _starts[(int)behind] ??= Find([_steps.First], behind, hasMatched: false);
+        DfaState situation = _starts[(int)behind] ??= Find([_steps.First], behind, hasMatched: false);
         int found = -1;
         for (int at = from; ;)
         {
@@ -78,14 +78,14 @@ internal sealed class Automaton
     private static Neighbour KindOf(Rune? character) => character is not { } some ? Neighbour.None
         : some.Value == '\n' ? Neighbour.LineBreak : CharacterSet.IsWord(some) ? Neighbour.Word : Neighbour.Other;
 
-    private Situation Move(PatternSearch search, Situation situation, Rune? character, int at)
+    private DfaState Move(PatternSearch search, DfaState situation, Rune? character, int at)
     {
         bool isOther = character is { IsAscii: false };
         int code = character?.Value ?? NoCharacter;
         if ((isOther ? (situation.Others?[code % OtherSlots] is { } move && move.Code == code ? move.To : null) : situation.Next?[code])
             is { } known)
             return known;
-        Situation next = Compute(search, situation, character, at, out bool holdsHereOnly);
+        DfaState next = Compute(search, situation, character, at, out bool holdsHereOnly);
         if (holdsHereOnly || situation.Next is null || next.Next is null)
             return next;
         if (isOther)
@@ -95,7 +95,7 @@ internal sealed class Automaton
         return next;
     }
 
-    private Situation Compute(PatternSearch search, Situation situation, Rune? character, int at, out bool holdsHereOnly)
+    private DfaState Compute(PatternSearch search, DfaState situation, Rune? character, int at, out bool holdsHereOnly)
     {
         const int CostOfStep = 16;
         Neighbour ahead = KindOf(character);
@@ -105,7 +105,7 @@ internal sealed class Automaton
         holdsHereOnly = false;
         while (open.TryPop(out int step))
         {
-            if (!seen.Add(step) || step == PatternSteps.End)
+            if (!seen.Add(step) || step == PatternNfa.End)
                 continue;
             search.Spend(CostOfStep);
             (PatternNode? test, int next, int other) = _steps[step];
@@ -122,7 +122,7 @@ internal sealed class Automaton
             }
         }
 
-        return Find([.. reached.Order()], ahead, seen.Contains(PatternSteps.End));
+        return Find([.. reached.Order()], ahead, seen.Contains(PatternNfa.End));
     }
 
     private bool Holds(LookAroundPattern look, PatternSearch search, int at)
@@ -132,15 +132,15 @@ internal sealed class Automaton
             .Scan(search, at, look.IsBehind ? 0 : search.Text.Length, wantsNearest: true) >= 0;
     }
 
-    private Situation Find(int[] steps, Neighbour behind, bool hasMatched)
+    private DfaState Find(int[] steps, Neighbour behind, bool hasMatched)
     {
         const int KeptStepsMax = 256;
         if (steps.Length > KeptStepsMax)
-            return new Situation(steps, behind, hasMatched, Next: null);
+            return new DfaState(steps, behind, hasMatched, Next: null);
         string key = $"{(int)behind}{(hasMatched ? '+' : '-')}{MemoryMarshal.Cast<int, char>(steps.AsSpan())}";
-        return _known.TryGetValue(key, out Situation? known) ? known
-            : _all.TryCountSituation() ? _known.GetOrAdd(key, new Situation(steps, behind, hasMatched, new Situation?[NoCharacter + 1]))
-            : new Situation(steps, behind, hasMatched, Next: null);
+        return _known.TryGetValue(key, out DfaState? known) ? known
+            : _all.TryCountDfaState() ? _known.GetOrAdd(key, new DfaState(steps, behind, hasMatched, new DfaState?[NoCharacter + 1]))
+            : new DfaState(steps, behind, hasMatched, Next: null);
     }
 
     /// <summary>
@@ -148,11 +148,11 @@ internal sealed class Automaton
     /// the transition table, or null if the state is not cached.
     /// </summary>
     /// <remarks>No lock is needed: threads that fill in the same transition concurrently compute the same result.</remarks>
-    private sealed record Situation(int[] Steps, Neighbour Behind, bool HasMatched, Situation?[]? Next)
+    private sealed record DfaState(int[] Steps, Neighbour Behind, bool HasMatched, DfaState?[]? Next)
     {
         /// <summary>The cached transitions for non-ASCII characters. If several characters hash to one slot, the latest wins.</summary>
         public OtherMove?[]? Others { get; set; }
     }
 
-    private sealed record OtherMove(int Code, Situation To);
+    private sealed record OtherMove(int Code, DfaState To);
 }

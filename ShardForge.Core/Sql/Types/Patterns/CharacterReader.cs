@@ -85,7 +85,7 @@ internal sealed class CharacterReader(string pattern)
     /// Reads a bracket expression after its <c>[</c>. If <paramref name="stopsAtLines"/> is set, a negated expression does not match a
     /// newline.
     /// </summary>
-    public CharacterSet ReadList(bool ignoresCase, bool stopsAtLines)
+    public CharacterSet ReadBracketExpression(bool ignoresCase, bool stopsAtLines)
     {
         CharacterSet set = new(ignoresCase) { IsNegated = Accept("^") };
         for (int start = At; At == start || !Accept("]");)

@@ -12,7 +12,7 @@ internal enum PatternTraits
     /// <summary>The subexpression has both greedy and non-greedy parts.</summary>
     Mixed = 4,
     Captures = 8,
-    RefersBack = 16,
+    HasBackReference = 16,
     Preference = Longest | Shortest,
 }
 
@@ -24,7 +24,7 @@ internal abstract class PatternNode(PatternTraits traits)
     public bool PrefersShortest => Traits.HasFlag(PatternTraits.Shortest);
 
     /// <summary>Whether the node has no capture groups or back references, so that its match need not be split further.</summary>
-    public bool IsPlain => (Traits & (PatternTraits.Captures | PatternTraits.RefersBack)) == PatternTraits.None;
+    public bool IsPlain => (Traits & (PatternTraits.Captures | PatternTraits.HasBackReference)) == PatternTraits.None;
 
     public virtual IReadOnlyList<PatternNode> Parts => [];
 
@@ -96,7 +96,7 @@ internal sealed class GroupPattern(PatternNode inner, int number) : PatternNode(
     public int Number => number;
 }
 
-internal sealed class BackReferencePattern(GroupPattern group, bool ignoresCase) : PatternNode(PatternTraits.RefersBack)
+internal sealed class BackReferencePattern(GroupPattern group, bool ignoresCase) : PatternNode(PatternTraits.HasBackReference)
 {
     public GroupPattern Group => group;
 

@@ -218,7 +218,7 @@ internal sealed class PatternParser
         if (_reader.Rest is ['*' or '+' or '?', ..] || IsBoundNext)
             throw NothingToRepeat();
         if (_reader.Accept("["))
-            return new CharacterPattern(_reader.ReadList(_ignoresCase, _stopsAtLines));
+            return new CharacterPattern(_reader.ReadBracketExpression(_ignoresCase, _stopsAtLines));
         if (_reader.Accept("."))
             return new CharacterPattern(new CharacterSet(ignoresCase: false).Add(each => !_stopsAtLines || each.Value != '\n'));
         if (_reader.TryReadShorthand() is { } members)

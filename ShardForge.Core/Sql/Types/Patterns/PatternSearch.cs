@@ -17,10 +17,10 @@ internal sealed class PatternSearch(string text, CancellationToken cancellationT
     public void Spend(int work)
     {
         if ((_workLeft -= work) < 0)
-            Look();
+            CheckCancellationAndBudget();
     }
 
-    private void Look()
+    private void CheckCancellationAndBudget()
     {
         cancellationToken.ThrowIfCancellationRequested();
         _workLeft = ++_lookCount <= LooksMax ? WorkBetweenLooks : throw Automata.TooComplex();

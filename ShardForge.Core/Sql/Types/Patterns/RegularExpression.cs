@@ -5,7 +5,7 @@ namespace ShardForge.Sql.Types.Patterns;
 /// is non-greedy, the shortest).
 /// </summary>
 /// <remarks><code>
-/// PatternParser → PatternNode → PatternSteps → Automaton (where matches begin and end) → Dissection (groups) → PatternMatch
+/// PatternParser → PatternNode → PatternNfa → Automaton (where matches begin and end) → Dissection (groups) → PatternMatch
 /// </code>
 /// .NET's backtracking engine cannot be used, because it takes the first alternative that matches and so finds different matches.
 /// Thread-safe.
@@ -31,7 +31,7 @@ internal sealed class RegularExpression
         _anywhere = _automata.Of(_root, ScanKind.ForwardAnywhere);
     }
 
-    private bool RefersBack => _root.Traits.HasFlag(PatternTraits.RefersBack);
+    private bool HasBackReference => _root.Traits.HasFlag(PatternTraits.HasBackReference);
 
     public static RegularExpression Compile(string pattern, string flags)
     {
@@ -50,7 +50,7 @@ internal sealed class RegularExpression
 
     public bool IsMatch(string text, CancellationToken cancellationToken) =>
         _anywhere.Scan(new PatternSearch(text, cancellationToken), 0, text.Length, wantsNearest: true) >= 0
-        && (!RefersBack || Matches(text, start: 0, cancellationToken).Any());
+        && (!HasBackReference || Matches(text, start: 0, cancellationToken).Any());
 
     /// <summary>Returns the non-overlapping matches that start at or after the given position, from left to right.</summary>
     public IEnumerable<PatternMatch> Matches(string text, int start, CancellationToken cancellationToken)
@@ -70,8 +70,8 @@ internal sealed class RegularExpression
 
     private PatternMatch? MatchAt(PatternSearch search, int start)
     {
-        Dissection parts = new(_automata, search, _groupCount);
-        ReadOnlySpan<int> ends = RefersBack ? [.. parts.FindEnds(_root, start, search.Text.Length)]
+        CaptureResolver parts = new(_automata, search, _groupCount);
+        ReadOnlySpan<int> ends = HasBackReference ? [.. parts.FindEnds(_root, start, search.Text.Length)]
             : [_automata.Of(_root, ScanKind.Forward).Scan(search, start, search.Text.Length, _root.PrefersShortest)];
         foreach (int end in ends)
         {

@@ -249,7 +249,7 @@ internal ref struct DateTimeParser
 
     private void ReadTime()
     {
-        int length = _rest.IndexOfAnyExcept(Texts.ClockSigns);
+        int length = _rest.IndexOfAnyExcept(Texts.TimeChars);
         ReadOnlySpan<char> text = Take(length < 0 ? _rest.Length : length);
         if (_time is not null)
             throw Invalid();
@@ -330,7 +330,7 @@ internal ref struct DateTimeParser
             return;
         }
 
-        int length = 1 + Math.Max(_rest[1..].IndexOfAnyExcept(Texts.ClockSigns), -1);
+        int length = 1 + Math.Max(_rest[1..].IndexOfAnyExcept(Texts.TimeChars), -1);
         if (length == 0)
             length = _rest.Length;
         ReadOnlySpan<char> offset = Take(length);

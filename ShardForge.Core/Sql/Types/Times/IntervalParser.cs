@@ -103,7 +103,7 @@ internal ref struct IntervalParser
         bool isNegative = _rest[0] == '-' || _negatesAll;
         if (_rest[0] is '-' or '+')
             _rest = _rest[1..].TrimStart(" \t\n");
-        int length = _rest.IndexOfAnyExcept(Texts.NumberSigns);
+        int length = _rest.IndexOfAnyExcept(Texts.NumberChars);
         ReadOnlySpan<char> digits = length < 0 ? _rest : _rest[..length];
         _rest = _rest[digits.Length..];
         if (digits.IsEmpty || !(char.IsAsciiDigit(digits[0]) || digits[0] == '.'))
@@ -175,7 +175,7 @@ internal ref struct IntervalParser
     {
         StackGuard.Check();
         IntervalParser next = this;
-        next._rest = _rest.IndexOfAnyExcept(Texts.NumberSigns) is >= 0 and int length ? _rest[length..] : [];
+        next._rest = _rest.IndexOfAnyExcept(Texts.NumberChars) is >= 0 and int length ? _rest[length..] : [];
         return _rest[..^next._rest.Length].Contains(':') || (next._rest.Length < _rest.Length && UnitOf(next.ReadUnit()) == Units.Hour);
     }
 
@@ -257,7 +257,7 @@ internal ref struct IntervalParser
                 continue;
             }
 
-            int length = _rest.IndexOfAnyExcept(Texts.NumberSigns);
+            int length = _rest.IndexOfAnyExcept(Texts.NumberChars);
             if (length < 0 || (length > 0 && _rest[length] == 'T'))
             {
                 ReadIsoFields(length < 0 ? _rest.Length : length, isTime);

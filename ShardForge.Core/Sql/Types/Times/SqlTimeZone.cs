@@ -142,6 +142,6 @@ internal sealed class SqlTimeZone
 
     /// <summary>Finds the zone for <c>make_timestamptz</c>, where a positive numeric offset is east of UTC.</summary>
     public static SqlTimeZone FindByOffsetOrName(string name) => TryParseOffset(name, out int seconds) ? Fixed(seconds)
-        : name is [>= '0' and <= '9', ..] || (name is ['+' or '-', ..] && !name.AsSpan().ContainsAnyExcept(Texts.NumberSigns))
+        : name is [>= '0' and <= '9', ..] || (name is ['+' or '-', ..] && !name.AsSpan().ContainsAnyExcept(Texts.NumberChars))
         ? throw new SqlException(SqlState.InvalidParameterValue, $"invalid numeric time zone: \"{name}\"") : Find(name);
 }

@@ -74,7 +74,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
             while (true)
             {
                 Task granted = (_waiting[request] = new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
-                AdvisoryOutcome outcome = await LookAsync(key, request, lease, cancellationToken).ConfigureAwait(false);
+                AdvisoryOutcome outcome = await PollAsync(key, request, lease, cancellationToken).ConfigureAwait(false);
                 if (outcome != AdvisoryOutcome.Queued)
                     return outcome;
                 await granted.WaitAsync(AreGrantsAnnounced ? s_poll : s_pollBesideOlderBuilds, cancellationToken)
@@ -142,7 +142,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
 
     private bool TryWake(AdvisoryRequest request) => _waiting.GetValueOrDefault(request)?.TrySetResult() is not null;
 
-    private async Task<AdvisoryOutcome> LookAsync(
+    private async Task<AdvisoryOutcome> PollAsync(
         AdvisoryKey key, AdvisoryRequest request, NodeLease lease, CancellationToken cancellationToken)
     {
         try

@@ -1,0 +1,32 @@
+using System.CommandLine.Parsing;
+using System.Globalization;
+using System.Numerics;
+
+namespace ShardForge.Cli;
+
+/// <summary>Parsers that validate options and arguments before a node is contacted, so that a typo is reported as a usage error.</summary>
+internal static class ArgumentParsers
+{
+    /// <summary>
+    /// Creates a parser for an option or argument. A usage exception from <paramref name="parse"/> becomes a command-line error.
+    /// </summary>
+    public static Func<ArgumentResult, T?> As<T>(Func<string, T> parse) => result =>
+    {
+        try
+        {
+            return result.Tokens.Count == 0 ? default : parse(result.Tokens[0].Value);
+        }
+        catch (UsageException error)
+        {
+            result.AddError(error.Message);
+            return default;
+        }
+    };
+
+    /// <summary>Creates a parser for a number that satisfies <paramref name="isValid"/>. Any other input fails with the message.</summary>
+    public static Func<ArgumentResult, T?> AsNumber<T>(Func<T, bool> isValid, string message)
+        where T : struct, INumber<T> =>
+        As<T?>(text => T.TryParse(text, CultureInfo.InvariantCulture, out T number) && isValid(number)
+            ? number
+            : throw new UsageException(message));
+}

@@ -1,6 +1,0 @@
-namespace ShardForge.Sql.Binder.Expressions;
-
-/// <summary>
-/// The expression that defines an output column of a subquery in FROM. <paramref name="Table"/> is the subquery as the outer query sees it.
-/// </summary>
-internal sealed record InnerColumn(BoundExpression Value, bool IsOfPlainQuery, ScopeTable Table);

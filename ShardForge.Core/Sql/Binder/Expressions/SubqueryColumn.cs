@@ -1,0 +1,6 @@
+namespace ShardForge.Sql.Binder.Expressions;
+
+/// <summary>
+/// The expression that defines an output column of a subquery in FROM. <paramref name="Table"/> is the subquery as the outer query sees it.
+/// </summary>
+internal sealed record SubqueryColumn(BoundExpression Value, bool IsOfPlainQuery, ScopeTable Table);

@@ -1,0 +1,185 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl;
+
+/// <summary>The state of one DDL statement: its transaction, the catalog that it started from, and its pending catalog changes.</summary>
+internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, EvaluationContext evaluation,
+    CancellationToken cancellationToken)
+{
+    private bool _isComplete;
+
+    public TransactionStore Store { get; } = store;
+
+    public CatalogImage Catalog { get; } = catalog;
+
+    public EvaluationContext Evaluation { get; } = evaluation;
+
+    public CancellationToken Cancellation { get; } = cancellationToken;
+
+    public CatalogChange Change => field ??= new(Store, Catalog)
+    {
+        Owner = Evaluation.Server?.User,
+        DrawId = lowest => Schema.DrawId(lowest),
+        Qualify = text => BoundText.Qualify(text, new PlanContext(Catalog, Evaluation, new ParameterTable([], names: null))),
+        FixLiterals = (text, columns, type) => text.Contains('\'', StringComparison.Ordinal)
+            || (Catalog.Defined.Routines.Count > 0 && text.Contains('(', StringComparison.Ordinal))
+            ? Use(new StoredTexts(this).Bind(text, columns, type)).FixLiterals() : text,
+    };
+
+    public DdlLocks Locks => new(this);
+
+    /// <summary>
+    /// Whether the statement only validates constraints that all writers already enforce, so that writers need not be blocked.
+    /// </summary>
+    public bool OnlyValidates { get; set; }
+
+    public ObjectFinder Finder => new(CreatePlan());
+
+    /// <summary>Notes the relations and routines in a text that is about to be stored, so that they are locked until the commit.</summary>
+    /// <remarks>A transaction that renames a sequence or overloads a function cannot see an uncommitted text, so it would neither rewrite
+    /// nor check it. Afterwards, <c>nextval('s')</c> or <c>f(1)</c> would mean another object.</remarks>
+    public BoundText Use(BoundText text)
+    {
+        foreach (uint oid in text.Needs)
+        {
+            if (Catalog.Defined.Routines.TryGetValue(oid, out Routine? routine))
+                Change.CalledNames.Add((routine.Schema, routine.Name));
+            else if (Catalog.Objects.TryGetRelation(oid, out RelationEntry? relation)
+                && (relation.Table?.Id ?? relation.Sequence?.Id ?? relation.View?.Id) is { } id)
+                Change.UsedRelations.Add(id);
+        }
+
+        return text;
+    }
+
+    /// <summary>Returns the text under which the catalog stores an expression, with qualified names and fixed literals.</summary>
+    /// <param name="expression">The expression as parsed.</param>
+    /// <param name="columns">The columns that the expression may reference.</param>
+    /// <param name="type">The target type, if the value is assigned to a column.</param>
+    public string Write(Expression expression, IEnumerable<Column> columns, SqlType? type = null)
+    {
+        string text = ExpressionText.Write(expression);
+        Authorization.CheckSchemasIn(Evaluation, text);
+        return Change.FixLiterals(Change.Qualify(text), columns, type);
+    }
+
+    /// <summary>Returns a context for a further DDL step, whose catalog includes the changes that were finished so far.</summary>
+    public async ValueTask<DdlContext> ReloadAsync(bool checksNothing = false)
+    {
+        await CompleteAsync().ConfigureAwait(false);
+        CatalogImage current = await Schema.Session.Engine.Catalogs.ReadAsync(Store, Cancellation).ConfigureAwait(false);
+        await Schema.PrepareIdsAsync(current, Cancellation).ConfigureAwait(false);
+        ServerView server = Evaluation.Server!.With(current);
+        return new DdlContext(Store, current, Evaluation with { Host = server, SkipsPrivilegeChecks = checksNothing }, Cancellation);
+    }
+
+    /// <summary>Runs a DDL statement that this one implies, without privilege or ownership checks.</summary>
+    public async ValueTask RunStepAsync(Statement step) =>
+        await new DdlRunner(await ReloadAsync(checksNothing: true).ConfigureAwait(false)).RunAsync(step).ConfigureAwait(false);
+
+    public void Notice(string message, string state = SqlState.Success)
+    {
+        if (!Evaluation.SkipsPrivilegeChecks)
+            Evaluation.Server?.Session.Notices.Add("NOTICE", state, message);
+    }
+
+    /// <summary>Throws the error, or reports it as a "skipping" notice under IF EXISTS or IF NOT EXISTS.</summary>
+    public void Skip(SqlException error, bool isAllowed) => Notice(isAllowed ? $"{error.Message}, skipping" : throw error,
+        error.Message.EndsWith("exists", StringComparison.Ordinal) ? error.SqlState : SqlState.Success);
+
+    public TransactionDdl Schema =>
+        (TransactionDdl)(Store.Schema ??= new TransactionDdl(Evaluation.Server!.SessionAs<IDdlSession>(), Store));
+
+    /// <summary>The name of the command, as shown in messages and in the progress view.</summary>
+    public string Command { get; set; } = "ALTER TABLE";
+
+    /// <summary>Completes a finished catalog change. Must be called before the resulting catalog is read.</summary>
+    public ValueTask CompleteAsync()
+    {
+        if (_isComplete || !Change.IsFinished)
+            return default;
+        _isComplete = true;
+        return DdlCompletion.CompleteAsync(this);
+    }
+
+    /// <summary>Creates the runtime state for evaluating expressions that were bound with <paramref name="plan"/>.</summary>
+    public StatementRun CreateRun(PlanContext plan) => new()
+    {
+        Parameters = [],
+        Context = Evaluation,
+        Store = Store,
+        Sequences = Schema.Session.Sequences,
+        Width = plan.Layout.Count,
+        TransactionId = Store.Id,
+        Cancellation = Cancellation,
+    };
+
+    public PlanContext CreatePlan() => new(Catalog, Evaluation, new ParameterTable([], names: null));
+
+    /// <summary>Resolves the schema in which a new object is created, and checks the CREATE privilege on it.</summary>
+    public string SchemaOf(ObjectName name)
+    {
+        string schema = Evaluation.ResolveSchema(name.Schema ?? Evaluation.CurrentSchema
+            ?? throw new SqlException(SqlState.UndefinedSchema, "no schema has been selected to create in", name.Position));
+        Authorization.CheckSchema(Evaluation, schema, Privileges.Create);
+        if (schema is "pg_catalog" or "information_schema")
+            throw new SqlException(SqlState.InsufficientPrivilege, $"permission denied to create \"{schema}.{name.Name}\"", name.Position);
+        return Catalog.HasSchema(schema)
+            ? schema
+            : throw new SqlException(SqlState.UndefinedSchema, $"schema \"{schema}\" does not exist", name.Position);
+    }
+
+    /// <summary>
+    /// Generates a name such as <c>table_column_key</c>, truncated to fit and numbered if it is taken. The rules are PostgreSQL's, because
+    /// migrations rely on the generated names.
+    /// </summary>
+    public string ChooseName(string schema, IReadOnlyList<string> parts, IEnumerable<string> alsoTaken)
+    {
+        HashSet<string> taken = [.. alsoTaken];
+        string label = parts[^1];
+        for (int number = 0; ; number++)
+        {
+            Cancellation.ThrowIfCancellationRequested();
+            string name = Join(parts, number == 0 ? label : $"{label}{number}");
+            if (!taken.Contains(name) && !IsTaken(schema, name))
+                return name;
+        }
+    }
+
+    /// <summary>Whether a relation name is in use. The name of an index or sequence that this statement has dropped is free.</summary>
+    public bool IsTaken(string schema, string name) => Catalog.TryGetIndexOwner(schema, name, out Table? owner)
+        ? Change.AllTables.Any(table => table.Id == owner.Id && table.Indexes.Any(index => index.Name == name))
+        : Catalog.TryGetSequence(schema, name, out Sequence? sequence) ? Change.AllSequences.Any(each => each.Id == sequence.Id)
+        : Catalog.IsTaken(schema, name);
+
+    /// <summary>Joins the parts of a generated name. The longer of the table part and the column part is truncated first.</summary>
+    private static string Join(IReadOnlyList<string> parts, string label)
+    {
+        string first = parts[0];
+        string second = string.Join('_', parts.Skip(1).Take(parts.Count - 2));
+        int room = Identifiers.BytesMax - label.Length - 1 - (second.Length > 0 ? 1 : 0);
+        while (Bytes(first) + Bytes(second) > room)
+        {
+            if (Bytes(first) > Bytes(second))
+                first = first[..^1];
+            else
+                second = second[..^1];
+        }
+
+        return second.Length > 0 ? $"{first}_{second}_{label}" : $"{first}_{label}";
+    }
+
+    private static int Bytes(string text) => System.Text.Encoding.UTF8.GetByteCount(text);
+}

@@ -1,0 +1,301 @@
+using System.IO.Hashing;
+using System.Text;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl;
+
+/// <summary>Takes the locks of a DDL statement, in PostgreSQL's modes (R63).</summary>
+/// <remarks>
+/// The relations that a statement names are locked before it runs. Other objects that it turns out to change, for example by CASCADE, are
+/// locked when it has finished. If the catalog changed before a lock was granted, the statement restarts and keeps its locks.
+/// </remarks>
+internal sealed class DdlLocks(DdlContext context)
+{
+    private TransactionTableLocks Tables => context.Store.Tables!;
+
+    private CatalogImage Catalog => context.Catalog;
+
+    /// <summary>Locks the relations that the statement names.</summary>
+    /// <exception cref="StatementOutdatedException">The catalog has changed, so the statement must restart.</exception>
+    public async ValueTask TakeBeforeAsync(Statement statement)
+    {
+        TableLockMode ofCatalog = ConcernsAnyObject(statement) ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
+        if (!IsOfTemporaryTable(statement))
+            await TakeAsync(new TableLock(0, ofCatalog, LockTargetKind.Catalog)).ConfigureAwait(false);
+        foreach ((long? relation, TableLockMode mode) in FindNamed(statement))
+        {
+            if (relation is { } id)
+                await TakeAsync(id, mode).ConfigureAwait(false);
+
+            // Two changes to the privileges on one relation are serialized.
+            if (statement is Grant && relation is { } granted)
+                await TakeAsync(DefinitionOf(granted)).ConfigureAwait(false);
+        }
+
+        RefuseOwnCursors(statement);
+        RefusePendingEvents(statement);
+        if (statement is CreateIndex { Name: { } name } create && context.CreatePlan().FindTable(create.Table) is { } table)
+            await TakeNameAsync(table.Schema, name).ConfigureAwait(false);
+        await context.Schema.BeginAsync(Catalog, context.Cancellation).ConfigureAwait(false);
+    }
+
+    private bool IsOfTemporaryTable(Statement statement) =>
+        statement is CreateTable { Persistence: TablePersistence.Temporary } or CreateTableAs { Persistence: TablePersistence.Temporary }
+        || (statement is not CreateTable && FindNamed(statement).ToArray() is [_, ..] named && Array.TrueForAll(named,
+            each => each.Relation is { } id && Catalog.FindTable(id) is { } table && SchemaNames.IsTemporary(table.Schema)));
+
+    private void RefuseOwnCursors(Statement statement)
+    {
+        (IEnumerable<ObjectName> names, string command) = statement switch
+        {
+            CreateIndex create => ([create.Table], "CREATE INDEX"),
+            Truncate truncate => (truncate.Tables.Select(static table => table.Name), "TRUNCATE"),
+            Drop { Kind: ObjectKind.Table } drop => (drop.Names, "DROP TABLE"),
+            Alter { Kind: ObjectKind.Table, Actions: not [RenameTo or RenameColumn or RenameConstraint or SetSchema] } alter =>
+                ([alter.Name], "ALTER TABLE"),
+            _ => (Enumerable.Empty<ObjectName>(), ""),
+        };
+        foreach (IOpenCursor cursor in context.Schema.Session.OpenCursors.Where(static cursor => cursor.Transaction is not null))
+        {
+            if (names.FirstOrDefault(name => Find(name) is { } table && cursor.Relations.Contains(table)) is { } used)
+            {
+                throw new SqlException(SqlState.ObjectInUse,
+                    $"cannot {command} \"{used.Name}\" because it is being used by active queries in this session");
+            }
+        }
+    }
+
+    private void RefusePendingEvents(Statement statement)
+    {
+        (ObjectName? name, string command) = statement switch
+        {
+            CreateIndex create => (create.Table, "CREATE INDEX"),
+            Alter { Kind: ObjectKind.Table } alter
+                when alter.Actions.Any(static action => action is AddColumn or DropColumn or AddConstraint) =>
+                (alter.Name, "ALTER TABLE"),
+            _ => (null, ""),
+        };
+        if (name is not null && context.Store.Deferred.Count > 0 && Find(name) is { } table && context.Store.Deferred.HasEventsOf(table))
+            throw new SqlException(SqlState.ObjectInUse, $"cannot {command} \"{name.Name}\" because it has pending trigger events");
+    }
+
+    /// <summary>
+    /// Whether the statement drops or alters an object, such as a type, that tables, views and functions use without locking it.
+    /// </summary>
+    private static bool ConcernsAnyObject(Statement statement) => statement switch
+    {
+        Drop { Kind: ObjectKind.Schema, Names: [var only] } => !SchemaNames.IsTemporary(only.Name),
+        Drop drop => !IsRelation(drop.Kind),
+        Alter alter => !IsRelation(alter.Kind),
+        _ => statement is DropOwned or ReassignOwned or RenameEnumLabel,
+    };
+
+    private static bool IsRelation(ObjectKind kind) =>
+        kind is ObjectKind.Table or ObjectKind.Index or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence;
+
+    private IEnumerable<(long? Relation, TableLockMode Mode)> FindNamed(Statement statement) => statement switch
+    {
+        CreateIndex create => [(Find(create.Table), create.IsConcurrent ? TableLockMode.ShareUpdateExclusive : TableLockMode.Share)],
+        Reindex { Kind: ObjectKind.Table or ObjectKind.Index, Name: { } name } reindex =>
+            [(Find(name), reindex.IsConcurrent ? TableLockMode.ShareUpdateExclusive : TableLockMode.Share)],
+        CreateTable create =>
+        [
+            .. create.Likes.Select(like => (Find(like.Name), TableLockMode.AccessShare)),
+            .. FindReferenced(create.Constraints.Concat(create.Columns.SelectMany(static column => column.Constraints))),
+        ],
+        CreateView { IsReplaced: true } create => [(Find(create.Name), TableLockMode.AccessExclusive)],
+        Alter { Kind: ObjectKind.Index } alter => [(Find(alter.Name), TableLockMode.ShareUpdateExclusive)],
+        Alter alter when IsRelation(alter.Kind) =>
+        [
+            (Find(alter.Name), alter.Actions.Select(ModeOf).DefaultIfEmpty(TableLockMode.AccessExclusive).Max()),
+            .. FindReferenced(alter.Actions.SelectMany(static action =>
+                action is AddConstraint added ? [added.Constraint] : (action as AddColumn)?.Column.Constraints ?? [])),
+        ],
+        Grant { Kind: ObjectKind.Table or ObjectKind.Sequence } grant =>
+            grant.Objects.Select(name => (Find(name), TableLockMode.AccessShare)),
+        AlterSequence alter => [(Find(alter.Name), TableLockMode.ShareRowExclusive)],
+        Drop drop when IsRelation(drop.Kind) =>
+            drop.Names.Select(name => (Find(name), drop.IsConcurrent ? TableLockMode.ShareUpdateExclusive : TableLockMode.AccessExclusive)),
+        Truncate truncate => truncate.Tables.Select(table => (Find(table.Name), TableLockMode.AccessExclusive)),
+        RefreshView refresh => [(Find(refresh.Name), refresh.IsConcurrent ? TableLockMode.Exclusive : TableLockMode.AccessExclusive)],
+        Comment { Kind: ObjectKind.Table or ObjectKind.Column or ObjectKind.View or ObjectKind.MaterializedView } comment =>
+            [(Find(comment.Name), TableLockMode.ShareUpdateExclusive)],
+        _ => [],
+    };
+
+    private IEnumerable<(long?, TableLockMode)> FindReferenced(IEnumerable<Constraint> constraints) =>
+        constraints.OfType<ForeignKeyConstraint>().Select(key => (Find(key.ReferencedTable), TableLockMode.ShareRowExclusive));
+
+    private static TableLockMode ModeOf(AlterAction action) => action switch
+    {
+        ValidateConstraint or SetColumnOption or SetOptions => TableLockMode.ShareUpdateExclusive,
+        AddConstraint { Constraint: ForeignKeyConstraint } => TableLockMode.ShareRowExclusive,
+        _ => TableLockMode.AccessExclusive,
+    };
+
+    /// <summary>Returns the id of the named relation, or of the named index's table, or null if there is nothing to lock.</summary>
+    /// <remarks>
+    /// The statement itself reports a missing relation. A role that may not change the relation gets no lock on it, so that it cannot block
+    /// the relation's users.
+    /// </remarks>
+    private long? Find(ObjectName name)
+    {
+        PlanContext plan = context.CreatePlan();
+        foreach (string schema in plan.SchemasOf(name))
+        {
+            long? id = Catalog.TryGetTable(schema, name.Name, out Table? table) || Catalog.TryGetIndexOwner(schema, name.Name, out table)
+                ? table.Id
+                : Catalog.TryGetView(schema, name.Name, out View? view) ? view.Id
+                : Catalog.TryGetSequence(schema, name.Name, out Sequence? sequence) ? sequence.Id : null;
+            if (id is { } found)
+                return MayLock(found) ? found : null;
+        }
+
+        return null;
+    }
+
+    private bool MayLock(long relation) => context.Evaluation.Server!.User is var user
+        && (Catalog.Security.Owns(user, Oids.Of(relation)) || (Catalog.Objects.GetRelation(relation) is var entry
+            && Catalog.Security.May(user, NamedObject.Of(entry), Privileges.Truncate | Privileges.References)));
+
+    /// <summary>Locks the objects that a finished catalog change has touched, and the names that it has created.</summary>
+    /// <exception cref="StatementOutdatedException">The catalog has changed, so the statement must restart.</exception>
+    public async ValueTask TakeForChangeAsync()
+    {
+        CatalogChange change = context.Change;
+        foreach ((long id, Table? table) in change.ChangedTables)
+        {
+            if (Catalog.FindTable(id) is not { } old)
+                continue;
+            await TakeForTableAsync(old, table).ConfigureAwait(false);
+            foreach (ForeignKey dropped in old.ForeignKeys.Where(key => table?.ForeignKeys.Any(kept => kept.Id == key.Id) != true))
+                await TakeAsync(dropped.ReferencedTable, TableLockMode.AccessExclusive).ConfigureAwait(false);
+        }
+
+        foreach (long id in change.ChangedRelations.Where(id => id < Catalog.NextId && !Tables.KeepsWritersOutOf(id)))
+            await TakeAsync(id, TableLockMode.AccessExclusive).ConfigureAwait(false);
+        foreach (long id in change.UsedRelations.Where(id => id < Catalog.NextId))
+            await TakeAsync(id, TableLockMode.AccessShare).ConfigureAwait(false);
+        foreach ((string schema, string name) in change.NewNames)
+            await TakeNameAsync(schema, name).ConfigureAwait(false);
+
+        // The overloads of a name have a lock of their own, so that replacing a routine does not wait for its new callers.
+        foreach ((string schema, string name) in change.CalledNames)
+            await TakeNameAsync(schema, $"{name}\0", TableLockMode.RowShare).ConfigureAwait(false);
+        foreach ((string schema, string name) in change.OverloadedNames)
+            await TakeNameAsync(schema, $"{name}\0").ConfigureAwait(false);
+    }
+
+    private async ValueTask TakeForTableAsync(Table old, Table? table)
+    {
+        if (table is null)
+        {
+            await TakeAsync(old.Id, TableLockMode.AccessExclusive).ConfigureAwait(false);
+        }
+        else if (!HoldsLockAgainstDdl(old))
+        {
+            bool onlyAnnounces = CatalogRows.AreEqual(old with { Epoch = table.Epoch }, table);
+            await TakeAsync(old.Id, onlyAnnounces ? TableLockMode.ShareRowExclusive : TableLockMode.AccessExclusive).ConfigureAwait(false);
+        }
+        else if (old.Epoch != table.Epoch || old.StorageId != table.StorageId || old.Indexes.Count != table.Indexes.Count)
+        {
+            await KeepWritersOutAsync(old).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Waits for the transactions that have called a sequence, and keeps new calls out until this transaction ends.</summary>
+    public ValueTask KeepCallersOutAsync(Sequence sequence) => TakeAsync(sequence.Id, TableLockMode.ShareRowExclusive);
+
+    private bool HoldsLockAgainstDdl(Table table) =>
+        (Tables.ModesOn(table.Id) & ~TableLockMode.Share.Bit()) >= TableLockMode.ShareUpdateExclusive.Bit()
+        || context.Schema.Session.TableLocks.Holds(DefinitionOf(table.Id));
+
+    private static TableLock DefinitionOf(long table) => new(table, TableLockMode.Exclusive, LockTargetKind.Definition);
+
+    /// <summary>
+    /// Blocks other writers of the table from now on, and advances the statement's snapshot so that it sees all their commits.
+    /// </summary>
+    public async ValueTask KeepWritersOutAsync(Table table)
+    {
+        if (Tables.IsOwn(table))
+            return;
+        SessionTableLocks locks = context.Schema.Session.TableLocks;
+        if (context.Schema.Lowered.Remove(table.Id, out TableLockMode mode))
+            await locks.TakeAsync(new TableLock(table.Id, mode), waits: true, context.Cancellation).ConfigureAwait(false);
+        else if (!Tables.KeepsWritersOutOf(table.Id) && HoldsLockAgainstDdl(table))
+            await locks.TakeBetweenWritersAsync(new TableLock(table.Id, TableLockMode.Share), context.Cancellation).ConfigureAwait(false);
+        else if (!Tables.KeepsWritersOutOf(table.Id))
+            await TakeAsync(table.Id, TableLockMode.Share).ConfigureAwait(false);
+        await Tables.NoteLockedAsync(table, context.Cancellation).ConfigureAwait(false);
+        context.Schema.Checked.Add(table.Id);
+    }
+
+    /// <summary>
+    /// Downgrades the table lock so that writers can run during a long copy. This is only done if the current statement took the lock and
+    /// has not relied on it yet.
+    /// </summary>
+    /// <returns>Whether other transactions may write the table now.</returns>
+    public async ValueTask<bool> LetWritersInAsync(Table table)
+    {
+        if (!HoldsLockAgainstDdl(table) && !Tables.KeepsWritersOutOf(table.Id))
+            await TakeAsync(table.Id, TableLockMode.ShareUpdateExclusive).ConfigureAwait(false);
+        SessionTableLocks locks = context.Schema.Session.TableLocks;
+        List<TableLock> held = [.. locks.Shared.Held.Select(static each => each.Lock)];
+        Predicate<TableLock> keepsOut = each =>
+            each is { Kind: LockTargetKind.Relation } && each.Id == table.Id && each.Mode.KeepsWritersOut();
+        if (held.FindIndex(keepsOut) is >= 0 and int first && (first < Tables.StatementMark || context.Schema.Checked.Contains(table.Id)))
+            return false;
+
+        // An admitted writer could wait for a lock of an earlier statement while the final step waits for that writer: a deadlock.
+        if (held.Exists(keepsOut) && (!context.Store.Transaction.Rows.IsEmpty
+            || held.Take(Tables.StatementMark).Any(static each => each.Kind == LockTargetKind.Relation && each.Mode.KeepsWritersOut())))
+        {
+            return false;
+        }
+
+        context.Schema.HasLetWritersIn = true;
+        foreach (TableLock each in held.FindAll(keepsOut).OrderBy(static each => each.Mode))
+        {
+            context.Schema.Lowered[table.Id] = each.Mode;
+            locks.LetWritersIn(each);
+        }
+
+        Tables.ForgetReleased();
+        return true;
+    }
+
+    private async ValueTask TakeAsync(long relation, TableLockMode mode)
+    {
+        Table? table = Catalog.FindTable(relation);
+        if (table is not null ? Tables.IsOwn(table) : SchemaNames.IsTemporary(
+            Catalog.Views.FirstOrDefault(view => view.Id == relation)?.Schema
+            ?? Catalog.Sequences.FirstOrDefault(sequence => sequence.Id == relation)?.Schema ?? ""))
+            return;
+        await TakeAsync(new TableLock(relation, mode)).ConfigureAwait(false);
+
+        // Two sessions may hold SHARE at once, but only one of them may change the table's rows in the catalog.
+        if (mode == TableLockMode.Share)
+            await TakeAsync(DefinitionOf(relation)).ConfigureAwait(false);
+        if (table is not null)
+            await Tables.NoteLockedAsync(table, context.Cancellation).ConfigureAwait(false);
+    }
+
+    private async ValueTask TakeNameAsync(string schema, string name, TableLockMode mode = TableLockMode.Exclusive)
+    {
+        long hash = (long)(XxHash3.HashToUInt64(Encoding.UTF8.GetBytes($"{schema}\0{name}")) >> 1);
+        if (!SchemaNames.IsTemporary(schema) && !(schema.Length == 0 && SchemaNames.IsTemporary(name)))
+            await TakeAsync(new TableLock(hash, mode, LockTargetKind.Name)).ConfigureAwait(false);
+    }
+
+    private async ValueTask TakeAsync(TableLock wanted) =>
+        await Tables.TakeAsync(wanted, waits: true, context.Cancellation).ConfigureAwait(false);
+}

@@ -1,0 +1,166 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Ddl.Security;
+using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Ddl;
+
+/// <summary>Runs a DDL statement (CREATE, ALTER, DROP and the like) inside the session's transaction.</summary>
+internal sealed class DdlRunner(DdlContext context)
+{
+    public static bool CanRun(Statement statement) =>
+        statement is CreateTable or CreateTableAs or CreateSchema or CreateSequence or CreateIndex or CreateView
+        or AlterSequence or Alter or Drop or Truncate or Reindex
+        || SecurityRunner.CanRun(statement) || ObjectRunner.CanRun(statement);
+
+    /// <returns>The command tag for the client.</returns>
+    public async ValueTask<string> RunAsync(Statement statement)
+    {
+        context.Command = statement switch
+        {
+            CreateIndex { IsConcurrent: true } => "CREATE INDEX CONCURRENTLY",
+            CreateIndex => "CREATE INDEX",
+            Drop { IsConcurrent: true } => "DROP INDEX CONCURRENTLY",
+            Reindex { IsConcurrent: true } => "REINDEX CONCURRENTLY",
+            Reindex => "REINDEX",
+            Truncate => "TRUNCATE",
+            _ => "ALTER TABLE",
+        };
+        if (context.Command.EndsWith("CONCURRENTLY", StringComparison.Ordinal)
+            && context.Schema.Session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false })
+            throw new SqlException(SqlState.ActiveTransaction, $"{context.Command} cannot run inside a transaction block");
+        context.OnlyValidates = statement is Alter checks && checks.Actions.All(static action => action is ValidateConstraint);
+        string tag = await ChangeAsync(statement).ConfigureAwait(false);
+        new SequenceRunner(context).ReleaseDropped(statement is Drop { IsCascade: true }
+            || (statement is Alter alter && alter.Actions.Any(static action => action is DropColumn { IsCascade: true })));
+        await context.CompleteAsync().ConfigureAwait(false);
+        return tag;
+    }
+
+    private async ValueTask<string> ChangeAsync(Statement statement)
+    {
+        // As in PostgreSQL, ALTER TABLE also works on views.
+        if (statement is Alter { Kind: ObjectKind.Table } ofView && context.CreatePlan().FindView(ofView.Name) is not null)
+        {
+            await ChangeAsync(ofView with { Kind = ObjectKind.View }).ConfigureAwait(false);
+            return "ALTER TABLE";
+        }
+
+        bool isMaterialized = statement is Alter { Kind: ObjectKind.MaterializedView };
+        if (ObjectRunner.CanRun(statement) || (statement is Drop needed && ObjectDrops.IsNeeded(needed, context)))
+            return await new ObjectRunner(context).RunAsync(statement).ConfigureAwait(false);
+        statement = new MaterializedViews(context).Translate(statement);
+        new DdlPrivileges(context).Check(statement);
+        if (SecurityRunner.CanRun(statement))
+            return await new SecurityRunner(context).RunAsync(statement).ConfigureAwait(false);
+        switch (statement)
+        {
+            case CreateTable create:
+                await CreateAsync(create).ConfigureAwait(false);
+                return "CREATE TABLE";
+            case CreateSchema create:
+                Create(create);
+                return "CREATE SCHEMA";
+            case CreateSequence create:
+                Create(create);
+                return "CREATE SEQUENCE";
+            case CreateIndex create:
+                await new IndexBuilder(context).CreateAsync(create).ConfigureAwait(false);
+                return "CREATE INDEX";
+            case Reindex reindex:
+                await new ReindexRunner(context).RunAsync(reindex).ConfigureAwait(false);
+                return "REINDEX";
+            case CreateView create:
+                new ViewBuilder(context).Create(create);
+                return "CREATE VIEW";
+            case AlterSequence alter:
+                await new SequenceRunner(context).AlterAsync(alter).ConfigureAwait(false);
+                return "ALTER SEQUENCE";
+            case Alter { Kind: not ObjectKind.Table } alter:
+                new RenameRunner(context).Run(alter);
+                return $"ALTER {alter.Kind.ToString().ToUpperInvariant()}";
+            case Alter alter:
+                await new AlterRunner(context).RunAsync(alter).ConfigureAwait(false);
+                return isMaterialized ? "ALTER MATERIALIZED VIEW" : "ALTER TABLE";
+            case Truncate truncate:
+                new TruncateRunner(context).Run(truncate);
+                return "TRUNCATE TABLE";
+            case Drop drop:
+                new DropRunner(context).Run(drop);
+                return $"DROP {drop.Kind.ToString().ToUpperInvariant()}";
+            default:
+                throw SqlException.NotSupported(statement.GetType().Name, statement.Position);
+        }
+    }
+
+    private async ValueTask CreateAsync(CreateTable create)
+    {
+        string schema = context.SchemaOf(create.Name);
+
+        if (context.Catalog.IsTaken(schema, create.Name.Name))
+        {
+            SqlException taken = new SqlException(SqlState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists");
+            context.Skip(taken, create.IfNotExists);
+            return;
+        }
+
+        TableBuilder builder = new(context, schema, create.Name.Name, context.Change.TakeId());
+        Table table = builder.Build(SelfReferencingDefaults.TakeOut(create, out AlterAction[] later));
+        foreach (TableIndex index in table.Indexes)
+        {
+            if (!index.IsHidden && context.Catalog.IsTaken(schema, index.Name))
+                throw new SqlException(SqlState.DuplicateTable, $"relation \"{index.Name}\" already exists");
+        }
+
+        context.Change.Replace(null, table);
+        builder.WriteComments();
+        ForeignKeyBuilder references = new(context);
+        foreach (long target in table.ForeignKeys.Select(static key => key.ReferencedTable).Where(target => target != table.Id).Distinct())
+            references.StartNewEpochOf(target);
+        context.Change.Finish();
+        if (later.Length > 0)
+        {
+            await context.RunStepAsync(new Alter(0, ObjectKind.Table, create.Name with { Schema = schema }, IfExists: false, later))
+                .ConfigureAwait(false);
+        }
+    }
+
+    private void Create(CreateSchema create)
+    {
+        string name = create.Name ?? create.Owner!;
+        if (context.Catalog.HasSchema(name))
+        {
+            SqlException taken = new SqlException(SqlState.DuplicateSchema, $"schema \"{name}\" already exists");
+            context.Skip(taken, create.IfNotExists);
+            return;
+        }
+
+        if (name.StartsWith("pg_", StringComparison.Ordinal))
+        {
+            throw new SqlException(SqlState.ReservedName,
+                $"unacceptable schema name \"{name}\"")
+            { Detail = "The prefix \"pg_\" is reserved for system schemas." };
+        }
+
+        context.Change.PutSchema(name, create.Owner is null ? null : context.Evaluation.Server!.GetRole(create.Owner));
+        context.Change.Finish();
+    }
+
+    private void Create(CreateSequence create)
+    {
+        string schema = context.SchemaOf(create.Name);
+        if (context.Catalog.IsTaken(schema, create.Name.Name))
+        {
+            SqlException taken = new SqlException(SqlState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists");
+            context.Skip(taken, create.IfNotExists);
+            return;
+        }
+
+        new SequenceRunner(context).Create(schema, create);
+        context.Change.Finish();
+    }
+}

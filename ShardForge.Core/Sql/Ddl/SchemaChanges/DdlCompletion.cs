@@ -1,0 +1,92 @@
+using ShardForge.Metadata;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes.ForeignKeys;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+
+namespace ShardForge.Sql.Ddl.SchemaChanges;
+
+/// <summary>The last step of every DDL statement: locks the changed objects, and allocates storage for new tables and sequences.</summary>
+/// <remarks>The commit then starts a new epoch for each table whose writers are blocked (<c>CommitChecks</c>).</remarks>
+internal static class DdlCompletion
+{
+    public static async ValueTask CompleteAsync(DdlContext context)
+    {
+        (TransactionDdl work, CatalogChange change) = (context.Schema, context.Change);
+        await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
+        foreach (Table table in change.Tables.Where(table => table.StorageId >= context.Catalog.NextId).ToArray())
+        {
+            Table drawn = table with { StorageId = await work.Service.Ids.TakeForTableAsync(context.Cancellation).ConfigureAwait(false) };
+            change.Replace(table, drawn);
+            work.AddPrivate(drawn.Storage.TablePrefix);
+        }
+
+        await RenewSequencesAsync(context).ConfigureAwait(false);
+        context.Store.DroppedKeys.AddRange(change.OldStates.Select(SequenceState.PrefixOf));
+        foreach (long id in FindChanged(context).SelectMany(pair => FindDependents(context, pair.Old, pair.Table)).Distinct().ToArray())
+            new ForeignKeyBuilder(context).StartNewEpochOf(id);
+        (Table Old, Table Table)[] fenced =
+            [.. FindChanged(context)
+                .Where(static pair => pair.Old.Epoch != pair.Table.Epoch || pair.Old.StorageId != pair.Table.StorageId)];
+        foreach ((Table old, Table table) in fenced)
+        {
+            bool isMoved = old.StorageId != table.StorageId
+                || old.Indexes.Any(index => table.Indexes.Any(other => other.Id == index.Id && other.StorageId != index.StorageId));
+            if (isMoved && context.Store.Deferred.Concerns(old.Id))
+            {
+                throw new SqlException(SqlState.ObjectInUse,
+                    $"cannot {context.Command} \"{old.Name}\" because it has pending trigger events");
+            }
+
+            // No other transaction has a plan for new storage, so it needs no epoch.
+            if (work.IsPrivate(table))
+                change.Replace(table, table with { Epoch = null });
+        }
+
+        await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
+        if (work.Session.Transaction.Status != TransactionStatus.Idle)
+            work.Job.Filled = null;
+    }
+
+    /// <summary>Returns the other tables whose writers check foreign keys in key ranges that this change drops.</summary>
+    public static IEnumerable<long> FindDependents(DdlContext context, Table old, Table table)
+    {
+        // Only older versions validate the index on the referencing columns.
+        bool hasOlderNodes = !context.Store.Client.Context.Features.AreKnown(FeatureLevels.Locks);
+        IEnumerable<long> targets = table.ForeignKeys.Where(key => hasOlderNodes
+                && !IsSameRange(ForeignKeyLink.FindIndex(old, key.Columns), ForeignKeyLink.FindIndex(table, key.Columns)))
+            .Select(static key => key.ReferencedTable);
+        IEnumerable<long> referring = context.Change.GetReferences(table.Id)
+            .Where(reference => reference.Table.Id != table.Id)
+            .Where(reference => !IsSameRange(reference.Key.TryFindTarget(old), reference.Key.TryFindTarget(table)))
+            .Select(static reference => reference.Table.Id);
+        return targets.Concat(referring).Where(id => !context.Schema.IsPrivate(context.Change.GetCurrent(id)));
+
+        bool IsSameRange(TableIndex? before, TableIndex? after) =>
+            old.StorageId == table.StorageId && before?.StorageId == after?.StorageId;
+    }
+
+    /// <summary>
+    /// Creates the state of each new or restarted sequence under a new storage id, because that state is written outside transactions.
+    /// </summary>
+    public static async ValueTask RenewSequencesAsync(DdlContext context)
+    {
+        foreach ((long id, SequenceState? first) in context.Change.NewStates)
+        {
+            long state = await context.Schema.Service.Ids.TakeForTableAsync(context.Cancellation).ConfigureAwait(false);
+            Sequence sequence = context.Change.GetSequence(id) with { StateId = state };
+            context.Change.Put(sequence);
+            await context.Schema.Session.Sequences.CreateAsync(sequence, first ?? new SequenceState(sequence.Start, IsCalled: false),
+                context.Store.Transaction, context.Cancellation).ConfigureAwait(false);
+        }
+
+        context.Change.NewStates.Clear();
+    }
+
+    private static IEnumerable<(Table Old, Table Table)> FindChanged(DdlContext context) => context.Change.Tables
+        .Where(table => table.Id < context.Catalog.NextId).Select(table => (context.Catalog.GetTable(table.Id), table));
+}

@@ -1,0 +1,138 @@
+using ShardForge.Metadata;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.SchemaChanges;
+
+/// <summary>The DDL state of a transaction: its job, its private key ranges, and its object ids.</summary>
+/// <remarks>
+/// A range is private if this transaction allocated its id. No other transaction knows it, so its keys need neither locks nor epochs, and
+/// may be written in bulk before the commit.
+/// </remarks>
+internal sealed class TransactionDdl(IDdlSession session, TransactionStore store, SchemaJob? outerJob = null) : ISchemaWork
+{
+    private readonly List<byte[]> _private = [];
+    private readonly List<ChangedRows> _feeds = [];
+
+    // Older versions take ids from the catalog's version row. While such nodes may exist, DDL is serialized by a lock on that row.
+    private readonly bool _hasOlderNodes = !session.Engine.Client.Context.Features.AreKnown(FeatureLevels.Locks);
+    private int _keptCount, _drawnCount;
+    private TableLoad? _load;
+
+    public IDdlSession Session { get; } = session;
+
+    public SchemaChangeService Service => Session.SchemaChanges;
+
+    public SchemaJob Job { get; } = outerJob ?? new SchemaJob(session.SchemaChanges);
+
+    public CatalogMerge Merge { get; } = new(store, session.Engine.Catalogs);
+
+    /// <summary>The tables whose lock the current statement has downgraded for a copy, with the modes that it must take again.</summary>
+    public Dictionary<long, TableLockMode> Lowered { get; } = [];
+
+    public bool HasLetWritersIn { get; set; }
+
+    /// <summary>The tables whose rows the current statement has checked or copied, so that their locks must not be downgraded.</summary>
+    public HashSet<long> Checked { get; } = [];
+
+    /// <summary>The position that a savepoint remembers.</summary>
+    public object Mark => (_keptCount, _load?.Position ?? default);
+
+    /// <summary>Called before each DDL statement, and before each restart of one.</summary>
+    /// <exception cref="StatementOutdatedException">The catalog has changed since the statement's snapshot.</exception>
+    public async ValueTask BeginAsync(CatalogImage catalog, CancellationToken cancellationToken)
+    {
+        Lowered.Clear();
+        Checked.Clear();
+        await PrepareIdsAsync(catalog, cancellationToken).ConfigureAwait(false);
+        _drawnCount = 0;
+        if (!_hasOlderNodes || store.HasChangedCatalog)
+            return;
+        byte[]? newest = await store.Rows.LockSystemKeyAsync(CatalogRows.VersionKey, cancellationToken).ConfigureAwait(false);
+        byte[]? seen = await store.ForCatalog().GetSharedAsync(Session.Engine.Catalogs.Version, cancellationToken).ConfigureAwait(false);
+        if (!newest.AsSpan().SequenceEqual(seen))
+            throw new StatementOutdatedException();
+    }
+
+    public ValueTask PrepareIdsAsync(CatalogImage catalog, CancellationToken cancellationToken) =>
+        _hasOlderNodes ? default : Service.ObjectIds.PrepareAsync(catalog.NextId, _drawnCount, cancellationToken);
+
+    public long DrawId(long lowest)
+    {
+        _drawnCount++;
+        return _hasOlderNodes ? lowest : Service.ObjectIds.Take(lowest);
+    }
+
+    public void AddPrivate(byte[] prefix) => _private.Insert(_keptCount++, prefix);
+
+    public bool IsPrivate(Table table) => table.StorageId < 0 && IsPrivate(RowSnapshot.RowsOf(table).Keys.Start.Span);
+
+    /// <summary>Whether a key, or the start key of a range, is in one of the transaction's private ranges.</summary>
+    public bool IsPrivate(ReadOnlySpan<byte> key)
+    {
+        if (NamespaceKey.NamespaceOf(key) != KeyNamespace.Tables)
+            return false;
+        foreach (byte[] prefix in _private)
+        {
+            if (key[NamespaceKey.HeadBytes..].StartsWith(prefix))
+                return true;
+        }
+
+        return false;
+    }
+
+    /// <summary>
+    /// Opens a change feed on a table. It stays open until the transaction ends, because the shards can then validate the table from the
+    /// feed's buffer.
+    /// </summary>
+    public ChangedRows Follow(Table table, Timestamp from)
+    {
+        _feeds.Add(new ChangedRows(Service.Client, table, from));
+        return _feeds[^1];
+    }
+
+    /// <summary>Makes pending bulk loads, and their rollbacks, visible to the next statement.</summary>
+    public ValueTask SettleAsync(CancellationToken cancellationToken) => _load?.SettleAsync(cancellationToken) ?? default;
+
+    /// <returns>The loader, or null if other transactions know the table, or if a constraint must read the inserted rows.</returns>
+    public ITableLoad? FindLoad(Table table) => IsPrivate(table) && !table.ForeignKeys.Any(key => key.ReferencedTable == table.Id)
+        && !table.Indexes.Any(static index => index.IsDeferrable) ? _load ??= new TableLoad(this, store) : null;
+
+    public ValueTask RebaseAsync(Timestamp before, CancellationToken cancellationToken) => Merge.RebaseAsync(before, cancellationToken);
+
+    /// <summary>Rolls back to a savepoint. Ranges that were allocated after it remain private, but are not published.</summary>
+    public void RollBackTo(object? mark, Timestamp snapshot)
+    {
+        (_keptCount, TableLoad.Mark load) = mark as (int, TableLoad.Mark)? ?? default;
+        Merge.NoteRollback();
+        _load?.RollBackTo(load, snapshot);
+    }
+
+    /// <summary>Finishes the bulk loads and publishes the private ranges. Called just before the commit.</summary>
+    public async ValueTask PublishAsync(CancellationToken cancellationToken)
+    {
+        await SettleAsync(cancellationToken).ConfigureAwait(false);
+        foreach (byte[] prefix in _private.Take(_keptCount))
+            Job.Publish(store.Transaction, prefix);
+    }
+
+    /// <summary>Starts the cleanup after the transaction has committed or rolled back.</summary>
+    public void End()
+    {
+        Service.Client.Context.Background.Track(EndAsync());
+        if (store.DroppedKeys.Count > 0)
+            Service.Dropped.Wake();
+    }
+
+    private async Task EndAsync()
+    {
+        if (outerJob is null)
+            await Job.EndAsync().ConfigureAwait(false);
+        foreach (ChangedRows feed in _feeds)
+            await feed.DisposeAsync().ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,128 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.Tables;
+
+/// <summary>Runs the ALTER INDEX, ALTER VIEW and ALTER SEQUENCE actions that change a name, a schema or options.</summary>
+internal sealed class RenameRunner(DdlContext context)
+{
+    public void Run(Alter alter)
+    {
+        foreach (AlterAction action in alter.Actions)
+        {
+            bool isKnown = alter.Kind switch
+            {
+                ObjectKind.Index => RunIndex(alter, action),
+                ObjectKind.View => RunView(alter, action),
+                ObjectKind.Sequence => RunSequence(alter, action),
+                _ => false,
+            };
+            if (!isKnown)
+            {
+                throw SqlException.NotSupported($"ALTER {alter.Kind.ToString().ToUpperInvariant()} with {action.GetType().Name}",
+                    action.Position);
+            }
+        }
+
+        context.Change.Finish();
+    }
+
+    private IEnumerable<string> SchemasOf(ObjectName name) => name.Schema is { } schema ? [schema] : context.Evaluation.SearchPath;
+
+    private void RequireFree(string schema, string name)
+    {
+        if (context.Catalog.IsTaken(schema, name))
+            throw new SqlException(SqlState.DuplicateTable, $"relation \"{name}\" already exists");
+    }
+
+    private bool RunIndex(Alter alter, AlterAction action)
+    {
+        if (action is not (RenameTo or SetOptions))
+            return false;
+        if (FindIndexOwner(alter.Name) is not { } table)
+            return alter.IfExists ? true : throw PlanError(alter);
+        if (action is RenameTo to && context.Catalog.Objects.TryGetRelation(table.Schema, alter.Name.Name, out RelationEntry? renamed))
+            new StoredTexts(context).ApplyRenames(new NewName(renamed.Oid, table.Schema, to.NewName));
+        table = context.Change.GetCurrent(table.Id);
+        context.Change.Replace(table, table with
+        {
+            Indexes = [.. table.Indexes.Select(index => index.Name == alter.Name.Name ? Change(index) : index)],
+        });
+        return true;
+
+        TableIndex Change(TableIndex index)
+        {
+            if (action is not RenameTo rename)
+                return index with { Options = StorageOptions.Change(index.Options, (SetOptions)action) };
+            RequireFree(table.Schema, rename.NewName);
+            return index with { Name = rename.NewName };
+        }
+    }
+
+    public Table? FindIndexOwner(ObjectName name) => SchemasOf(name)
+        .Select(schema => context.Catalog.TryGetIndexOwner(schema, name.Name, out Table? found) ? found : null)
+        .FirstOrDefault(static found => found is not null);
+
+    private static SqlException PlanError(Alter alter) => BindContext.MissingRelation(alter.Name);
+
+    private bool RunView(Alter alter, AlterAction action)
+    {
+        if (context.CreatePlan().FindView(alter.Name) is not { } view)
+            return alter.IfExists ? true : throw PlanError(alter);
+        View? changed = action switch
+        {
+            RenameTo rename => view with { Name = rename.NewName },
+            SetSchema set => view with { Schema = set.Schema },
+            _ => null,
+        };
+        if (changed is null)
+            return false;
+        if (!context.Catalog.HasSchema(changed.Schema))
+            throw new SqlException(SqlState.UndefinedSchema, $"schema \"{changed.Schema}\" does not exist");
+        RequireFree(changed.Schema, changed.Name);
+        NewName name = new(Oids.Of(view.Id), changed.Schema, changed.Name);
+        StoredTexts texts = new(context);
+        texts.ApplyRenames(name);
+        context.Change.Put(changed with { Text = texts.Bind(view).Rename([name]) });
+        return true;
+    }
+
+    // ---- sequences
+
+    public Sequence? FindSequence(ObjectName name, bool ifExists)
+    {
+        foreach (string schema in SchemasOf(name))
+        {
+            if (context.Catalog.TryGetSequence(schema, name.Name, out Sequence? sequence))
+                return sequence;
+        }
+
+        return ifExists ? null : throw BindContext.MissingRelation(name);
+    }
+
+    private bool RunSequence(Alter alter, AlterAction action)
+    {
+        if (FindSequence(alter.Name, alter.IfExists) is not { } sequence)
+            return true;
+        Sequence? changed = action switch
+        {
+            RenameTo rename => sequence with { Name = rename.NewName },
+            SetSchema set => sequence with { Schema = set.Schema },
+            _ => null,
+        };
+        if (changed is null)
+            return false;
+        if (!context.Catalog.HasSchema(changed.Schema))
+            throw new SqlException(SqlState.UndefinedSchema, $"schema \"{changed.Schema}\" does not exist");
+        if (changed.Schema != sequence.Schema && sequence.OwnerTable != 0)
+            throw new SqlException(SqlState.FeatureNotSupported, "cannot move an owned sequence into another schema");
+        RequireFree(changed.Schema, changed.Name);
+        new StoredTexts(context).ApplyRenames(new NewName(Oids.Of(sequence.Id), changed.Schema, changed.Name));
+        context.Change.Put(changed);
+        return true;
+    }
+}

@@ -1,0 +1,217 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Metadata;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Changes.ForeignKeys;
+
+/// <summary>A row change that needs a foreign key check or a referential action.</summary>
+/// <remarks>
+/// <paramref name="Row"/> is the new child row or the old parent row. <paramref name="Replacement"/> is the parent's new version, or null
+/// if the parent was deleted.
+/// </remarks>
+internal readonly record struct ForeignKeyEvent(ForeignKeyLink Link, bool IsParentEvent, SqlValue[] Row, SqlValue[]? Replacement);
+
+/// <summary>Enforces foreign keys for one statement. Collects the row changes, and processes them at the end of the statement.</summary>
+/// <remarks><code>
+/// a child is written                      the parent must exist, and remain until the commit
+/// a parent is deleted or its key changes  its children are deleted or updated, or cause an error; no new child may appear before commit
+/// </code>
+/// A cascade runs as its own statement with this queue, so its changes form the next round. A child locks its parent FOR KEY SHARE, which
+/// blocks a delete of the parent. In case a lock is lost, each side also validates a key that the other side writes (R50, R51).
+/// </remarks>
+internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints deferred) : IRowObserver
+{
+    private CatalogImage _catalog = catalog;
+    private List<ForeignKeyEvent> _events = [];
+    private List<KeyEvent>? _keys;
+
+    /// <summary>Creates the queue for a statement that runs inside this statement, as in a function body.</summary>
+    public ForeignKeyQueue CreateInner(CatalogImage planned) => new(planned, deferred);
+
+    public void NoteInsert(Table table, SqlValue[] row)
+    {
+        foreach (TableIndex index in _catalog.GetReferences(table).Deferrable)
+            (_keys ??= []).Add(new KeyEvent(table, index, row));
+        foreach (ForeignKeyLink link in _catalog.GetReferences(table).Outgoing)
+            _events.Add(new ForeignKeyEvent(link, IsParentEvent: false, row, null));
+    }
+
+    public void NoteDelete(Table table, SqlValue[] row, TransactionStore store)
+    {
+        TableForeignKeys references = _catalog.GetReferences(table);
+        foreach (TableIndex index in references.Guarded)
+            store.WriteDerived(table.Storage.GuardKeyOf(index, row), null);
+        foreach (ForeignKeyLink link in references.Incoming)
+            _events.Add(new ForeignKeyEvent(link, IsParentEvent: true, row, null));
+    }
+
+    public void NoteUpdate(Table table, SqlValue[] old, SqlValue[] row, TransactionStore store)
+    {
+        TableForeignKeys references = _catalog.GetReferences(table);
+        foreach (TableIndex index in references.Deferrable)
+        {
+            if (!table.Storage.GuardKeyOf(index, old).AsSpan().SequenceEqual(table.Storage.GuardKeyOf(index, row)))
+                (_keys ??= []).Add(new KeyEvent(table, index, row));
+        }
+
+        foreach (TableIndex index in references.Guarded)
+        {
+            byte[] guard = table.Storage.GuardKeyOf(index, old);
+            if (!guard.AsSpan().SequenceEqual(table.Storage.GuardKeyOf(index, row)))
+                store.WriteDerived(guard, null);
+        }
+
+        foreach (ForeignKeyLink link in references.Incoming)
+        {
+            // 1.0 is the same key as 1.00, but the action still runs, so that a cascade gives the children the new form.
+            if (link.Key.OnUpdate == ReferentialAction.NoAction
+                ? !link.GuardKeyOf(old).AsSpan().SequenceEqual(link.GuardKeyOf(row)) : !link.HasIdenticalTargetValues(old, row))
+                _events.Add(new ForeignKeyEvent(link, IsParentEvent: true, old, row));
+        }
+
+        foreach (ForeignKeyLink link in references.Outgoing)
+        {
+            if (!link.HasSameValues(old, row))
+                _events.Add(new ForeignKeyEvent(link, IsParentEvent: false, row, null));
+        }
+    }
+
+    /// <summary>Processes all queued changes, and the changes that their referential actions cause.</summary>
+    /// <exception cref="SqlException">23503: a row would reference a parent that does not exist.</exception>
+    public async ValueTask CompleteAsync(StatementRun run)
+    {
+        // The checks see all that the statement has written.
+        if (_events.Count > 0 && run.View.IsFrozen)
+            run = run.With(run.View.Thaw());
+        while (_events.Count > 0)
+        {
+            List<ForeignKeyEvent> events = _events;
+            _events = [];
+            foreach (IGrouping<(ForeignKeyLink, bool), ForeignKeyEvent> group in events.GroupBy(static each =>
+                (each.Link, each.IsParentEvent)))
+                await ProcessAsync(group.Key.Item1, [.. group], run).ConfigureAwait(false);
+        }
+
+        if (_keys is not { } keys)
+            return;
+        _keys = null;
+        await deferred.CheckOrDeferAsync(keys, run).ConfigureAwait(false);
+    }
+
+    private ValueTask ProcessAsync(ForeignKeyLink link, IReadOnlyList<ForeignKeyEvent> events, StatementRun run)
+    {
+        if (!events[0].IsParentEvent)
+        {
+            if (!deferred.IsDeferred(link.Key, link.Table.Id))
+                return ParentRows.RequireAsync(link, [.. events.Select(static each => each.Row)], run);
+            deferred.Add(events);
+            return default;
+        }
+
+        return ApplyActionsAsync(link, events, run);
+    }
+
+    // ---- children
+
+    /// <summary>Returns whether any child row has the same referencing values as the event's row.</summary>
+    public static async ValueTask<bool> HasPeerAsync(ForeignKeyEvent each, StatementRun run) =>
+        each.Link.PlanSearch(each.Row, run.Context) is var (plan, values) && await RunAsync(plan, values, run).ConfigureAwait(false) > 0;
+
+    // ---- parents
+
+    private async ValueTask ApplyActionsAsync(ForeignKeyLink planned, IReadOnlyList<ForeignKeyEvent> events, StatementRun run)
+    {
+        ReferentialAction ActionOf(ForeignKeyEvent each) => each.Replacement is null ? planned.Key.OnDelete : planned.Key.OnUpdate;
+        ILookup<bool, ForeignKeyEvent> byTime = events.Where(each => planned.ValuesOf(each.Row) is not null)
+            .ToLookup(each => ActionOf(each) == ReferentialAction.NoAction && deferred.IsDeferred(planned.Key, planned.Table.Id));
+        deferred.Add(byTime[true]);
+        bool changesRows = byTime[false].Any(each => ActionOf(each) >= ReferentialAction.Cascade);
+        if (!byTime[false].Any() || await BeginAsync(planned, changesRows, run).ConfigureAwait(false) is not var (link, latest))
+            return;
+
+        // While the statement waited for the table lock, DDL may have added foreign keys that reference the child table.
+        _catalog = run.Transaction.Catalog ?? _catalog;
+        foreach (ForeignKeyEvent each in byTime[false])
+        {
+            ReferentialAction action = ActionOf(each);
+            KeepNewChildrenOut(link, each.Row, latest);
+            if (action >= ReferentialAction.Cascade)
+            {
+                SqlValue[] after = each.Replacement is null ? [] : link.AllValuesOf(each.Replacement);
+                await RunAsync(link.PlanAction(action, isDelete: each.Replacement is null, run.Context),
+                    [.. link.AllValuesOf(each.Row), .. after], latest).ConfigureAwait(false);
+            }
+
+            // SET DEFAULT needs the check too, because the default may be the very value that was removed.
+            if (action is ReferentialAction.NoAction or ReferentialAction.Restrict or ReferentialAction.SetDefault)
+                await RequireNoneAsync(link, each.Row, action == ReferentialAction.Restrict, latest).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Runs a deferred NO ACTION check.</summary>
+    public static async ValueTask RequireNoneAsync(ForeignKeyLink planned, IEnumerable<ForeignKeyEvent> events, StatementRun run)
+    {
+        if (await BeginAsync(planned, changesRows: false, run).ConfigureAwait(false) is not var (link, latest))
+            return;
+        foreach (ForeignKeyEvent each in events)
+        {
+            KeepNewChildrenOut(link, each.Row, latest);
+            await RequireNoneAsync(link, each.Row, isRestrict: false, latest).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>
+    /// Locks the child table, and takes a new snapshot that includes every transaction which locked the parents before this transaction
+    /// did.
+    /// </summary>
+    private static async ValueTask<(ForeignKeyLink Link, StatementRun Latest)?> BeginAsync(
+        ForeignKeyLink planned, bool changesRows, StatementRun run)
+    {
+        TableLock wanted = new(planned.Table.Id, changesRows ? TableLockMode.RowExclusive : TableLockMode.RowShare);
+        return await ParentRows.LockOtherTableAsync(planned, wanted, run).ConfigureAwait(false) is not { } link ? null
+            : (link, run.With(await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false)).With(link.AsOwner(run.Context)));
+    }
+
+    private static void KeepNewChildrenOut(ForeignKeyLink link, SqlValue[] parent, StatementRun latest)
+    {
+        // Nodes of older builds write no child marks, so until all are upgraded the range of the children themselves is validated.
+        TransactionStore store = latest.Transaction;
+        if (!store.Tables!.IsOwn(link.Target) && !store.Tables.IsOwn(link.Table))
+        {
+            store.UnchangedRanges.Add((store.Client.Context.Features.AreKnown(FeatureLevels.Locks)
+                ? ParentRows.MarksOf(link.GuardKeyOf(parent)) : link.RangeOf(link.AllValuesOf(parent)), latest.View.ReadAt));
+        }
+    }
+
+    /// <summary>
+    /// Fails if any child references the old parent. Except with RESTRICT, children are allowed if another parent now has the same values.
+    /// </summary>
+    private static async ValueTask RequireNoneAsync(ForeignKeyLink link, SqlValue[] parent, bool isRestrict, StatementRun latest)
+    {
+        bool isReplaced = !isRestrict
+            && (await latest.Store.GetManyAsync([link.EntryKeyOf(parent)], latest.Cancellation).ConfigureAwait(false))[0] is not null;
+        if (!isReplaced && await RunAsync(link.PlanAction(ReferentialAction.NoAction, isDelete: true, latest.Context),
+            link.AllValuesOf(parent), latest).ConfigureAwait(false) > 0)
+        {
+            throw link.StillReferenced(parent, latest.Context);
+        }
+    }
+
+    private static async ValueTask<int> RunAsync(IRunnablePlan plan, SqlValue[] parameters, StatementRun run)
+    {
+        if (plan.Writes)
+            await run.Transaction.Tables!.TakeAsync(plan, run.Cancellation).ConfigureAwait(false);
+        StatementRun inner = run.ForAnother(plan, parameters);
+        await using ConfiguredAsyncDisposable ending = inner.ConfigureAwait(false);
+        int count = 0;
+        await foreach (List<SqlValue[]> rows in plan.Node.RunAsync(inner, new SqlValue[plan.Width]).ConfigureAwait(false))
+            count += rows.Count;
+        return count;
+    }
+}

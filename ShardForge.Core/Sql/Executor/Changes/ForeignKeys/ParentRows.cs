@@ -1,0 +1,165 @@
+using System.Buffers.Binary;
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Changes.ForeignKeys;
+
+/// <summary>Checks that the parent rows referenced by new child rows exist, and keeps them in place until the commit.</summary>
+/// <remarks>
+/// The parent is locked FOR KEY SHARE. In case that lock is lost, the child also validates the parent's guard key, which a delete of the
+/// parent writes (R50), and leaves a child mark, which that delete validates (R51). A child mark is a tombstone in the child's shard:
+/// <code>
+/// | the guard key without its slot | id of the transaction 16 | slot of the child |
+/// </code></remarks>
+internal static class ParentRows
+{
+    private static readonly RowLockLevel s_keyShare = new(RowLockMode.KeyShare);
+
+    private sealed record Parent(byte[] Key, byte[] Guard, SqlValue[] Child);
+
+    public static PlacedRange MarksOf(byte[] guard) =>
+        new(NamespaceKey.Prefix(KeyNamespace.Tables, NamespaceKey.BytesOf(guard)), SlotRange.All);
+
+    /// <summary>Locks the table at the other end of a foreign key, which may have been changed since the statement was planned.</summary>
+    /// <returns>The foreign key as it is now, or null if it is gone.</returns>
+    public static async ValueTask<ForeignKeyLink?> LockOtherTableAsync(ForeignKeyLink link, TableLock wanted, StatementRun run)
+    {
+        TransactionStore store = run.Transaction;
+        try
+        {
+            await store.Tables!.TakeAsync(wanted, waits: true, run.Cancellation).ConfigureAwait(false);
+        }
+        catch (StatementOutdatedException)
+        {
+            await store.RefreshCatalogAsync(run.Cancellation).ConfigureAwait(false);
+            await store.ReadCatalogAsync(store.Session!.Engine.Catalogs, onlyReads: false, run.Cancellation).ConfigureAwait(false);
+        }
+
+        // The event rows have the columns of this side's table, which is locked and can change only through the transaction's own DDL.
+        bool isOfChildren = wanted.Id == link.Table.Id;
+        return store.Catalog is not { } catalog || catalog == link.Catalog || link.Table.Id == link.Target.Id ? link
+            : catalog.FindTable(link.Table.Id) is not { } children || catalog.FindTable(link.Target.Id) is not { } parents
+                || children.ForeignKeys.FirstOrDefault(key => key.Id == link.Key.Id) is not { } current ? null
+            : CatalogRows.AreEqual(isOfChildren ? link.Table : link.Target, isOfChildren ? children : parents) ? link
+            : new ForeignKeyLink(
+                catalog, new Reference(isOfChildren ? children : link.Table, current), isOfChildren ? link.Target : parents);
+    }
+
+    /// <summary>Checks and locks the parents of the child rows.</summary>
+    /// <exception cref="SqlException">23503: a row references a parent that does not exist.</exception>
+    public static async ValueTask RequireAsync(ForeignKeyLink planned, IReadOnlyList<SqlValue[]> rows, StatementRun run)
+    {
+        if (rows.Any(planned.IsMixed))
+            throw planned.Mixed();
+        if (rows.All(row => planned.ToTarget(row, run.Context) is null)
+            || await LockOtherTableAsync(planned, new TableLock(planned.Target.Id, TableLockMode.RowShare), run)
+                .ConfigureAwait(false) is not { } link)
+        {
+            return;
+        }
+
+        link.CheckTargetOwner();
+        TransactionStore store = run.Transaction;
+        IEnumerable<Parent> parents =
+            from row in rows
+            let target = link.ToTarget(row, run.Context)
+            where target is not null
+            let guard = link.GuardKeyOf(target)
+            where !store.Transaction.Rows.Find(guard).IsValidatedUnwritten || store.Transaction.Writes.Contains(guard)
+            select new Parent(link.EntryKeyOf(target), guard, row);
+        foreach (Parent[] some in parents.DistinctBy(static parent => parent.Key, ByteOrder.Instance).Chunk(PlanNode.BatchRowsMax))
+        {
+            List<Parent> missing = store.Tables!.IsOwn(link.Target) || store.Tables.KeepsWritersOutOf(link.Target.Id)
+                ? await ReadAsync(some, run).ConfigureAwait(false)
+                : link.IsToPrimaryKey && store.Snapshot.IsZero ? await LockNewestAsync(link, some, run).ConfigureAwait(false)
+                : await LockVisibleAsync(link, some, run).ConfigureAwait(false);
+
+            // At READ COMMITTED, a parent that was committed after the statement began also satisfies the constraint.
+            if (missing.Count > 0 && !link.IsToPrimaryKey && store.Snapshot.IsZero && !store.Tables.IsOwn(link.Target))
+            {
+                missing = await LockVisibleAsync(link, missing, run.With(await store.LatestAsync(run.Cancellation).ConfigureAwait(false)))
+                    .ConfigureAwait(false);
+            }
+
+            if (missing.Count > 0)
+                throw link.Missing(missing[0].Child, run.Context);
+        }
+    }
+
+    /// <summary>Returns the missing parents without locking, for a table that no other transaction can change.</summary>
+    private static async ValueTask<List<Parent>> ReadAsync(Parent[] parents, StatementRun run)
+    {
+        StoreView now = run.Transaction.At(run.Transaction.PrivateAt);
+        byte[]?[] found = await now.GetManyAsync(KeysOf(parents), run.Cancellation).ConfigureAwait(false);
+        return [.. parents.Where((_, i) => found[i] is null)];
+    }
+
+    private static async ValueTask<List<Parent>> LockNewestAsync(ForeignKeyLink link, Parent[] parents, StatementRun run)
+    {
+        KeyToLock[] keys = Array.ConvertAll(parents,
+            parent => new KeyToLock(link.Target, new(parent.Key, s_keyShare, RowLockKeep.IfPresent)));
+        RowLockResult[] results = await run.Transaction.Rows
+            .LockAsync(keys, Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false);
+        List<Parent> missing = [];
+        for (int i = 0; i < parents.Length; i++)
+        {
+            if (results[i].IsPresent)
+                Keep(link, parents[i], parents[i].Key, results[i].Written, run.Transaction);
+            else
+                missing.Add(parents[i]);
+        }
+
+        return missing;
+    }
+
+    private static async ValueTask<List<Parent>> LockVisibleAsync(ForeignKeyLink link, IReadOnlyList<Parent> parents, StatementRun run)
+    {
+        // An index built after the snapshot has entries for later rows too. Those rows fail the check below.
+        bool isYounger = link.IsIndexUnreadable && !run.Transaction.Snapshot.IsZero;
+        IRowStore source = isYounger ? await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false) : run.Store;
+        byte[]?[] entries = await source.GetManyAsync(KeysOf(parents), run.Cancellation).ConfigureAwait(false);
+        (Parent Parent, byte[]? Entry)[] found = [.. parents.Zip(entries).Where(static each => each.Second is not null)];
+        LockedRow[] rows = await RowVersions.LockAsync(Array.ConvertAll(found,
+            each => new RowToLock(link.Target, link.RowKeyOf(each.Parent.Key, each.Entry!), Value: null, s_keyShare)), run)
+            .ConfigureAwait(false);
+        HashSet<Parent> kept = [];
+        foreach (((Parent parent, _), LockedRow row) in found.Zip(rows))
+        {
+            if (isYounger && row.Written > run.Transaction.Snapshot)
+                throw RowVersions.Conflict();
+            if (row.Value is { } value && link.Target.Storage.Read(row.Key, value) is var columns && link.ValuesOf(columns) is not null
+                && UniqueKeys.IsSame(link.EntryKeyOf(columns), parent.Key))
+            {
+                Keep(link, parent, row.Key, row.Written, run.Transaction);
+                kept.Add(parent);
+            }
+            else if (!run.Transaction.Snapshot.IsZero)
+            {
+                throw RowVersions.Conflict();
+            }
+        }
+
+        return [.. parents.Where(parent => !kept.Contains(parent))];
+    }
+
+    private static ReadOnlyMemory<byte>[] KeysOf(IEnumerable<Parent> parents) => [.. parents.Select(static parent => parent.Key)];
+
+    private static void Keep(ForeignKeyLink link, Parent parent, byte[] rowKey, Timestamp written, TransactionStore store)
+    {
+        // A parent that this transaction has written is validated anyway, so a concurrent delete already conflicts.
+        if (store.Transaction.Writes.Contains(rowKey))
+            return;
+        store.Transaction.Rows.ValidateFrom(parent.Guard, Timestamp.Later(written, store.Transaction.Start), evenUnwritten: true);
+        Span<byte> id = stackalloc byte[16];
+        BinaryPrimitives.WriteUInt128BigEndian(id, new UInt128(store.Transaction.Id.High, store.Transaction.Id.Low));
+        store.WriteDerived(NamespaceKey.Create(KeyNamespace.Tables, [.. NamespaceKey.BytesOf(parent.Guard), .. id],
+            NamespaceKey.SlotOf(link.Table.Storage.KeyOf(parent.Child))), value: null);
+    }
+}

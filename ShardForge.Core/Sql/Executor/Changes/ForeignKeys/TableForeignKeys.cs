@@ -1,0 +1,26 @@
+using ShardForge.Sql.Catalog;
+
+namespace ShardForge.Sql.Executor.Changes.ForeignKeys;
+
+/// <summary>The foreign keys and deferrable constraints that a change to a table's rows must check.</summary>
+internal sealed class TableForeignKeys
+{
+    public TableForeignKeys(CatalogImage catalog, Table table)
+    {
+        Outgoing = [.. table.ForeignKeys.Select(key =>
+            new ForeignKeyLink(catalog, new Reference(table, key), catalog.GetTable(key.ReferencedTable)))];
+        Incoming = [.. catalog.ReferencesTo(table.Id).Select(reference => new ForeignKeyLink(catalog, reference, table))];
+        Guarded = [.. Incoming.Select(link => link.Key.FindTarget(table)).Distinct()];
+        Deferrable = [.. table.Indexes.Where(static index => index.IsDeferrable)];
+    }
+
+    public ForeignKeyLink[] Outgoing { get; }
+
+    public ForeignKeyLink[] Incoming { get; }
+
+    /// <summary>The unique indexes that foreign keys reference.</summary>
+    public TableIndex[] Guarded { get; }
+
+    /// <summary>The deferrable unique constraints, which are checked at the same time as foreign keys.</summary>
+    public TableIndex[] Deferrable { get; }
+}

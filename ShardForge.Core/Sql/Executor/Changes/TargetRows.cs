@@ -1,0 +1,128 @@
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Changes;
+
+/// <summary>
+/// Finds and locks the target rows of an UPDATE or DELETE. Each row is returned once, however many rows it was joined with.
+/// </summary>
+/// <remarks><paramref name="recheck"/> is null if the rows are already locked, as in MERGE.</remarks>
+internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck? recheck)
+{
+    public PlanNode Source => source;
+
+    public LockedTable Target => target;
+
+    /// <summary>The cursor of WHERE CURRENT OF.</summary>
+    public string? Cursor { get; init; }
+
+    public bool IsLookup => source is TableScanNode { IsPureLookup: true } && Cursor is null;
+
+    public bool AreLocked => recheck is null;
+
+    /// <summary>
+    /// Reads the target rows. All are found before the first is changed, unless a volatile function must see each change before the next
+    /// row.
+    /// </summary>
+    public async IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed)
+    {
+        using StatementMemory.Share memory = run.Memory.Open();
+        HashSet<byte[]> seen = new(ByteOrder.Instance);
+        if (run.IsRowByRow)
+        {
+            await foreach (List<SqlValue[]> rows in source.ReadAsync(run, seed).ConfigureAwait(false))
+            {
+                foreach (SqlValue[] row in rows.Where(row => seen.Add(KeyOf(row)) || WasPassed(row, run)))
+                    yield return [row];
+            }
+
+            yield break;
+        }
+
+        List<SqlValue[]> found = await source.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
+        List<SqlValue[]> again = found.Count > 1 ? found.FindAll(row => !seen.Add(KeyOf(row))) : [];
+        if (again.Count > 0)
+            found = [.. found.DistinctBy(KeyOf, ByteOrder.Instance)];
+        for (int first = 0; first < found.Count; first += PlanNode.BatchRowsMax)
+            yield return found.Count <= PlanNode.BatchRowsMax
+                ? found : found.GetRange(first, Math.Min(PlanNode.BatchRowsMax, found.Count - first));
+        foreach (SqlValue[] row in again.Where(row => WasPassed(row, run)))
+            yield return [row];
+    }
+
+    /// <summary>
+    /// Returns whether a row was skipped because its newer version failed the recheck. It may still qualify with another join partner.
+    /// </summary>
+    private bool WasPassed(SqlValue[] row, StatementRun run) => recheck is not null && run.Transaction.Rows.LocksRowsOf(target.Table)
+        && !run.Transaction.Transaction.Writes.Contains(KeyOf(row));
+
+    /// <summary>Finds the row of a primary-key lookup, or returns null. Without a snapshot, this also locks the row.</summary>
+    public ValueTask<SqlValue[]?> FindOneAsync(RowLockLevel level, bool hasSnapshot, StatementRun run, SqlValue[] seed) =>
+        hasSnapshot ? ReadOneAsync(run, seed) : LockOneAsync(level, run, seed);
+
+    private async ValueTask<SqlValue[]?> ReadOneAsync(StatementRun run, SqlValue[] seed)
+    {
+        TableScanNode lookup = (TableScanNode)source;
+        return lookup.SingleKeyOf(run, seed) is { } key
+            && (await run.Store.GetManyAsync([key], run.Cancellation).ConfigureAwait(false))[0] is { } value
+            ? lookup.RowOf(key, value, run, seed) : null;
+    }
+
+    /// <summary>Locks the row of a lookup without a filter and reads it in the same request, which needs no snapshot.</summary>
+    /// <exception cref="StatementOutdatedException">The statement has to wait for the row, and needs a snapshot for that.</exception>
+    private async ValueTask<SqlValue[]?> LockOneAsync(RowLockLevel level, StatementRun run, SqlValue[] seed)
+    {
+        // A filter could reject the row after it has been locked.
+        Invariant.Check(source is TableScanNode { IsPureLookup: true, HasFilter: false });
+        TableScanNode lookup = (TableScanNode)source;
+        if (lookup.SingleKeyOf(run, seed) is not { } key)
+            return null;
+        KeyToLock wanted = new(target.Table, new RowLockItem(key, level, RowLockKeep.IfPresent), LockWait.SkipLocked);
+        RowLockResult result = (await run.Transaction.Rows
+            .LockAsync([wanted], Timestamp.Max, knowsValues: false, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false))[0];
+        return result.IsBlocked ? throw new StatementOutdatedException()
+            : result.Value is { } value ? lookup.RowOf(key, value, run, seed) : null;
+    }
+
+    public byte[] KeyOf(SqlValue[] row) => row[target.KeySlot].Bytes;
+
+    public SqlValue[] ColumnsOf(SqlValue[] row) => target.Table.Storage.Read(KeyOf(row), row[target.ValueSlot].Bytes);
+
+    /// <summary>
+    /// Locks the first rows, one for each entry of <paramref name="levels"/>. A row that has changed and still qualifies is replaced by its
+    /// new version.
+    /// </summary>
+    public async ValueTask<RowState[]> LockAsync(List<SqlValue[]> rows, List<RowLockLevel> levels, StatementRun run)
+    {
+        RowToLock[] wanted = new RowToLock[levels.Count];
+        for (int i = 0; i < wanted.Length; i++)
+            wanted[i] = new RowToLock(target.Table, KeyOf(rows[i]), rows[i][target.ValueSlot].Bytes, levels[i]);
+
+        // Lock in key order, so that two statements that change the same rows do not deadlock.
+        int[] places = [.. Enumerable.Range(0, wanted.Length)];
+        if (wanted.Length > 1)
+            Array.Sort(wanted, places, Comparer<RowToLock>.Create(static (left, right) => ByteOrder.Instance.Compare(left.Key, right.Key)));
+
+        // WHERE CURRENT OF means the row that the cursor read, and not a later row with the same key.
+        Timestamp? since = Cursor is not null && run.Session.GetCursor(Cursor) is { LocksRows: false } cursor
+            ? cursor.ReadAt : null;
+        LockedRow[] locked = await RowVersions.LockAsync(wanted, run, since).ConfigureAwait(false);
+        RowState[] states = new RowState[locked.Length];
+        for (int i = 0; i < locked.Length; i++)
+        {
+            if ((states[places[i]] = locked[i].State) != RowState.Changed)
+                continue;
+            target.ReplaceVersion(locked[i].Key, locked[i].Value!, rows[places[i]]);
+            if (await recheck!.HoldsAsync(rows[places[i]], run).ConfigureAwait(false))
+                continue;
+            states[places[i]] = RowState.Gone;
+            run.Transaction.Rows.KeepLockOnly(locked[i].Key);
+        }
+
+        return states;
+    }
+}

@@ -1,0 +1,28 @@
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Ctes;
+
+/// <summary>
+/// The root of a statement with data-modifying CTEs. All parts see the tables as they were before the statement, and each CTE runs to
+/// completion whether or not its rows are read.
+/// </summary>
+internal sealed class ModifyingCtesNode(PlanNode main, IReadOnlyList<PlanNode> changes) : PlanNode
+{
+    public override IReadOnlyList<PlanNode> Inputs => [main, .. changes];
+
+    public override string Describe() => "Changes";
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        using StatementMemory.Share memory = run.Memory.Open();
+        List<SqlValue[]> rows = await main.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
+        foreach (PlanNode change in changes)
+        {
+            await foreach (List<SqlValue[]> _ in change.ReadAsync(run, seed).ConfigureAwait(false))
+                run.Cancellation.ThrowIfCancellationRequested();
+        }
+
+        if (rows.Count > 0)
+            yield return rows;
+    }
+}

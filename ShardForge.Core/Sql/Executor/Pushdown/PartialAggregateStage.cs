@@ -1,0 +1,69 @@
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor.Aggregates;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Pushdown;
+
+/// <summary>
+/// Partial aggregation of one page. Each group becomes a partial row: its first row, followed by the count and value of each aggregate.
+/// </summary>
+/// <remarks>Once a page has too many groups, rows of further groups are passed on unaggregated.</remarks>
+internal sealed record PartialAggregateStage(BoundExpression[] Keys, AggregateCall[] Calls) : RowStage
+{
+    private const int GroupsMax = 1_024;
+
+    // Set when a page had too many groups, so that later pages do not aggregate. Only a hint: other threads may see it late.
+    private bool _isInVain;
+
+    /// <summary>
+    /// Returns null if a key is not stable within the statement, or if an aggregate does not support partial aggregation.
+    /// </summary>
+    public static PartialAggregateStage? TryCreate(IReadOnlyList<BoundExpression> keys, IReadOnlyList<AggregateCall> calls) =>
+        PureExpressions.AreStable(keys) && calls.All(static call => call.PartialType is not null) ? new([.. keys], [.. calls]) : null;
+
+    /// <summary>Returns a copy with its own state for one execution. The instance in the plan never runs.</summary>
+    public PartialAggregateStage Fresh() => new(Keys, Calls);
+
+    public override IEnumerable<SqlType> AddedTypes => Calls.SelectMany(static call => new[] { SqlTypes.Int8, call.PartialType! });
+
+    public override bool IsOptional => true;
+
+    public override bool Reduces => true;
+
+    public override int FanOutMax => Keys.Length == 0 ? FanOutOfFewMax : base.FanOutMax;
+
+    public override RowSink Begin(StatementRun run) => _isInVain ? new CollectStage.Sink() : new Sink(this, run);
+
+    private sealed class Sink(PartialAggregateStage stage, StatementRun run) : RowSink
+    {
+        private readonly GroupTable _groups = new(stage.Keys);
+        private readonly CollectStage.Sink _others = new();
+        private long _bytes;
+
+        public override bool IsFull => _others.IsFull;
+
+        public override void Add(SqlValue[] row)
+        {
+            if ((_groups.Find(row, run) ?? TryBegin(row)) is { } group)
+                group.Add(row, run);
+            else
+                _others.Add(row);
+        }
+
+        private GroupState? TryBegin(SqlValue[] row)
+        {
+            if (_groups.Count == GroupsMax || _bytes >= HeldBytesMax)
+                return null;
+            _bytes += StatementMemory.SizeOf(row) + StatementMemory.SizeOf(_groups.Key);
+            return _groups.Add(new GroupState([.. row], stage.Calls, memory: null));
+        }
+
+        public override List<SqlValue[]> Finish()
+        {
+            if (IsFull)
+                stage._isInVain = true;
+            return [.. _groups.InOrder.Select(static group => group.ToPartial()), .. _others.Finish()];
+        }
+    }
+}

@@ -1,0 +1,73 @@
+using ShardForge.Replication.Reads;
+using ShardForge.Routing;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Pushdown;
+
+/// <summary>
+/// Table scans that switch to pushdown, sending a <see cref="PushdownProgram"/> to the shards, once the range has proved to be large.
+/// </summary>
+/// <remarks>A small range therefore needs no extra threads, and its rows come in key order, as users tend to expect.</remarks>
+internal static class PushdownScans
+{
+    /// <summary>The number of rows that are read in key order before pushdown starts.</summary>
+    public const int FirstRows = 1_024;
+
+    private static readonly ScanOptions s_first = new() { Limit = FirstRows }, s_all = new();
+
+    /// <summary>Scans a range, and returns the output of the program's stage.</summary>
+    public static async IAsyncEnumerable<List<SqlValue[]>> RunAsync(PushdownProgram program, PlacedRange range)
+    {
+        StatementRun run = program.Run;
+        IRowStore store = program.Stage is { Reduces: true } ? run.Store.ForAllOf(range) : run.Store;
+        store = store.Freeze() ?? store;
+        bool mayCompute = range.Slots == SlotRange.All && store.TryPushDown(range.Keys, program, run.Cancellation) is not null;
+        PushdownProgram.Page page = new(program);
+        IAsyncEnumerable<IScanResult>? rest = null;
+        long count = 0;
+        await foreach ((byte[] key, byte[] value) in store.ScanAsync(range, mayCompute ? s_first : s_all, run.Cancellation)
+            .ConfigureAwait(false))
+        {
+            await run.YieldIfDue(1);
+            run.Work++;
+            page.Add(key, value);
+            if (mayCompute && ++count == FirstRows)
+                rest = store.TryPushDown(MergedScan.RangeAfter(range.Keys, key, reverse: false), program.WithConstants(), run.Cancellation);
+            if (!page.IsFull)
+                continue;
+            foreach (List<SqlValue[]> rows in page.Finish())
+                yield return rows;
+            page = new(program);
+        }
+
+        Invariant.Require(count < FirstRows || rest is not null);
+        foreach (List<SqlValue[]> rows in page.Finish())
+            yield return rows;
+        if (rest is null)
+            yield break;
+        store.Instruments.Count(FastPaths.Pushdown);
+        await foreach (PushdownProgram.Page result in rest.Cast<PushdownProgram.Page>().ConfigureAwait(false))
+        {
+            run.Work += result.Count;
+            foreach (List<SqlValue[]> rows in result.Finish())
+            {
+                await run.YieldIfDue(rows.Count);
+                yield return rows;
+            }
+        }
+    }
+
+    /// <summary>Merges the entries that pass a filter-only program back into key order.</summary>
+    public static async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> InKeyOrderAsync(IAsyncEnumerable<IScanResult> results)
+    {
+        PriorityQueue<byte[], byte[]> waiting = new(ByteOrder.Instance);
+        await foreach (PushdownProgram.Page page in results.Cast<PushdownProgram.Page>().ConfigureAwait(false))
+        {
+            foreach (SqlValue[] entry in page.Finish().SelectMany(static rows => rows))
+                waiting.Enqueue(entry[1].Bytes, entry[0].Bytes);
+            while (waiting.TryPeek(out _, out byte[]? key) && (page.Rest is not { } rest || key.AsSpan().SequenceCompareTo(rest.Span) < 0))
+                yield return new(key, waiting.Dequeue());
+        }
+    }
+}

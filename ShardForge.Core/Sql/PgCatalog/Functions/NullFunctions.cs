@@ -1,0 +1,33 @@
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.PgCatalog.Functions;
+
+/// <summary>The system information functions that exist for compatibility and always return NULL.</summary>
+internal static class NullFunctions
+{
+    private static readonly string[] s_signatures =
+    [
+        // Connection addresses, which an in-process session does not have.
+        "inet_client_addr() inet", "inet_client_port() int4", "inet_server_addr() inet", "inet_server_port() int4",
+
+        // Sizes and files, which are not tracked per table because tables share the files of their shards.
+        "pg_relation_size(regclass) int8", "pg_relation_size(regclass, text) int8", "pg_table_size(regclass) int8",
+        "pg_total_relation_size(regclass) int8", "pg_indexes_size(regclass) int8", "pg_database_size(name) int8",
+        "pg_database_size(oid) int8", "pg_tablespace_size(name) int8", "pg_tablespace_size(oid) int8", "pg_tablespace_location(oid) text",
+        "pg_relation_filenode(regclass) oid", "pg_relation_filepath(regclass) text",
+
+        // Definitions of objects that cannot be created here.
+        "pg_get_ruledef(oid) text", "pg_get_ruledef(oid, bool) text", "pg_get_triggerdef(oid) text",
+        "pg_get_triggerdef(oid, bool) text", "pg_get_partkeydef(oid) text", "pg_get_partition_constraintdef(oid) text",
+        "pg_get_statisticsobjdef(oid) text", "pg_get_statisticsobjdef_columns(oid) text", "pg_describe_object(oid, oid, int4) text",
+        "txid_current_if_assigned() int8", "pg_last_xact_replay_timestamp() timestamptz",
+        "pg_xact_commit_timestamp(xid) timestamptz",
+    ];
+
+    public static void AddTo(FunctionCatalog catalog)
+    {
+        foreach (string signature in s_signatures)
+            catalog.Add(signature, static (_, _) => SqlValue.Null, Volatility.Stable);
+    }
+}

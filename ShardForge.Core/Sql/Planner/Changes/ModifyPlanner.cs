@@ -1,0 +1,243 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Planner.Changes;
+
+/// <summary>
+/// Plans UPDATE and DELETE. Also binds the parts that INSERT shares with them: assignments, defaults, constraints and RETURNING.
+/// </summary>
+internal sealed class ModifyPlanner(PlanContext plan)
+{
+    public QueryPlan PlanUpdate(Update update, Scope? around = null)
+    {
+        Scope scope = CreateScope(update.With, around);
+        ModifyTarget named = BindTarget(update.Table, scope, Privileges.Update);
+        TableItem target = named.Item;
+        List<BoundExpression> conditions = named.BindConditions(scope);
+        List<JoinItem> items = [target, .. new FromBinder(plan).Bind(update.From, scope, conditions)];
+        PlanNode source = PlanSource(named, items, update.Where, conditions, scope);
+        BoundExpression?[] values = BindAssignments(named, update.Assignments, scope);
+        named.RequireStoredColumns();
+        RowRecheck recheck = new RecheckPlanner(plan, [target]).Plan(items, conditions, [.. scope.Subqueries]);
+        TargetRows found = new(SubqueryBinder.Apply(source, scope), RecheckPlanner.Describe(target), recheck)
+        {
+            Cursor = (update.Where as CurrentRowOf)?.Cursor,
+        };
+        (RowConstraints rules, AsyncChecks? checks) = BindRules(target.Table, target.Names);
+        PlanNode node = new UpdateNode(found, new RowUpdate(target.Table, values, rules, checks, Condition: null));
+        return AddReturning(named.Finish(node, hasNewRows: true), update.Returning, scope);
+    }
+
+    public QueryPlan PlanDelete(Delete delete, Scope? around = null)
+    {
+        Scope scope = CreateScope(delete.With, around);
+        ModifyTarget named = BindTarget(delete.Table, scope, Privileges.Delete);
+        TableItem target = named.Item;
+        List<BoundExpression> conditions = named.BindConditions(scope);
+        List<JoinItem> items = [target, .. new FromBinder(plan).Bind(delete.Using, scope, conditions)];
+        PlanNode source = PlanSource(named, items, delete.Where, conditions, scope);
+        named.RequireStoredColumns();
+        RowRecheck recheck = new RecheckPlanner(plan, [target]).Plan(items, conditions, []);
+        DeleteNode node = new(
+            new TargetRows(source, RecheckPlanner.Describe(target), recheck) { Cursor = (delete.Where as CurrentRowOf)?.Cursor });
+        return AddReturning(named.Finish(node, hasNewRows: false), delete.Returning, scope);
+    }
+
+    /// <summary>
+    /// Creates the statement's scope and binds its CTEs. <paramref name="around"/> is the scope of the enclosing statement if this
+    /// statement is a data-modifying CTE, and null at the top level.
+    /// </summary>
+    public Scope CreateScope(WithClause? with, Scope? around)
+    {
+        Scope scope = new(around);
+        if (with is not null)
+            plan.Queries.BindCtes(with, scope);
+        return scope;
+    }
+
+    public ModifyTarget BindTarget(NamedTable table, Scope scope, Privileges needed)
+    {
+        ModifyTarget target = new(plan, table, needed);
+        target.Item.KeepEntries(plan.Layout);
+        plan.AddTarget(target.Item.Table.Id, TableLockMode.RowExclusive);
+        scope.Tables.Add(target.Names);
+        return target;
+    }
+
+    private PlanNode PlanSource(ModifyTarget target, List<JoinItem> items, Expression? where, List<BoundExpression> conditions, Scope scope)
+    {
+        if (where is CurrentRowOf current)
+            conditions.AddRange(BindCurrentRow(target, current));
+        else if (where is not null)
+            conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(where, scope, "WHERE")));
+        Unnesting.Apply(plan, scope, items, conditions);
+        return JoinPlanner.Plan(plan, items, conditions, RowGoal.All).Node;
+    }
+
+    /// <summary>
+    /// Binds WHERE CURRENT OF as a comparison with the primary key of the row that the cursor is on when the statement runs.
+    /// </summary>
+    private IEnumerable<BoundExpression> BindCurrentRow(ModifyTarget target, CurrentRowOf current)
+    {
+        Table table = target.IsView ? throw SqlException.NotSupported("WHERE CURRENT OF on a view", current.Position) : target.Item.Table;
+        return target.Item.ReadKey().Select((column, i) => plan.Expressions.Equal(column, new ContextValue(column.Type, TypeModifier.None,
+            $"{current.Cursor}[{i}]", context => context.Server!.SessionAs<IPlannerSession>().GetCursor(current.Cursor).KeyIn(table)[i]),
+                current.Position));
+    }
+
+    /// <summary>Binds RETURNING. Without that clause the plan has no columns, and its rows are only counted.</summary>
+    public QueryPlan AddReturning(PlanNode node, IReadOnlyList<SelectItem> returning, Scope scope)
+    {
+        if (returning.Count == 0)
+            return new QueryPlan(node, [], IsCorrelated: false);
+        List<OutputColumn> columns = new SelectPlanner(plan).BindItems(returning, scope);
+        SizeLimits.CheckEntries(columns.Count, "target lists");
+        plan.HideWritesFrom(scope);
+        return new QueryPlan(SubqueryBinder.Apply(node, scope), columns, IsCorrelated: false);
+    }
+
+    // ---- assignments and defaults
+
+    public BoundExpression?[] BindAssignments(ModifyTarget target, IReadOnlyList<Assignment> assignments, Scope scope)
+    {
+        Table table = target.Item.Table;
+        HashSet<int> partial = [];
+        BoundExpression?[] values = new BoundExpression?[table.Columns.Count];
+        foreach (Assignment assignment in assignments)
+        {
+            BoundExpression[]? found = assignment switch
+            {
+                { IsRow: true, Value: ScalarQuery query } => plan.Subqueries.BindRow(query.Query, scope),
+                { IsRow: true, Value: RowConstructor row } when RowBinder.HasStar(row.Fields) => new RowBinder(plan).BindFields(row, scope),
+                _ => null,
+            };
+            Expression[] given = assignment switch
+            {
+                _ when found is not null => [.. found.Select(_ => assignment.Value)],
+                { IsRow: false } => [assignment.Value],
+                { Value: RowConstructor row } => [.. row.Fields],
+                { Targets.Count: 1 } => [assignment.Value],
+                _ => throw new SqlException(SqlState.FeatureNotSupported,
+                    "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression", assignment.Position),
+            };
+            if (given.Length != assignment.Targets.Count)
+                throw new SqlException(SqlState.SyntaxError, "number of columns does not match number of values", assignment.Position);
+            for (int i = 0; i < given.Length; i++)
+            {
+                int ordinal = target.Find(assignment.Targets[i], Privileges.Update);
+                Expression path = assignment.Targets[i].Path;
+                if ((path is ColumnReference || partial.Add(ordinal)) && values[ordinal] is not null)
+                {
+                    throw new SqlException(
+                        SqlState.SyntaxError, $"multiple assignments to same column \"{table.Columns[ordinal].Name}\"",
+                            assignment.Targets[i].Position);
+                }
+
+                bool isComputed = table.Columns[ordinal] is { Identity: IdentityKind.Always } or { Generated: not null };
+                if (isComputed && given[i] is not DefaultValue)
+                {
+                    throw AlwaysGenerated(table.Columns[ordinal],
+                        $"column \"{table.Columns[ordinal].Name}\" can only be updated to DEFAULT");
+                }
+
+                BoundExpression value = given[i] is DefaultValue && path is ColumnReference
+                    ? BindAnyDefault(table.Columns[ordinal], scope) : found?[i] ?? plan.Expressions.Bind(given[i], scope);
+                values[ordinal] = path is ColumnReference ? BindStored(table.Columns[ordinal], value, given[i].Position)
+                    : new SubfieldAssignment(plan, scope)
+                        .Bind(path, values[ordinal] ?? target.Item.Names.Columns[ordinal].Read(table: null), value);
+            }
+        }
+
+        // Domain constraints are checked after all assigned fields and elements have their values.
+        foreach (int ordinal in partial)
+            values[ordinal] = BindStored(table.Columns[ordinal], values[ordinal]!, position: 0);
+        return values;
+    }
+
+    public static SqlException AlwaysGenerated(Column column, string message) => new(SqlState.GeneratedAlways, message)
+    {
+        Detail = column.Generated is not null ? $"Column \"{column.Name}\" is a generated column."
+            : $"Column \"{column.Name}\" is an identity column defined as GENERATED ALWAYS.",
+    };
+
+    /// <summary>Applies the assignment cast to the column's type, or throws if there is none.</summary>
+    public BoundExpression BindStored(Column column, BoundExpression value, int position) =>
+        plan.Types.Convert(value, column.DeclaredType, column.Modifier, CastContext.Assignment, position)
+            ?? throw new SqlException(
+                SqlState.DatatypeMismatch, $"column \"{column.Name}\" is of type {column.Type} but expression is of type {value.Type}",
+                    position)
+            {
+                Hint = "You will need to rewrite or cast the expression.",
+            };
+
+    /// <summary>
+    /// Binds a column's default. Unlike <c>BindDefault</c>, also handles serial and identity columns, with a plan step that calls the
+    /// sequence.
+    /// </summary>
+    public BoundExpression BindAnyDefault(Column column, Scope scope) => column.SequenceId is null ? BindDefault(column, scope)!
+        : BindStored(column, SequenceCall.BindDefault(plan, column, scope), position: 0);
+
+    /// <summary>Binds a column's default expression.</summary>
+    /// <remarks>
+    /// <paramref name="steps"/> receives the calls that must run before the value is computed. Pass null to only validate the default.
+    /// </remarks>
+    /// <returns>The default, or null for a hidden column or a column that takes its value from a sequence.</returns>
+    public BoundExpression? BindDefault(Column column, Scope? steps = null)
+    {
+        if (steps is not null && column is { SequenceId: { } sequence, Identity: IdentityKind.None })
+            Authorization.Check(plan.Evaluation, sequence, Privileges.Usage | Privileges.Update);
+        if (column.SequenceId is not null || column.IsHidden)
+            return null;
+        if (column.Generated is not null)
+            return new ConstantValue(column.Type, SqlValue.Null);
+        Expression value = (column.Default ?? column.DeclaredType.Definition?.Default) is { } text
+            ? SqlParser.ParseExpression(text) : new NullLiteral(0);
+        Scope scope = new(outer: null);
+        BoundExpression bound = plan.BindStoredText(() => BindStored(column, plan.Expressions.Bind(value, scope), position: 0));
+        steps?.Subqueries.AddRange(scope.Subqueries);
+        return bound;
+    }
+
+    /// <summary>
+    /// Binds a table's CHECK constraints and generated columns. A writer must apply both results: first the rules, then the checks that
+    /// call a function asynchronously.
+    /// </summary>
+    public (RowConstraints Rules, AsyncChecks? Steps) BindRules(Table table, ScopeTable names) => plan.BindStoredText(() =>
+    {
+        // A view may have renamed the columns, so the expressions are bound against the table's own names.
+        Scope scope = new(outer: null);
+        scope.Tables.Add(new ScopeTable(table.Name, [.. table.Columns.Select((column, i) =>
+            new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier)
+            {
+                Original = names.Columns[i],
+                IsHidden = column.IsHidden,
+            })]));
+        (int, BoundExpression)[] generated = [.. table.Columns.Index().Where(static each => each.Item.Generated is not null)
+            .Select(each => (each.Index,
+                BindStored(each.Item, plan.Expressions.Bind(SqlParser.ParseExpression(each.Item.Generated!), scope), position: 0)))];
+        if (scope.Subqueries.Count > 0)
+            throw SqlException.NotSupported("A function that runs statements, in a generated column,");
+        if (Array.Exists(generated, static each => !BoundRowExpression.IsImmutable(each.Item2)))
+            throw new SqlException(SqlState.InvalidObjectDefinition, "generation expression is not immutable");
+        (TableCheckConstraint, BoundExpression)[] checks =
+            [.. table.Checks.Select(check =>
+            (check, plan.Expressions.BindCondition(SqlParser.ParseExpression(check.Condition), scope, "CHECK")))];
+        RowConstraints rules = new(table, names, checks, generated);
+        plan.HideWritesFrom(scope);
+        AsyncChecks? steps = scope.Subqueries.Count == 0 ? null : new AsyncChecks(SubqueryBinder.Apply(new SingleRowNode(), scope), rules);
+        return (steps is null ? rules : new RowConstraints(table, names, [], generated), steps);
+    });
+}

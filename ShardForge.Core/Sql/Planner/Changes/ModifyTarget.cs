@@ -1,0 +1,196 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Planner.Changes;
+
+/// <summary>
+/// The target of INSERT, UPDATE or DELETE: a table, or an automatically updatable view of a table. The WHERE conditions of the views apply
+/// as well.
+/// </summary>
+internal sealed class ModifyTarget
+{
+    private const string NotStored = "View columns that are not columns of their base relation are not updatable.";
+
+    private readonly PlanContext _plan;
+
+    // Set only if the target is a view: the view's definition, and the relation that it selects from.
+    private readonly View? _view;
+    private readonly ModifyTarget? _inner;
+
+    public ModifyTarget(PlanContext plan, NamedTable source, Privileges needed)
+    {
+        _plan = plan;
+        _view = plan.FindView(source.Name);
+        if (_view is null)
+        {
+            Item = new RelationBinder(plan).BindTable(source, needed);
+            Names = Item.Names;
+            return;
+        }
+
+        Names = ViewExpander.BindNames(plan, _view, source, needed);
+        SelectBody select = FindSimple(_view) ?? throw NotUpdatable(_view);
+        _inner = Inside(() => new ModifyTarget(plan, (NamedTable)select.From[0], needed));
+        Item = _inner.Item;
+        foreach ((ScopeColumn column, OutputColumn shown) in Names.Columns.Zip(Inside(() => BindItems(select))))
+            column.Original = shown.Value is SlotValue slot
+                ? _inner.Names.Columns.FirstOrDefault(each => each.UsedSlot == slot.Slot) : null;
+    }
+
+    public TableItem Item { get; }
+
+    /// <summary>The columns as the statement sees them.</summary>
+    public ScopeTable Names { get; }
+
+    public bool IsView => _view is not null;
+
+    /// <summary>Returns the view's SELECT if each row of the view is one row of a single relation, and null otherwise.</summary>
+    public static SelectBody? FindSimple(View view) =>
+        view is { IsMaterialized: false, Sources.Count: > 0, Query: { With: null, Limit: null, Offset: null } }
+        && view.Query.Body is SelectBody { From: [NamedTable], IsDistinct: false, DistinctOn: [], GroupBy: [], Having: null } select
+            ? select : null;
+
+    /// <summary>
+    /// Returns whether the view is automatically updatable. If <paramref name="column"/> (zero-based) is given, that column must be
+    /// updatable too.
+    /// </summary>
+    public static bool IsUpdatable(View view, EvaluationContext context, int? column = null)
+    {
+        try
+        {
+            PlanContext plan =
+                new(context.Server!.Catalog, context with { SkipsPrivilegeChecks = true }, new ParameterTable([], names: null));
+            if (FindSimple(view) is null)
+                return false;
+            ModifyTarget target = new(plan, new NamedTable(0, new ObjectName(0, view.Schema, view.Name)), Privileges.Update);
+            return column is not { } place || target.Find(target.Names.Columns[place], Privileges.Update) >= 0;
+        }
+        catch (SqlException)
+        {
+            return false;
+        }
+    }
+
+    private static SqlException NotUpdatable(View view) => new(SqlState.NotInRequiredState, $"cannot change view \"{view.Name}\"")
+    {
+        Hint = "Only views that select from a single table or view, without grouping, DISTINCT, WITH or LIMIT, are updatable.",
+    };
+
+    private T Inside<T>(Func<T> bind) => _plan.BindStoredText(() => _plan.BindInside(_view!, bind));
+
+    private Scope CreateScope() => new(outer: null) { Tables = { _inner!.Names } };
+
+    private List<OutputColumn> BindItems(SelectBody select)
+    {
+        try
+        {
+            return new SelectPlanner(_plan).BindItems(select.Items, CreateScope());
+        }
+        catch (SqlException error) when (error.SqlState is SqlState.GroupingError or SqlState.WindowingError
+            or SqlState.FeatureNotSupported)
+        {
+            throw NotUpdatable(_view!);
+        }
+    }
+
+    /// <summary>
+    /// Resolves an assigned column to its ordinal in the table, and checks that the user and the owners of the views may write it.
+    /// </summary>
+    public int Find(AssignmentTarget target, Privileges wanted)
+    {
+        ScopeColumn column = Names.Columns.FirstOrDefault(each => each.IsVisible && each.Name == target.Column)
+            ?? throw new SqlException(SqlState.UndefinedColumn, $"column \"{target.Column}\" of relation \"{Names.Name}\" does not exist",
+                target.Position);
+        _plan.Names?.Columns.Add(new UsedColumn(target.Position, Qualifiers: 0, Names, column) { IsTarget = true });
+        return Find(column, wanted);
+    }
+
+    public int Find(ScopeColumn column, Privileges wanted)
+    {
+        _plan.Names?.Assigned.Add(column);
+        int place = Names.Columns.TakeWhile(each => each != column).Count();
+        if (_view is null ? place >= Item.Table.Columns.Count : column.Original is null)
+            throw new SqlException(SqlState.FeatureNotSupported,
+                $"cannot change column \"{column.Name}\", which is not stored")
+            { Detail = NotStored };
+        Authorization.CheckColumn(_plan, _view?.Id ?? Item.Table.Id, _view is null ? Item.Table.Columns[place].Id : place + 1, wanted);
+        if (_view is null && wanted == Privileges.Update && Authorization.FindIndexDenial(
+            _plan.Evaluation, Item.Table, Item.Table.Indexes.Where(index => index.DependsOn(Item.Table.Columns[place]))) is { } denial)
+            throw denial;
+        return _view is null ? place : Inside(() => _inner!.Find(column.Original!, wanted));
+    }
+
+    /// <summary>Binds the WHERE conditions of the views, innermost first. Their subqueries are added to <paramref name="scope"/>.</summary>
+    public List<BoundExpression> BindConditions(Scope scope) => _view is null ? []
+        : _view.Has("security_barrier") ? throw SqlException.NotSupported("UPDATE or DELETE through a view with security_barrier")
+        : [.. _inner!.BindConditions(scope), .. BindCondition(scope) is { } own ? Conjunction.Split(own) : []];
+
+    private BoundExpression? BindCondition(Scope around)
+    {
+        if (FindSimple(_view!)!.Where is not { } where)
+            return null;
+        Scope scope = CreateScope();
+        BoundExpression condition = Inside(() => _plan.Expressions.BindCondition(where, scope, "WHERE"));
+        around.Subqueries.AddRange(scope.Subqueries);
+        return condition;
+    }
+
+    /// <summary>Gives another row of the table, such as EXCLUDED, the column names that the statement sees through the views.</summary>
+    public ScopeTable Rename(ScopeTable row) => _inner?.Rename(row) is not { } inner ? row : new ScopeTable(row.Name,
+        [.. Names.Columns.Select(column => new ScopeColumn(_plan.Layout, column.Name, column.DeclaredType, column.Modifier)
+        {
+            IsHidden = column.IsHidden,
+            Original = inner.Columns.Where((_, i) => _inner.Names.Columns[i] == column.Original).FirstOrDefault(),
+        })]);
+
+    /// <summary>
+    /// Throws if the statement reads a column that a view computes. Target rows are read from the table, which has no such column.
+    /// </summary>
+    /// <remarks><paramref name="names"/> is an additional row to check, created by <see cref="Rename"/>.</remarks>
+    public void RequireStoredColumns(ScopeTable? names = null)
+    {
+        if (names is not null)
+            RequireStoredColumns();
+        if (_view is not null
+            && (names ?? Names).Columns.FirstOrDefault(static each => each.IsNamed && each.Original is null) is { } computed)
+            throw SqlException.NotSupported($"Reading the computed column \"{computed.Name}\" of a view that is changed");
+        _inner?.RequireStoredColumns();
+    }
+
+    /// <summary>
+    /// Adds the operators that run after the write: WITH CHECK OPTION if <paramref name="hasNewRows"/> is true, and the view's computed
+    /// columns for RETURNING.
+    /// </summary>
+    public PlanNode Finish(PlanNode node, bool hasNewRows, bool isCascaded = false)
+    {
+        if (_view is null)
+            return node;
+        node = _inner!.Finish(node, hasNewRows, isCascaded || _view.CheckOption == "cascaded");
+        Scope scope = CreateScope();
+        if (hasNewRows && (isCascaded || _view.CheckOption is not null) && BindCondition(scope) is { } condition)
+            node = new ViewCheckNode(AddSteps(node, scope), condition, _view.Name);
+        int[] computed = [.. Enumerable.Range(0, _view.Columns.Count).Where(i => Names.Columns[i].Original is null)];
+        if (computed.Length == 0)
+            return node;
+        List<OutputColumn> values = Inside(() => new SelectPlanner(_plan).BindItems(FindSimple(_view)!.Items, scope));
+        return new ProjectNode(AddSteps(node, scope), Array.ConvertAll(computed, i => values[i].Value),
+            Array.ConvertAll(computed, i => Names.Columns[i].Slot));
+    }
+
+    private PlanNode AddSteps(PlanNode change, Scope scope)
+    {
+        _plan.HideWritesFrom(scope);
+        return SubqueryBinder.Apply(change, scope);
+    }
+}

@@ -1,0 +1,191 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Rows.Locks;
+
+/// <summary>The table locks of one transaction, and the table epochs that its commit validates in case a lock was lost (R47).</summary>
+/// <remarks>
+/// A statement is planned first and locks its tables afterwards. If a strong lock on one of them was released in between, the table's
+/// definition may have changed, so the statement restarts.
+/// </remarks>
+internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession session, long beginClock)
+{
+    private Dictionary<long, (Table Table, Timestamp Since)>? _exclusive;
+    private readonly long _beginClock = beginClock;
+    private long _catalogClock = beginClock;
+    private int _statementMark;
+    private bool _wasOutdated;
+
+    private SessionTableLocks Locks => session.TableLocks;
+
+    /// <summary>
+    /// The table storages that the transaction may write, each with the timestamp since which its epoch must be unchanged.
+    /// </summary>
+    public List<(TableStorage Storage, Timestamp Moment)> Fences { get; } = new(2);
+
+    public bool KeepsWritersOut => _exclusive is not null;
+
+    /// <summary>The number of locks that were held before the current statement.</summary>
+    public int StatementMark => _statementMark;
+
+    /// <summary>Called once for each statement that the client sends, and not again when the statement restarts.</summary>
+    public void BeginStatement() => (_statementMark, _wasOutdated) = (Locks.Mark, false);
+
+    /// <summary>Records the lock clock. Must be called before the timestamp for reading the catalog is taken.</summary>
+    public void NoteCatalogRead(long? clock = null) => _catalogClock = clock ?? session.Engine.Locks.Local.Clock;
+
+    /// <summary>Returns a bit mask of the lock modes held on a relation.</summary>
+    public int ModesOn(long relation) => Locks.Shared.ModesOn(new TableLock(relation, TableLockMode.None));
+
+    public bool KeepsWritersOutOf(long table) => TableLockMode.RowExclusive.ConflictsWithAny(ModesOn(table));
+
+    // ---- statements that change or lock rows
+
+    /// <summary>Takes a plan's table locks if that is possible without waiting or replanning.</summary>
+    public bool TryTake(IStatementAccess plan)
+    {
+        foreach (TableLock wanted in plan.TableLocks)
+        {
+            if (!Locks.Holds(wanted) && (!Locks.TryTake(wanted) || IsOutdatedBy(wanted)))
+            {
+                Locks.ReleaseSince(_statementMark);
+                return false;
+            }
+        }
+
+        AddFences(plan);
+        return true;
+    }
+
+    /// <exception cref="StatementOutdatedException">The catalog has changed, so the statement must restart.</exception>
+    public async ValueTask TakeAsync(IStatementAccess plan, CancellationToken cancellationToken)
+    {
+        session.Transaction.RequireWritable("a statement that locks or changes rows", plan.Catalog, plan.Targets);
+        foreach (TableLock wanted in plan.TableLocks)
+            await TakeAsync(wanted, waits: true, cancellationToken).ConfigureAwait(false);
+        AddFences(plan);
+    }
+
+    /// <summary>
+    /// Releases the locks that only earlier plans of a restarted statement needed, because a name now resolves to another table.
+    /// </summary>
+    public void ReleaseAllBut(IStatementAccess plan)
+    {
+        if (Locks.Mark == _statementMark || !_wasOutdated)
+            return;
+        Locks.ReleaseSince(_statementMark, held => Array.IndexOf(plan.TableLocks, held) >= 0);
+        Fences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
+    }
+
+    /// <returns>False if the lock is not available immediately, and <paramref name="waits"/> is false.</returns>
+    /// <exception cref="StatementOutdatedException">The lock is held, but the catalog has changed, so the statement must
+    /// restart.</exception>
+    public async ValueTask<bool> TakeAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
+    {
+        if (Locks.Holds(wanted))
+            return true;
+        if (!await Locks.TakeAsync(wanted, waits, cancellationToken).ConfigureAwait(false))
+            return false;
+        if (!IsOutdatedBy(wanted) && !await MayHaveNewDependentsAsync(wanted, cancellationToken).ConfigureAwait(false))
+            return true;
+        _wasOutdated = true;
+        throw new StatementOutdatedException();
+    }
+
+    /// <summary>
+    /// Whether a view or privilege may have been added to the relation. These take only a weak lock, whose release is not tracked, so the
+    /// catalog version is compared instead.
+    /// </summary>
+    private async ValueTask<bool> MayHaveNewDependentsAsync(TableLock taken, CancellationToken cancellationToken)
+    {
+        if (taken is not { Kind: LockTargetKind.Relation, Mode: TableLockMode.AccessExclusive })
+            return false;
+        CatalogReader catalogs = session.Engine.Catalogs;
+        Timestamp now = await store.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        return (await catalogs.ReadAsync(store.At(store.CatalogAt, seesOwnWrites: false), cancellationToken).ConfigureAwait(false)).Version
+            != (await catalogs.ReadAsync(store.At(now, seesOwnWrites: false), cancellationToken).ConfigureAwait(false)).Version;
+    }
+
+    private bool IsOutdatedBy(TableLock taken) => session.Engine.Locks.Local.WasReleasedAfter(taken, _catalogClock);
+
+    private void AddFences(IStatementAccess plan)
+    {
+        foreach (TableLock taken in plan.TableLocks)
+        {
+            if (taken.Mode != TableLockMode.RowExclusive || plan.Catalog.FindTable(taken.Id) is not { } table || IndexOfFence(table) >= 0
+                || IsOwn(table))
+            {
+                continue;
+            }
+
+            // Validating from the transaction's start is cheapest, and is enough unless a strong lock on the table was released since.
+            bool wasLocked = session.Engine.Locks.Local.WasReleasedAfter(taken, _beginClock);
+            Fences.Add((table.Storage, wasLocked ? store.CatalogAt : Timestamp.Earlier(store.Transaction.Start, store.CatalogAt)));
+        }
+    }
+
+    /// <summary>Whether no other session can use the table: it is temporary, or its storage is not committed yet.</summary>
+    public bool IsOwn(Table table) => SchemaNames.IsTemporary(table.Schema) || store.Schema?.IsPrivate(table) == true;
+
+    private int IndexOfFence(Table table)
+    {
+        int at = Fences.Count - 1;
+        while (at >= 0 && Fences[at].Storage.Table.StorageId != table.StorageId)
+            at--;
+        return at;
+    }
+
+    /// <summary>Whether the statement that is about to write the table has taken its lock.</summary>
+    public bool MayWrite(Table table) => IndexOfFence(table) >= 0 || IsOwn(table);
+
+    /// <returns>The rollback action, which releases the locks that were taken after this call.</returns>
+    public Action SetSavepoint()
+    {
+        (int mark, int fenceCount) = (Locks.Mark, Fences.Count);
+        return () =>
+        {
+            Locks.ReleaseSince(mark);
+            ForgetReleased();
+            Fences.RemoveRange(fenceCount, Fences.Count - fenceCount);
+        };
+    }
+
+    // ---- locks that keep writers out
+
+    /// <summary>
+    /// Called after a table lock was taken. The first lock that blocks writers advances the snapshot, so that the statement sees all their
+    /// commits.
+    /// </summary>
+    public async ValueTask NoteLockedAsync(Table table, CancellationToken cancellationToken)
+    {
+        if (IsOwn(table) || !KeepsWritersOutOf(table.Id) || _exclusive?.ContainsKey(table.Id) == true)
+            return;
+        Timestamp now = await store.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        (_exclusive ??= [])[table.Id] = (table, now);
+        store.Advance(now);
+    }
+
+    /// <summary>Forgets the tables whose writers are no longer blocked. Called after locks were released.</summary>
+    public void ForgetReleased()
+    {
+        foreach (long table in _exclusive?.Keys.Where(table => !KeepsWritersOutOf(table)).ToArray() ?? [])
+            _exclusive!.Remove(table);
+    }
+
+    /// <summary>Returns the committed tables whose writers this transaction blocks, each with the timestamp since which it does.</summary>
+    public List<(Table Table, Timestamp Since)> FindExclusive() => [.. _exclusive?.Values.AsEnumerable() ?? []];
+
+    /// <summary>Removes the fence of a table whose epoch the transaction writes itself.</summary>
+    /// <returns>The timestamp of the fence, or null if the transaction has not written the table.</returns>
+    public Timestamp? TakeFence(Table table)
+    {
+        if (IndexOfFence(table) is not (>= 0 and int at))
+            return null;
+        Timestamp moment = Fences[at].Moment;
+        Fences.RemoveAt(at);
+        return moment;
+    }
+}

@@ -1,0 +1,72 @@
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Session.FastPath;
+
+/// <summary>Starts the fast paths that replace a whole execution: <see cref="KeyQuery"/> and <see cref="RowChange"/>.</summary>
+/// <remarks>It chooses nothing: <see cref="FastPathPlanner"/> has done that. Planning needs a snapshot of the catalog, which is what these
+/// fast paths save, so they start with the second execution of a plan. Where a method returns null, nothing has been done, and the
+/// statement takes the general path.</remarks>
+internal static class FastPathRunner
+{
+    /// <summary>Keeps the fast path of a plan with the statement's text, where later executions in any session find it.</summary>
+    public static void Keep(SqlSession session, ScriptRun script, StatementPlan plan, TransactionStore store)
+    {
+        PreparedText text = script.Text;
+        if (text.Statements is not [{ AsOf: null }] || !store.HasCommittedCatalog)
+            return;
+        string settings = session.Settings.View.Key;
+        if (text.KeyQuery?.IsOf(plan) != true)
+        {
+            text.KeyQuery = (plan.FastPaths & (FastPaths.PointRead | FastPaths.ShortScan)) == FastPaths.None ? null
+                : new KeyQuery(plan, TypesOf(script.Parameters), settings);
+        }
+
+        if (text.RowChange?.IsOf(plan) != true)
+        {
+            text.RowChange = (plan.FastPaths & FastPaths.SingleRowWrite) == FastPaths.None ? null
+                : new RowChange(plan, TypesOf(script.Parameters), settings);
+        }
+    }
+
+    /// <summary>Runs a text that is a whole command on the caller's thread, if its plan has a fast path that need not wait.</summary>
+    /// <remarks><paramref name="room"/> is a list that may be reused for the rows: see <see cref="KeyQuery.TryRunNow"/>.</remarks>
+    public static (ResultColumn[] Columns, List<SqlValue[]> Rows)? TryRunNow(
+        SqlSession session, PreparedText text, IBorrowedParameters lender, List<SqlValue[]> room) =>
+        text.KeyQuery is { } query && lender.TryBorrow() is { } parameters && TryQuery(session, query, parameters, room) is { } rows
+            ? (query.Columns, rows) : null;
+
+    /// <summary>Runs a query in the open transaction by its fast path, which may have to ask other nodes.</summary>
+    public static ValueTask<StatementResult?> TryQueryAsync(SqlSession session, ScriptRun script) =>
+        script.Text.KeyQuery is { } query && FindStore(session) is { } store && store.HasCommittedCatalog
+            ? query.TryRunAsync(session, script.Parameters, store, script.Cancellation) : default;
+
+    private static List<SqlValue[]>? TryQuery(SqlSession session, KeyQuery query, StatementParameter[] parameters, List<SqlValue[]> room)
+    {
+        if (session.Transaction.Status == TransactionStatus.Idle && !session.Locks.HoldsAny && session.Lease.IsCertain)
+        {
+            session.Settings.EndTransaction();
+            return query.TryRunNow(session, parameters, store: null, room);
+        }
+
+        if (FindStore(session) is not { } store || !store.HasCommittedCatalog)
+            return null;
+        List<SqlValue[]>? rows = query.TryRunNow(session, parameters, store, room);
+        session.Transaction.IsUsed |= rows is not null;
+        return rows;
+    }
+
+    private static TransactionStore? FindStore(SqlSession session) =>
+        session.Transaction is { Status: TransactionStatus.Open, IsReadOnly: false, Store: { } store }
+        && !session.Locks.HoldsAny && session.Lease.IsCertain && store.Transaction.IsInTime ? store : null;
+
+    private static SqlType[] TypesOf(StatementParameter[] parameters) => Array.ConvertAll(parameters, static parameter => parameter.Type);
+}
+
+/// <summary>The parameters of a command, for an execution that ends before the command can change them.</summary>
+internal interface IBorrowedParameters
+{
+    /// <summary>Returns the values in an array that the next call reuses, or null if one of them needs the general path.</summary>
+    StatementParameter[]? TryBorrow();
+}
