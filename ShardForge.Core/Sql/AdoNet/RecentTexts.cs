@@ -4,19 +4,21 @@ using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql;
 
-/// <summary>What the commands of a data source have run of late, found without a lock. Dapper and its like make a new command for each
-/// call, which so takes the same short ways as one that is used again.</summary>
-/// <remarks>A text has one place, and takes it from the one that was there. Safe for concurrent use.</remarks>
+/// <summary>
+/// A lock-free cache of the SQL texts that a data source's commands ran recently. Dapper creates a new command for each call, and this
+/// cache gives such commands the same fast paths as a command that is reused.
+/// </summary>
+/// <remarks>The cache is direct-mapped: each text hashes to one slot, and evicts the text that was there. Thread-safe.</remarks>
 internal sealed class RecentTexts
 {
     private const int PlaceCount = 256, TextLengthMax = 4_096;
 
     private readonly Entry?[] _places = new Entry?[PlaceCount];
 
-    /// <summary>How a text is parsed depends on the names of its parameters.</summary>
+    /// <summary>A cached text. The parameter names are part of the key, because they affect how the text is parsed.</summary>
     internal sealed record Entry(RecentTexts Owner, string Text, string[] Names, PreparedText Prepared);
 
-    /// <summary>Null: the text is not known with parameters of these names.</summary>
+    /// <summary>Returns the parsed text, or null if it is not cached with these parameter names.</summary>
     public PreparedText? Find(string text, ShardForgeParameterCollection parameters)
     {
         Entry? entry = parameters.LastRun;

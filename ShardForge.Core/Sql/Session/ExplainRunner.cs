@@ -13,11 +13,12 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>EXPLAIN: the steps of a plan, as a tree of lines or as JSON. With ANALYZE the statement runs, and its rows are only
-/// counted.</summary>
+/// <summary>
+/// Runs EXPLAIN, which shows a plan's operators as text or JSON. With ANALYZE the statement is executed and its rows are discarded.
+/// </summary>
 internal sealed class ExplainRunner
 {
-    // The indentation grows with the square of the depth, and the JSON writer recurses without a stack check.
+    // // The depth is limited because the total indentation grows with its square, and the JSON writer recurses without a stack check.
     private const int DepthMax = 3_000, JsonDepthMax = 250, RepeatedStepsMax = 1_000;
 
     private readonly Explain _explain;
@@ -149,9 +150,13 @@ internal sealed class ExplainRunner
             AddLines(input, depth + 1, lines);
     }
 
-    /// <summary>The input that an adaptive look-up would hash is shown only if it has.</summary>
-    /// <remarks>CTEs that each read the one before twice would double the output with each level, so a large plan shows the inputs of
-    /// a shared step once.</remarks>
+    /// <summary>
+    /// Returns the inputs to show. The hashed input of an adaptive lookup is shown only if the lookup switched to hashing.
+    /// </summary>
+    /// <remarks>
+    /// In a chain of CTEs that each read the previous one twice, the output would double with each level. A large plan therefore shows the
+    /// inputs of a shared operator only once.
+    /// </remarks>
     private IEnumerable<PlanNode> InputsOf(PlanNode node, int depth)
     {
         if (depth > (_isJson ? JsonDepthMax : DepthMax))

@@ -30,10 +30,12 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     /// <summary>The number of each named parameter, or null if the parameters are positional.</summary>
     public IReadOnlyDictionary<string, int>? ParameterNames { get; } = parameterNames;
 
-    /// <summary>The short way of a text that is one query for few rows; null: it has none, or has not run alone yet.</summary>
+    /// <summary>
+    /// The fast path of a text that is one point read or short scan, or null if it has none or has not been executed yet.
+    /// </summary>
     public KeyQuery? KeyQuery { get; set; }
 
-    /// <summary>The same of a text that changes one row.</summary>
+    /// <summary>The fast path of a text that changes one row, or null if it has none or has not been executed yet.</summary>
     public RowChange? RowChange { get; set; }
 
     /// <summary>

@@ -5,11 +5,14 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.FastPath;
 
-/// <summary>What a session runs one plan in on a short way, call after call. No result refers to it.</summary>
-/// <remarks>Nothing can cancel a short way, so a function that takes long gives up there, and is left to the ordinary way.</remarks>
+/// <summary>The execution state that a session reuses for every fast-path execution of one plan. No result refers to it.</summary>
+/// <remarks>
+/// A fast path cannot be cancelled. A function call that takes long, such as <c>repeat('x', 100000000)</c>, therefore gives up, and the
+/// statement starts again on the general path.
+/// </remarks>
 internal sealed class FastPathRun
 {
-    // Enough for the statements of a usual transaction. Each holds the values of its last call.
+    // // This is enough for the statements of a typical transaction. Each cached run keeps the parameter values of its last execution.
     private const int CachedRunsMax = 8;
 
     private readonly StatementPlan _plan;
@@ -23,8 +26,8 @@ internal sealed class FastPathRun
     /// <summary>The row that expressions read.</summary>
     public SqlValue[] Row { get; }
 
-    /// <summary>Finds or makes the session's run of a plan, and gives it its parameters.</summary>
-    /// <exception cref="SqlException">A parameter is no value of its type.</exception>
+    /// <summary>Finds or creates the session's run of a plan, and converts the parameters into it.</summary>
+    /// <exception cref="SqlException">A parameter cannot be converted to the type that the plan expects.</exception>
     public static FastPathRun Begin(SqlSession session, StatementPlan plan, StatementParameter[] parameters, bool mayReadClock)
     {
         EvaluationContext context = mayReadClock ? session.CreateContext(plan.Catalog) : session.GetTimelessContext(plan.Catalog);
@@ -43,7 +46,10 @@ internal sealed class FastPathRun
         return run;
     }
 
-    /// <summary>Whether an error leaves the statement to the ordinary way, which meets it again or has the time that it takes.</summary>
+    /// <summary>
+    /// Whether an error makes the statement fall back to the general path. The general path either meets the same error and reports it, or
+    /// completes the long call that the fast path gave up.
+    /// </summary>
     public static bool GivesUpAt(Exception error) =>
         error is SqlException or CorruptionException or OperationCanceledException or OutOfMemoryException
             or InsufficientExecutionStackException;

@@ -5,9 +5,11 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Session.FastPath;
 
 /// <summary>Starts the fast paths that replace a whole execution: <see cref="KeyQuery"/> and <see cref="RowChange"/>.</summary>
-/// <remarks>It chooses nothing: <see cref="FastPathPlanner"/> has done that. Planning needs a snapshot of the catalog, which is what these
-/// fast paths save, so they start with the second execution of a plan. Where a method returns null, nothing has been done, and the
-/// statement takes the general path.</remarks>
+/// <remarks>
+/// <see cref="FastPathPlanner"/> has already chosen the fast path. Planning needs a snapshot of the catalog, which is what these fast paths
+/// save, so they start with the second execution of a plan. Where a method returns null, nothing has been done, and the statement takes the
+/// general path.
+/// </remarks>
 internal static class FastPathRunner
 {
     /// <summary>Keeps the fast path of a plan with the statement's text, where later executions in any session find it.</summary>
@@ -30,7 +32,9 @@ internal static class FastPathRunner
         }
     }
 
-    /// <summary>Runs a text that is a whole command on the caller's thread, if its plan has a fast path that need not wait.</summary>
+    /// <summary>
+    /// Runs a single-statement command on the caller's thread, or returns null if its plan has no fast path or would have to wait.
+    /// </summary>
     /// <remarks><paramref name="room"/> is a list that may be reused for the rows: see <see cref="KeyQuery.TryRunNow"/>.</remarks>
     public static (ResultColumn[] Columns, List<SqlValue[]> Rows)? TryRunNow(
         SqlSession session, PreparedText text, IBorrowedParameters lender, List<SqlValue[]> room) =>

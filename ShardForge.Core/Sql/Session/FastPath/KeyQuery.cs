@@ -9,19 +9,19 @@ using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Session.FastPath;
 
-/// <summary>A query for one row by its primary key, alone or at READ COMMITTED. It takes no timestamp: a plain get of the row (R08), and
-/// one of the catalog's version row, which must be that of the plan.</summary>
-/// <remarks><code>
-/// both led by this node   row, then version: the catalog was committed before the call and is current after the row was read
-/// else                    both side by side, one round trip; a row that may be younger than the call needs the version once more
-/// </code>
-/// A query for a few rows of one index has a short way too, where this node leads their shards and has the oracle: it reads them at a
-/// fresh timestamp, all at once, and so has no snapshot to keep open.
-/// <para>Where anything else comes up it gives no result, and the statement takes the ordinary way. Safe for concurrent use.</para>
+/// <summary>Runs the <c>point_read</c> and <c>short_scan</c> fast paths, in autocommit or at READ COMMITTED. Thread-safe.</summary>
+/// <remarks>
+/// <para>A point read takes no snapshot timestamp. It gets the newest version of the row (R08), and then checks that the catalog version is
+/// still the one that the plan was made for. If this node leads both shards, it reads the row first and the catalog version second.
+/// Otherwise it requests both in parallel, in one round trip. If the row may have been written after the call began, it may belong to a
+/// newer schema, so the catalog version is requested once more.</para>
+/// <para>A short scan needs this node to lead the shards and to host the timestamp oracle. It reads all rows at a fresh timestamp before it
+/// returns, so no snapshot has to stay open.</para>
+/// <para>In every other case the methods return null, and the statement takes the general path.</para>
 /// </remarks>
 internal sealed class KeyQuery
 {
-    // A range that was too large or in use is likely to be so again.
+    // // A range that had too many rows or was being written will probably fail again, so the next calls do not try the short scan.
     private const int CallsSkippedAfterFailure = 32;
 
     private readonly StatementPlan _plan;
@@ -30,8 +30,8 @@ internal sealed class KeyQuery
     private readonly SqlType[] _givenTypes;
     private readonly string _settings;
     private readonly bool _isOneRow, _mayReadClock;
-    private int _callsToSkip;       // about right is enough
-    private ulong _seenWritten;     // the timestamp of a version that an earlier call has read
+    private int _callsToSkip;       // Races are harmless, because an approximate count is enough.
+    private ulong _seenWritten;     // The commit timestamp of a row that an earlier call read, so it precedes the current call.
 
     public KeyQuery(StatementPlan plan, SqlType[] givenTypes, string settings)
     {
@@ -47,9 +47,11 @@ internal sealed class KeyQuery
 
     public bool IsOf(StatementPlan plan) => ReferenceEquals(plan, _plan);
 
-    /// <summary>Runs it on the caller's thread; null: something would have to be waited for.</summary>
-    /// <remarks><paramref name="store"/>: of the transaction that it is in, if there is one. <paramref name="room"/>: a list whose rows
-    /// nobody needs any more, and which may come back with those of the result.</remarks>
+    /// <summary>Runs the query on the caller's thread, or returns null if it would have to wait or needs the general path.</summary>
+    /// <remarks>
+    /// <paramref name="store"/> belongs to the open transaction, and is null in autocommit. <paramref name="room"/> is a list whose rows
+    /// are no longer needed; it may be cleared and returned with the result.
+    /// </remarks>
     public List<SqlValue[]>? TryRunNow(
         SqlSession session, StatementParameter[] parameters, TransactionStore? store, List<SqlValue[]> room)
     {
@@ -70,7 +72,7 @@ internal sealed class KeyQuery
         }
     }
 
-    /// <summary>The same where other nodes have to be asked.</summary>
+    /// <summary>Runs the query, asking other nodes if necessary. Returns null if it needs the general path.</summary>
     public async ValueTask<StatementResult?> TryRunAsync(
         SqlSession session, StatementParameter[] parameters, TransactionStore? store, CancellationToken cancellationToken)
     {

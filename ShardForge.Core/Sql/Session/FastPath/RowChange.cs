@@ -24,7 +24,9 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
 
     public bool IsOf(StatementPlan other) => ReferenceEquals(other, plan);
 
-    /// <summary>False: it takes the general path.</summary>
+    /// <summary>
+    /// Whether the cached plan is valid for this session, transaction and parameter types. If not, the general path is used.
+    /// </summary>
     public bool Fits(SqlSession session, StatementParameter[] parameters, TransactionStore store) =>
         session.Settings.View.Key == settings && PreparedText.HasTypes(givenTypes, parameters)
         && !session.Transaction.IsReadOnly && store.HasCommittedCatalog;
@@ -47,7 +49,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
             ?? await session.RunUntilCurrentAsync(script, 0, store, script.Cancellation).ConfigureAwait(false);
     }
 
-    /// <returns>Null: nothing was done that counts.</returns>
+    /// <returns>The result, or null if the statement has left no writes and must run on the general path.</returns>
     private async ValueTask<StatementResult?> TryChangeAsync(
         SqlSession session, ScriptRun script, TransactionStore store, byte[]? unconfirmed)
     {
@@ -62,7 +64,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         }
         catch (StatementOutdatedException)
         {
-            // The general path follows.
+            // // The catalog has changed, so the writes are undone below and the statement takes the general path.
         }
         catch (SqlException) when (unconfirmed is not null)
         {
