@@ -75,7 +75,8 @@ internal static class SettingConverters
 
     private sealed class EndPointConverter : FromText
     {
-        // The binder swallows what a converter throws for an element of a collection (Members, Join), and goes on without the element.
+        // // The configuration binder swallows a converter's exception for an element of a collection (Members, Join), and omits the
+        // element.
         protected override object Parse(string text)
         {
             try

@@ -70,7 +70,9 @@ internal sealed record AdminRequest
     /// <summary>The SQL statements to run, or the value of a setting (null for its default).</summary>
     public string? Text { get; init; }
 
-    /// <summary>The next data of COPY; null ends the data. The answer to data says whether the statement takes more.</summary>
+    /// <summary>
+    /// The next chunk of COPY data, or null at the end of the data. The response to a chunk says whether the statement accepts more.
+    /// </summary>
     public byte[]? Data { get; init; }
 
     /// <summary>The requester, as the client states it. It is informational and never used for authorization.</summary>

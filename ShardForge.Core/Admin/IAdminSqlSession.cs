@@ -39,7 +39,8 @@ public sealed record SqlPart
     /// <summary>The command tag of a statement that has completed, such as <c>INSERT 0 1</c>, or null.</summary>
     public string? Done { get; init; }
 
-    /// <summary>The notices and warnings that were raised since the part before, such as <c>NOTICE: table "t" does not exist</c>.
+    /// <summary>
+    /// The notices and warnings that were raised since the previous part, such as <c>NOTICE: table "t" does not exist</c>.
     /// </summary>
     public IReadOnlyList<string> Notices { get; init => field = value ?? []; } = [];
 

@@ -12,12 +12,12 @@ internal sealed class RemoteCopyIn : IAsyncDisposable
 
     public RemoteCopyIn(IAdminSqlSession sql, string statement) => _running = RunAsync(sql, statement);
 
-    /// <summary>Hands data to the statement, and waits while it is behind.</summary>
-    /// <returns>False if the statement has ended and takes no more.</returns>
+    /// <summary>Passes data to the statement, and waits while the statement has not consumed the earlier data.</summary>
+    /// <returns>False if the statement has ended and accepts no more data.</returns>
     public async Task<bool> AddAsync(ReadOnlyMemory<byte> data, CancellationToken cancellationToken) =>
         await _data.Writer.WaitToWriteAsync(cancellationToken).ConfigureAwait(false) && _data.Writer.TryWrite(data);
 
-    /// <summary>Ends the data, passes on what the statement gave, and throws its error if it failed.</summary>
+    /// <summary>Ends the data, sends the statement's results to the client, and throws the statement's error if it failed.</summary>
     public async Task FinishAsync(Func<SqlPart, Task> send, CancellationToken cancellationToken)
     {
         _data.Writer.TryComplete();

@@ -18,7 +18,9 @@ internal sealed record SessionLockList(string Node, int ProcessId, string Transa
     ListedRowLock[] Rows, TableLock? WantedTable, ListedRowLock? WantedRow)
 {
     /// <summary>Lists the sessions of this node without any I/O.</summary>
-    /// <remarks>The transactions share the bound equally, so that a large one does not hide the others.</remarks>
+    /// <remarks>
+    /// The limit on listed row locks is divided equally among the transactions, so that a large one does not hide the others.
+    /// </remarks>
     public static IReadOnlyList<SessionLockList> Of(SqlEngine engine, string node, int rowsMax)
     {
         LockingSession[] sessions = engine.Locks.Local.Sessions;

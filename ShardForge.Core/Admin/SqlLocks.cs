@@ -12,7 +12,7 @@ namespace ShardForge.Admin;
 /// <summary>Turns the locks that the nodes report of their SQL sessions into the rows of <c>shardforge locks</c>.</summary>
 internal sealed class SqlLocks
 {
-    // Longer than the nodes wait for each other, so that one silent node does not cost the whole wait-for graph.
+    // // This exceeds the nodes' timeout for each other, so that one unresponsive node does not lose the whole wait-for graph.
     private static readonly TimeSpan s_readLimit = TimeSpan.FromSeconds(3);
 
     private readonly WaitForGraph? _graph;
@@ -30,7 +30,9 @@ internal sealed class SqlLocks
             _names[sequence.Id] = $"{sequence.Schema}.{sequence.Name}";
     }
 
-    /// <summary>Reads the wait-for graph and the catalog. Both need leaders, and the list has to work without them, too.</summary>
+    /// <summary>
+    /// Reads the wait-for graph and the catalog, if possible. Both need shard leaders, but locks must also be listed while there are none.
+    /// </summary>
     public static async Task<SqlLocks> ReadAsync(SqlEngine engine, CancellationToken cancellationToken)
     {
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);

@@ -39,7 +39,7 @@ internal sealed class Instruments
 
     private readonly Lock _gate = new();
     private readonly Meter _meter;
-    private NodeInstruments[] _nodes = [];      // replaced, never changed
+    private NodeInstruments[] _nodes = [];      // copy-on-write
     private int _gaugeCount;
 
     /// <param name="meter">The meter, which the caller continues to own.</param>

@@ -32,8 +32,8 @@ internal struct TimeSlice(int unwatchedSteps)
             _begun = now;
         TimeSpan passed = Stopwatch.GetElapsedTime(_begun, now);
 
-        // Use a shorter slice for long work while others are queued, because each step of another caller's commit waits for one slice of
-        // all long work.
+        // // Long work gets a shorter slice while other work is queued. Another caller's commit passes through the thread pool several
+        // times, and each time it may have to wait for one slice of every long-running task.
         if (passed < s_turn && !(_isLong && passed >= s_sharedTurn && ThreadPool.PendingWorkItemCount > 0))
         {
             _stepsLeft = _stepsBetweenLooks = Math.Clamp(2 * _stepsBetweenLooks, 1, StepsBetweenLooksMax);

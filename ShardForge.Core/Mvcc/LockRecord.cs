@@ -8,7 +8,7 @@ namespace ShardForge.Mvcc;
 ///   minimum commit timestamp  M of R06 for this key; never changes
 ///   start   the transaction's age: the first oracle timestamp of its call, kept across retries (R20)
 ///   others  the transaction's other keys, in the primary's lock only
-///   life    milliseconds from the commit to the value's expiry (R27); only where the cluster has the feature level for it
+///   life    milliseconds from the commit to the value's expiry (R27); written only once the cluster's feature level allows it
 /// </code>
 /// Versions of the format: 1 (this one).
 /// </remarks>

@@ -14,13 +14,13 @@ namespace ShardForge.Network;
 ///   crc        CRC-32C of length and all after the crc
 ///   kind       1 hello, 2 accepted, 3 refused, 4 challenge, 5 proof
 ///   lowest, highest   protocol versions that the sender speaks
-///   rest       as the sender's lowest version lays it out; all of version 2:
+///   rest       laid out as in the sender's lowest protocol version. In version 2 it is:
 /// hello    | purpose 1 | role 1 | nonce 8 | largest frame 4 | feature level 4 | cluster id 16 | instance id 16 | open counter 8 | run 8 |
 ///          | log end 8 | log end when the run began 8 | expected node id | node id | cluster name | advertised address |
 /// accepted | nothing |
 /// challenge, proof | token 32 |         before the hellos, from a dialler that has a secret: see ClusterSecret
 /// refused  | code 2 | length 2 | text |
-///   ids, names  length 1, UTF-8; expected node id: whom the sender dials, empty if it does not know
+///   ids, names  length 1, UTF-8; expected node id: the node that the sender is dialling, or empty if unknown
 ///
 /// dialler: hello ─→      acceptor: checks, then hello or refused ─→      dialler: checks, then accepted or refused ─→      frames
 /// </code>

@@ -80,7 +80,7 @@ internal enum PeerFailure
     /// <summary>The peer has no handler for the service.</summary>
     NoHandler,
 
-    /// <summary>The peer's handler threw; the message has its text.</summary>
+    /// <summary>The peer's handler threw an exception, whose text is in the error's message.</summary>
     HandlerFailed,
 
     /// <summary>This node's network was disposed or killed.</summary>

@@ -127,7 +127,7 @@ internal sealed class SendQueue(int frameBytesMax, long bytesMax, int countMax)
             frame = new OutgoingFrame(message, FrameFlags.Last | FrameFlags.Abandoned, offset, 0);
             Finish(lane, waitingBytes);
             if (offset > 0)
-                return true;                                                     // its buffer goes with the frame
+                return true;                                                     // the frame now owns the message's buffer
             message.Payload.Dispose();
             return false;
         }

@@ -69,7 +69,7 @@ internal sealed class NodeCore
     public CancellationToken Stopping => _stopping.Token;
 
     /// <summary>
-    /// Completes when this node is a member of a cluster and its replicas are open; fails where they could not be opened.
+    /// Completes when this node is a member of a cluster and its replicas are open. The task fails if they could not be opened.
     /// </summary>
     public TaskCompletionSource BroughtUp { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
@@ -222,7 +222,7 @@ internal sealed class NodeCore
             throw new ObjectDisposedException(nameof(ShardForgeCluster), $"Node {Config.NodeId} was stopped.");
     }
 
-    /// <summary>Throws where the cluster does not accept this node, or has removed it.</summary>
+    /// <summary>Throws if the cluster does not accept this node, or has removed it.</summary>
     public void ThrowIfRejected()
     {
         if (Metadata.Rejection is { } rejection)

@@ -21,7 +21,7 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
 
     // Limits concurrent probes: with hundreds of leaderless shards, the probes themselves would delay the elections.
     private readonly SemaphoreSlim _probes = new(16);
-    private long _oracleMissedAt;       // 0: never
+    private long _oracleMissedAt;       // zero until the oracle has failed to answer
 
     /// <summary>Whether a probe of the timestamp oracle has timed out recently. A waiting caller probes every second.</summary>
     public bool IsOracleMissed => _oracleMissedAt is not 0 and var missedAt && Stopwatch.GetElapsedTime(missedAt) < 3 * ProbeLimit;

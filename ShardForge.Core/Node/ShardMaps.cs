@@ -19,7 +19,7 @@ internal sealed class ShardMaps(NodeCore core) : IShardMapSource
         return Of(state);
     }
 
-    /// <summary>The map of a state, or a newer one that is known already.</summary>
+    /// <summary>Returns the shard map of a cluster state, or a newer map if one is already known.</summary>
     public ShardMap Of(ClusterState state)
     {
         ShardMap? map = Volatile.Read(ref _map);

@@ -39,7 +39,7 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
         }
     }
 
-    /// <summary>Splits the shard that holds a key in the middle.</summary>
+    /// <summary>Splits the shard that holds a key into two halves.</summary>
     public async Task<int> SplitAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken)
     {
         core.ThrowIfDisposed();

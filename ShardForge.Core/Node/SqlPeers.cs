@@ -4,7 +4,7 @@ using ShardForge.Sql.Session.Clients;
 
 namespace ShardForge.Node;
 
-/// <summary>Carries questions about the clients of SQL listeners between nodes. Nodes of builds without SQL are not asked.</summary>
+/// <summary>Sends and answers the requests between nodes about their SQL clients. Nodes of a release without SQL are not asked.</summary>
 internal sealed class SqlPeers(NodeRuntime node) : ISqlPeers, IPeerRequestHandler
 {
     private static readonly TimeSpan s_answerLimit = TimeSpan.FromSeconds(3);

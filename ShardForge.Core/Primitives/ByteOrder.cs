@@ -18,7 +18,7 @@ internal sealed class ByteOrder : IComparer<byte[]>, IEqualityComparer<byte[]>
         return hash.ToHashCode();
     }
 
-    /// <summary>The beginning of a key in hex, for a message. Values are never shown.</summary>
+    /// <summary>Formats the beginning of a key in hexadecimal, for a message. Messages never show values.</summary>
     public static string Show(ReadOnlySpan<byte> key) => key.IsEmpty ? "(empty)"
         : Convert.ToHexString(key[..Math.Min(ShownBytesMax, key.Length)])
             + (key.Length > ShownBytesMax ? $"… ({key.Length:N0} bytes)" : "");

@@ -27,7 +27,7 @@ internal readonly record struct Term(long Value) : IComparable<Term>
     public override string ToString() => $"{Value}";
 }
 
-/// <summary>Index in the log of a Raft group; the first entry has 1, 0 is before it.</summary>
+/// <summary>An index in the log of a Raft group. The first entry has index 1, and 0 is the position before it.</summary>
 internal readonly record struct LogIndex(long Value) : IComparable<LogIndex>
 {
     public LogIndex Next => new(Value + 1);

@@ -67,7 +67,7 @@ internal sealed class RoutedCall
 
     public CallState State { get; private set; }
 
-    /// <summary>How many attempts did nothing, or are in doubt.</summary>
+    /// <summary>The number of attempts that were refused or whose outcome is unknown.</summary>
     public int FailureCount { get; private set; }
 
     /// <summary>How many rounds over the shard's replicas have been completed.</summary>

@@ -101,8 +101,10 @@ internal interface IShardMapSource
     /// <summary>The newest map known here; null before the cluster is formed.</summary>
     ShardMap? Current { get; }
 
-    /// <summary>Completes with a map of a version above <paramref name="version"/> (0: any), asking the metadata group where
-    /// needed.</summary>
+    /// <summary>
+    /// Waits for a map whose version is above <paramref name="version"/>, and asks the metadata group if necessary. Pass 0 to accept any
+    /// map.
+    /// </summary>
     ValueTask<ShardMap> WaitForNewerAsync(ulong version, CancellationToken cancellationToken);
 }
 

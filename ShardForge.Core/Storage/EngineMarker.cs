@@ -11,9 +11,9 @@ namespace ShardForge.Storage;
 /// <remarks>
 /// <code>
 /// ENGINE | magic "SFENGINE" 8 | version 4 | name length 4 | name | crc 4 |        little-endian
-///   version  of the engine's files, counted by each engine for itself; a higher one than the engine knows is refused
+///   version  the format version of the engine's files. Each engine has its own numbering, and refuses a version that it does not know
 ///   name     UTF-8, e.g. lsm; at most 255 bytes
-///   crc      CRC-32C of all before it
+///   crc      CRC-32C of the preceding fields
 /// </code>
 /// The marker is written atomically: temporary file, fsync, rename, directory fsync. An engine that writes the marker after its initial
 /// files can tell an interrupted creation (no marker: start again) from a lost file (corruption). A directory with other files and no

@@ -32,7 +32,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
 
     private readonly ShardForgeTestClusterOptions _options;
     private readonly Lock _gate = new();
-    private volatile TestNode[] _nodes;     // another array where one is added
+    private volatile TestNode[] _nodes;     // copy-on-write: adding a node replaces the array
     private readonly NetworkFaults _faults;
     private readonly ITransport _transport;
     private readonly string? _folder;
@@ -206,7 +206,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         TakeElectionSlack();
     }
 
-    /// <summary>Index of the node that leads the key's shard, -1 if none does now.</summary>
+    /// <summary>Returns the index of the node that leads the key's shard, or -1 if the shard has no leader now.</summary>
     public int LeaderOf(ReadOnlyMemory<byte> key)
     {
         int leader = -1;

@@ -3,7 +3,7 @@ namespace ShardForge.Testing;
 /// <summary>Test cluster overloads that take keys as UTF-8 strings.</summary>
 public static class ShardForgeTestClusterExtensions
 {
-    /// <summary>Index of the node that leads the key's shard, -1 if none does now.</summary>
+    /// <summary>Returns the index of the node that leads the key's shard, or -1 if the shard has no leader now.</summary>
     public static int LeaderOf(this ShardForgeTestCluster cluster, string key)
     {
         ArgumentNullException.ThrowIfNull(cluster);

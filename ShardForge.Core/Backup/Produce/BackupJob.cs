@@ -130,7 +130,8 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         return manifest with { FormerClusters = [.. clusters.Except([source.Cluster], StringComparer.Ordinal)] };
     }
 
-    // The SSTables of a resumed backup contain keys twice if they changed during the interruption, and keys that were deleted then.
+    // // A resumed backup cannot sum up its SSTables: a key that changed during the interruption is in them twice, and a key that was
+    // deleted meanwhile is still in them. So the keys are counted by reading the range again.
     private async Task<BackupManifest> RecountAsync(BackupManifest manifest, CancellationToken cancellationToken)
     {
         (long keys, long bytes) = (0, 0);

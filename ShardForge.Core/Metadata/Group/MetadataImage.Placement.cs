@@ -32,7 +32,7 @@ internal sealed partial record MetadataImage
 
         outcome = MetadataOutcome.Ok;
         if (known.InstanceId == command.InstanceId)
-            return null;            // done before
+            return null;            // a repeated command, which has no further effect
         if (known.InstanceId != command.OldInstance)
         {
             outcome = MetadataOutcome.OtherInstance;
@@ -124,7 +124,7 @@ internal sealed partial record MetadataImage
     {
         outcome = MetadataOutcome.Ok;
         if (State.FindGroup(command.Shard) is not { Change: { } change } group || change.Replica.Replica != command.Replica)
-            return null;            // done before
+            return null;            // a repeated command, which has no further effect
         List<RaftMember> replicas = [.. group.Replicas.Where(replica => replica.Replica != command.Replica)];
         if (change.Kind == MemberChange.Add)
             replicas.Add(change.Replica);
@@ -160,7 +160,7 @@ internal sealed partial record MetadataImage
 
         outcome = MetadataOutcome.Ok;
         if (shard.Split?.At == command.At && shard.Epoch == command.Epoch)
-            return null;            // done before
+            return null;            // a repeated command, which has no further effect
         if (shard.Epoch != command.Epoch || shard.Split is not null || shard.Group.Change is not null)
         {
             outcome = MetadataOutcome.Outdated;
@@ -185,7 +185,7 @@ internal sealed partial record MetadataImage
     {
         outcome = MetadataOutcome.Ok;
         if (State.FindShard(command.Shard) is not { Split: { } split } shard || split.Child != command.Child)
-            return null;            // done before
+            return null;            // a repeated command, which has no further effect
         Epoch epoch = new(shard.Epoch.Value + 1);
         int preferred = Math.Max(0, shard.Group.Replicas.ToList().FindIndex(replica => replica.Replica == shard.PreferredLeader));
         ShardInfo parent = shard with

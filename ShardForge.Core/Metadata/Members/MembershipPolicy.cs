@@ -29,7 +29,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     private readonly Func<ClusterState?> _current = current;
     private readonly Lock _gate = new();
     private readonly Dictionary<Guid, ObservedRun> _seen = [];
-    private readonly ConcurrentDictionary<ulong, ObservedRun> _runs = new();       // the same, by run
+    private readonly ConcurrentDictionary<ulong, ObservedRun> _runs = new();       // what was observed of each run of a node
 
     public HandshakeVerdict Check(HandshakeHello remote, LinkDirection direction)
     {

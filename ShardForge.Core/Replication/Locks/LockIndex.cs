@@ -13,7 +13,7 @@ internal sealed class LockIndex
     private const int SlotsMin = 64, SlotsKeptMax = 8_192;
 
     private volatile Slot[] _slots = new Slot[SlotsMin];
-    private int _usedCount;     // taken and vacated; at most half of all
+    private int _usedCount;     // slots that are occupied or were vacated; at most half of all slots
 
     /// <summary>The number of locks. Only the writer may read this.</summary>
     public int Count { get; private set; }

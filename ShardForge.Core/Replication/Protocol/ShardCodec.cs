@@ -7,7 +7,7 @@ namespace ShardForge.Replication.Protocol;
 /// <remarks><code>
 /// request   | version 1 | kind 1 | shard 4 | epoch 8 | body |                                    little-endian
 ///   get     | read at? | key | decided |
-///   scan    | range | read at 8 | order 1 | after 8, program if it has them | entries max 4 | bytes max 4 | decided |
+///   scan    | range | read at 8 | order 1 | after 8 and pushdown, if flagged | entries max 4 | bytes max 4 | decided |
 ///   write   | id 16 | known timestamp 8 | flags 1 | step 1 | change 1 | age 8 | commit at 8 | prewrite? | writes | expected value? | start? | read keys | read ranges | locked at? | lives? |
 ///   many    | read at 8 | bytes max 4 | keys | decided |
 ///   changes | watch id 16 | range | slots | after 8 | up to 8 | bytes max 4 |
@@ -20,11 +20,11 @@ namespace ShardForge.Replication.Protocol;
 ///   admission   | call 16 | over 1 | keys' hashes, a list of 8 |
 ///   wait        | waiter 16 | age 8 | holder 16 | key | over 1 |
 ///     flags bit 0 IsRetry, bit 1 HasCondition, bit 2 locked at, bit 3 lives; bits 4-7 must be 0
-///     order     bit 0 reverse, bits 1-2 ScanContent, bit 3 has after, bit 4 has a program; bits 5-7 must be 0
+///     order     bit 0 reverse, bits 1-2 ScanContent, bit 3 has after, bit 4 has a pushdown; bits 5-7 must be 0
 ///     prewrite  | primary | others | explicit 1 |
-///     locked at when the pessimistic lock of each of the writes was taken, a timestamp 8, where flag bit 2 is set
-///     lives     milliseconds 8 to the expiry for each of the writes, where flag bit 3 is set
-///     decided   of transactions: id 16 | commit 8, zero: aborted |
+///     locked at for each write, the timestamp (8) at which its pessimistic lock was taken; only if flag bit 2 is set
+///     lives     for each write, its time to live (TTL) in milliseconds (8); only if flag bit 3 is set
+///     decided   a list of transactions with known outcomes: | id 16 | commit timestamp 8, or zero if it aborted |
 /// response  | version 1 | status 1 | leader node? | epoch 8 | message? | value? | timestamp 8 | entries | has more 1 | lock? | locked key? |
 ///
 /// bytes     length varint, then the bytes            key, value, UTF-8 text

@@ -44,7 +44,10 @@ internal sealed record RowLockRequest : ReadRequest
 
     public IReadOnlyList<RowLockItem> Wishes { get; init; } = [];
 
-    /// <summary>Later writes of the keys get timestamps above this one, so the commit can validate them from it.</summary>
+    /// <summary>
+    /// The transaction's start timestamp. Later writes of the locked keys get higher timestamps, so the commit only has to check for
+    /// versions after it.
+    /// </summary>
     public Timestamp Start { get; init; }
 
     /// <summary>The timestamp at which the statement read the rows. The response tells whether a row was deleted or moved since.</summary>

@@ -160,7 +160,8 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
             RowLockItem wish = request.Wishes[i];
             bool isBlocked = results[i].IsBlocked;
 
-            // A statement that has not read the row must not wait for one that was never committed.
+            // // A statement without a snapshot has not read the row yet, so a blocked key is still read below. If the key has no committed
+            // value, the statement must not wait for the transaction that is inserting it.
             if (isBlocked && (wish.Keep != RowLockKeep.IfPresent || request.Snapshot != Timestamp.Max))
             {
                 results[i] = new RowLockResult(RowLockOutcome.Blocked, Written: request.Snapshot);

@@ -45,7 +45,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
         public long HeardAt { get; set; }
 
-        /// <summary>Requests with lower numbers were overtaken by a release.</summary>
+        /// <summary>
+        /// The lowest request number that is still accepted. A lock request with a lower number arrived after its own release.
+        /// </summary>
         public int NumberMin { get; set; }
 
         public List<Grant> Grants { get; } = new(2);

@@ -230,7 +230,9 @@ public sealed class ShardForgeCommand : DbCommand
             throw new InvalidOperationException("A reader of the connection is open. Close it before the next command.");
     }
 
-    /// <summary>Null: the text has not run of late, or the connection takes no command.</summary>
+    /// <summary>
+    /// Returns the cached parse of the command's text, or null if it was not run recently or the connection cannot run a command now.
+    /// </summary>
     private PreparedText? FindPrepared(ShardForgeConnection connection) =>
         connection is { State: ConnectionState.Open, Reader: null } ? connection.Source.Texts.Find(CommandText, Parameters) : null;
 

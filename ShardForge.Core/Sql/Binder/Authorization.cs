@@ -108,7 +108,7 @@ internal static class Authorization
             Check(evaluation, NamedObject.Of(found), anyOf);
     }
 
-    /// <summary>A definition needs USAGE on the user-defined types that it has, and on the elements of its arrays.</summary>
+    /// <summary>Checks USAGE on the user-defined types that a DDL statement uses, including the element types of arrays.</summary>
     public static SqlType CheckType(EvaluationContext evaluation, SqlType type)
     {
         if ((type.Definition ?? type.Element?.Definition) is { } definition)

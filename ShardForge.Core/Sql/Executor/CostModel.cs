@@ -16,12 +16,14 @@ internal static class CostModel
     public const double Rerun = 1.5;
 
     /// <summary>
-    /// The cost of buffering an outer row for a batched key lookup. A hash join would not even build the row unless it has a match.
+    /// The cost of buffering an outer row until its batch of key lookups is sent. A hash join has no such cost, because it materializes an
+    /// outer row only if the row has a match.
     /// </summary>
     public const double BatchedRow = 3;
 
     /// <summary>
-    /// The penalty for lookups, which run one after another. The scan of a hash join runs on all shards in parallel, and builds few rows.
+    /// The factor on the cost of row-by-row lookups in a nested loop. They run one after another, whereas the competing hash join scans all
+    /// shards in parallel.
     /// </summary>
     public const double LookupFactor = 2.5;
 

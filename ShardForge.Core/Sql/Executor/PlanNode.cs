@@ -50,7 +50,10 @@ internal abstract class PlanNode
     /// <summary>Returns the operator's line in EXPLAIN, without its inputs.</summary>
     public abstract string Describe();
 
-    /// <summary>Whether a call of this operator can see what the rows before it have done, so that rows must not be batched.</summary>
+    /// <summary>
+    /// Whether the operator has to run for one outer row at a time, because a call may depend on the side effects of earlier calls, as with
+    /// <c>pg_advisory_lock</c>.
+    /// </summary>
     public virtual bool RunsRowByRow => false;
 
     public virtual IReadOnlyList<PlanNode> Inputs => [];
@@ -78,7 +81,10 @@ internal abstract class PlanNode
     /// <summary>The values that the operator stores in slots. Each is needed only if its slot is read.</summary>
     public virtual IEnumerable<(int Slot, BoundExpression Value)> Assignments => [];
 
-    /// <summary>The slots that the operator fills besides its <see cref="Assignments"/>. The type is unknown if it may be any.</summary>
+    /// <summary>
+    /// The slots that the operator fills besides its <see cref="Assignments"/>, each with its type. A slot whose type is not fixed is
+    /// reported with the type <c>unknown</c>.
+    /// </summary>
     public virtual IEnumerable<(int Slot, SqlType Type)> Outputs => [];
 
     /// <summary>The order that the operator itself gives to its rows, or an empty list if it has no order of its own.</summary>

@@ -21,7 +21,7 @@ internal static class KeyGroup
     /// <summary>A bound at or below every key of the group.</summary>
     public static byte[] Start(ReadOnlySpan<byte> key, int suffixBytes) => Of(key, suffixBytes).ToArray();
 
-    /// <summary>A bound above every key of the group of a key.</summary>
+    /// <summary>Returns a bound that sorts after all versions of the given key.</summary>
     public static byte[] End(ReadOnlySpan<byte> key, int suffixBytes)
     {
         ReadOnlySpan<byte> group = Of(key, suffixBytes);

@@ -20,7 +20,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
     private volatile Exception? _failure;
 
     // Guarded by the gate.
-    private Exception? _hindrance;                       // a full disk, no memory, no file descriptors
+    private Exception? _hindrance;                       // a transient error: a full disk, or no memory or descriptors
     private long _hinderedAt;
     private TaskCompletionSource _room = NewSignal();    // completed and replaced when something changed
     private IBackgroundWork[] _work = [];

@@ -21,7 +21,7 @@ internal sealed class LsmShared : IDisposable
     private readonly long _writeBufferBytes;
     private readonly Lock _gate = new();
     private readonly HashSet<LsmCounters> _engines = [];
-    private long _earlierHits, _earlierMisses;    // of engines that are closed
+    private long _earlierHits, _earlierMisses;    // the block cache counts of engines that have been closed
     private int _engineCount;
 
     public LsmShared(StorageResourceOptions options)

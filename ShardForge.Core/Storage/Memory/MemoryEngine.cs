@@ -31,7 +31,7 @@ internal sealed class MemoryEngine : ITransactionalEngine, IStorageCommitter
     private readonly MemoryOptions _options;
     private readonly StorageWriter _writer;
     private readonly WriteHistory _history = new();
-    private readonly Lock _gate = new();                // orders the writes where there is no log
+    private readonly Lock _gate = new();                // serializes the writes if there is no log
     private readonly SortedMapEditor _editor;           // used under the gate, or on the writer thread if there is a log
     private readonly IDisposable? _directoryLock;
     private readonly bool _hasLog;

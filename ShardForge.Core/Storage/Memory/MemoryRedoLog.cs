@@ -13,12 +13,12 @@ namespace ShardForge.Storage.Memory;
 /// redo   | header 32 | zeros | sector | sector | ...                    sectors of 4,096 bytes
 /// sector | record | record | ... | zeros |                       a record may go on over many; zeros pad only the sector of an fsync
 /// header | magic "SFMEMLOG" 8 | version 4 | crc 4 | base sequence 8 | zeros 8 |      little-endian
-///   base     number of the last write before the log: an image at or above it is there, or it is 0
+///   base     the sequence number of the last write before this log. Unless it is 0, an image with at least that sequence exists
 /// record | length 4 | crc 4 | sequence 8 | durable offset 8 | operations |
-///   length   of all after the crc, in bytes: never under 16
+///   length   the number of bytes after the crc, at least 16
 ///   crc      CRC-32C of the header's crc, the record's offset, the length, and all after the crc
-///   sequence of the batch, one above the record before; a record without operations repeats it
-///   durable  end of what was fsynced before this record was written: the promise that nothing below it is torn
+///   sequence the batch's number, one more than in the previous record; a record without operations repeats the previous number
+///   durable  the offset up to which the file was fsynced when this record was written, so nothing below it can be torn
 /// </code>
 /// Records after an fsync start in a new sector, because a power failure can tear the sector being written, including its durable bytes. An
 /// invalid record is a torn tail and is truncated, unless a later record promises that it was durable, which makes it corruption. Each

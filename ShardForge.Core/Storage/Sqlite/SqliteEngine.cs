@@ -6,7 +6,7 @@ namespace ShardForge.Storage.Sqlite;
 /// <summary>The SQLite engine: a key-value table in one database file in WAL mode.</summary>
 /// <remarks>
 /// <code>
-/// write ─▶ queue ─▶ writer thread ─▶ one SQLite transaction for all that waits
+/// write ─▶ queue ─▶ writer thread ─▶ one SQLite transaction for all queued writes
 /// read  ─▶ a pooled connection; a snapshot or iterator keeps one, with its read transaction open
 /// directory | ENGINE | LOCK | data.db (SqliteDatabase) | data.db-wal, data.db-shm | data.promise (SqliteLogPromise) |
 /// </code>

@@ -9,8 +9,8 @@ namespace ShardForge.Storage.Sqlite;
 /// file   | header 32 | frame | frame | ...                                                    big-endian
 /// header | magic 4 | version 4 | page bytes 4 | checkpoint 4 | salts 8 | checksum 8 |
 /// frame  | page 4 | database pages after a commit, else 0 4 | salts 8 | checksum 8 | page |
-///   salts     of the header: a frame with others is left over from before the file was reset
-///   checksum  of all before it, from the header's on, in words whose byte order the magic's last bit tells
+///   salts     a copy of the header's salts; a frame with other salts is left over from before the file was reset
+///   checksum  cumulative over the header and all frames so far; the magic's last bit gives the byte order of its words
 /// </code>
 /// SQLite locks the -shm file and not this one, so opening and closing it here cannot release SQLite's locks.
 /// </remarks>
@@ -18,7 +18,7 @@ internal sealed class SqliteLogFile(string path) : IDisposable
 {
     private const int HeaderBytes = 32, FrameHeaderBytes = 24, PageBytesMax = 65_536, SaltsAt = 16, ChecksumAt = 24, FrameCommitAt = 4,
         FrameSaltsAt = 8, FrameChecksumAt = 16;
-    private const uint Magic = 0x377F0682;      // the last bit: words are big-endian
+    private const uint Magic = 0x377F0682;      // a set last bit means that checksums use big-endian words
 
     private IFile? _file;
     private ulong _salts;

@@ -11,9 +11,9 @@ namespace ShardForge.Storage.Sqlite;
 /// <code>
 /// data.promise | slot 4096 | slot 4096 |                      written in turn; the valid one with the higher number counts
 /// slot         | magic "SFSQLPRM" 8 | version 4 | crc 4 | number 8 | salts 8 | frames 8 | page 4 | page crc 4 | zeros |      little-endian
-///   salts     of the write-ahead file's header, as they are there: they change when SQLite resets the file
-///   frames    from its start that are fsynced; 0: nothing is promised
-///   page      number of the page in the last of them, and the CRC-32C of its bytes: a match in the database shows a checkpoint
+///   salts     copied from the write-ahead file's header; they change when SQLite resets the file
+///   frames    the number of fsynced frames at the start of the write-ahead file, or 0 if nothing is promised
+///   page      the page number and CRC-32C of the last fsynced frame; if the database has that page, a checkpoint copied it
 /// </code>
 /// The promise is written after the fsync that it records and is not fsynced itself, so a power failure may leave an older one. It is
 /// durably withdrawn before SQLite removes or truncates the WAL (at disposal and in a compaction).

@@ -36,7 +36,7 @@ public enum FileOperationKind
     /// <summary>Makes the names in a directory durable (fsync of the directory).</summary>
     FlushDirectory,
 
-    /// <summary>Asks for names, existence, locks or free space.</summary>
+    /// <summary>Reads file system metadata: names, existence, locks or free space.</summary>
     Look,
 }
 

@@ -4,9 +4,11 @@ using ShardForge.Network;
 
 namespace ShardForge.Testing.Network;
 
-/// <summary>A transport of one node of a test that obeys the <see cref="NetworkFaults"/> of the test.</summary>
-/// <remarks>The side that dials puts both directions of its connection under the faults, so the accepting side needs nothing. All nodes of
-/// a test have to dial through one of these.</remarks>
+/// <summary>The transport of one test node, which applies the test's <see cref="NetworkFaults"/>.</summary>
+/// <remarks>
+/// The dialling side injects the faults in both directions of its connection, so the accepting side does nothing. All nodes of a test must
+/// therefore dial through this transport.
+/// </remarks>
 internal sealed class FaultyTransport(ITransport inner, NetworkFaults faults, int node) : ITransport
 {
     public ITransportListener Listen(EndPoint endPoint)
@@ -21,7 +23,7 @@ internal sealed class FaultyTransport(ITransport inner, NetworkFaults faults, in
         if (faults.OwnerOf(endPoint) is not int target)
             return await inner.ConnectAsync(endPoint, cancellationToken).ConfigureAwait(false);
 
-        // A connection takes a packet each way: it hangs if either is blocked.
+        // // Connecting needs a packet in each direction, so it hangs if either direction is blocked.
         await faults.WaitUntilOpenAsync(node, target, cancellationToken).ConfigureAwait(false);
         await faults.WaitUntilOpenAsync(target, node, cancellationToken).ConfigureAwait(false);
         return new FaultyConnection(await inner.ConnectAsync(endPoint, cancellationToken).ConfigureAwait(false), faults, node, target);

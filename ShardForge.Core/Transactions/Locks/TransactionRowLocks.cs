@@ -154,7 +154,7 @@ internal sealed class TransactionRowLocks
                 if (results[i].IsBlocked || !wishes[i].IsKeptFor(results[i].IsPresent))
                     continue;
 
-                // KEY SHARE lets others update the row, so it says nothing about the row's versions.
+                // // FOR KEY SHARE lets other transactions update the row, so the commit must not treat a newer version as a conflict.
                 KeyClaim before = Find(key);
                 bool fixesValue = level.Mode > RowLockMode.KeyShare;
                 Timestamp moment = before.Moment.IsZero && (fixesValue || level.Writes)

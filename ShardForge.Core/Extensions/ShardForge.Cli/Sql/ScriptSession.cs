@@ -31,7 +31,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
         return isKnown ? null : $"Line {item.Line}: the command {SqlCell.Show(item.Text)} is not supported; psql may have it.";
     }
 
-    /// <summary>Whether the script has said <c>\set ON_ERROR_STOP on</c>.</summary>
+    /// <summary>Whether the script has run <c>\set ON_ERROR_STOP on</c>.</summary>
     public bool StopsAtError { get; private set; }
 
     /// <summary>Runs a statement and prints its result.</summary>

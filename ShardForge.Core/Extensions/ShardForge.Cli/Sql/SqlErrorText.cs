@@ -14,7 +14,7 @@ internal static class SqlErrorText
         string text = SqlCell.Show(error.Message);
         if (error.Position > 0 && error.Position <= statement.Length + 1)
         {
-            // A lone carriage return ends a line too. The replacements keep the length, so the position stays valid.
+            // A bare carriage return ends a line too. The replacements keep the length, so the position stays valid.
             statement = statement.Replace("\r\n", " \n", StringComparison.Ordinal).Replace('\r', '\n');
             string before = statement[..Math.Min(error.Position - 1, statement.Length)];
             int begin = before.LastIndexOf('\n') + 1, end = statement.IndexOf('\n', begin), line = before.AsSpan().Count('\n') + 1;

@@ -177,7 +177,7 @@ internal sealed class StatementSplitter
     }
 
     /// <summary>
-    /// Returns the dollar-quote tag at a position, such as <c>$$</c> or <c>$body$</c>, or null for a parameter or a lone dollar sign.
+    /// Returns the dollar-quote tag at a position, such as <c>$$</c> or <c>$body$</c>, or null for a parameter or a bare dollar sign.
     /// </summary>
     private static string? FindTag(string line, int at)
     {

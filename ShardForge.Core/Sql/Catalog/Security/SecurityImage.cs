@@ -81,7 +81,8 @@ internal sealed class SecurityImage
         role.IsSuperuser || (role.Oid != group.Oid && FindAdmin(role, group, MembershipOptions.None) is not null);
 
     /// <summary>
-    /// Returns the nearest role with the admin option on the group, among the role itself and its groups through the given options.
+    /// Returns the nearest role that has the admin option on the group, or null. The candidates are the role itself and the roles that it
+    /// belongs to through grants with the given options.
     /// </summary>
     public uint? FindAdmin(Role role, Role group, MembershipOptions through) => GroupsOf(role.Oid, through).Cast<uint?>().FirstOrDefault(
         oid => Members.Any(each => each.Role == group.Oid && each.Member == oid && each.Has(MembershipOptions.Admin)));

@@ -10,7 +10,7 @@ internal sealed record JobRow(Guid Id, long Beat);
 
 /// <summary>The system tables that store schema change jobs and their claims on key ranges.</summary>
 /// <remarks><code>
-/// 24 jobs      (id)             beat; columns 3 to 6 are retired, since older builds run the statement that they find there
+/// 24 jobs      (id)             heartbeat; columns 3 to 6 stay unused, because older builds would run a statement stored there
 /// 25 claims    (job, prefix)    a key range that the job writes outside of its transaction
 /// </code>
 /// A claim is written before the first key of its range. It is deleted either by the commit that publishes the range, or by the end of the

@@ -9,7 +9,7 @@ namespace ShardForge.Sql.Executor.Pushdown;
 
 /// <summary>A pushed-down scan: the decoding, filtering and reduction that run on the shard leaders, next to the data.</summary>
 /// <remarks><code>
-/// entry ─► RowDecoder ─► filter ─► any PassingStages ─► CollectStage, TopNStage or PartialAggregateStage ─► rows
+/// entry ─► RowDecoder ─► filter ─► any pass-through stages ─► CollectStage, TopNStage or PartialAggregateStage ─► rows
 /// </code>
 /// One row array is reused for all entries of a page. <see cref="PushdownCodec"/> serializes a program for other nodes.
 /// </remarks>

@@ -74,7 +74,7 @@ internal static class InformationTables
 
     public static bool HasRows(RelationEntry relation) => relation.Kind is 'r' or 'v';
 
-    /// <summary>Whether a sequence is listed. That of an identity column is not, because it counts as part of the column.</summary>
+    /// <summary>Whether a sequence is listed. An identity column's sequence is not, because it counts as part of the column.</summary>
     private static bool IsListed(RelationEntry sequence) => !sequence.IsIdentity;
 
     private static SystemRows<ColumnEntry> Columns() =>

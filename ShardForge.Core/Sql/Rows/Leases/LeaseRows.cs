@@ -11,8 +11,8 @@ internal sealed record LeaseRow(Guid Id, long Count, string? Node);
 
 /// <summary>How leases are stored.</summary>
 /// <remarks><code>
-/// 26 leases        (lease)    a number that its node counts up, the node
-/// 28 lease guards  (lease)    never a value: it is deleted when the lease ends
+/// 26 leases        (lease)    a counter that each renewal increments, and the node's id
+/// 28 lease guards  (lease)    never has a value; a tombstone is written when the lease ends
 /// </code>
 /// A lease lives for as long as its row exists, and its id is never used again. A commit validates the guard and not the row, because
 /// the row changes with every renewal.</remarks>

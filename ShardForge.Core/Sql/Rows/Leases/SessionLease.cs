@@ -34,7 +34,7 @@ internal sealed class SessionLease(IRowsSession session)
         return _lease;
     }
 
-    /// <summary>Ends one use. The lease is still renewed until <paramref name="cleanUp"/> has completed.</summary>
+    /// <summary>Ends one use of the lease. The node keeps renewing the lease until <paramref name="cleanUp"/> has completed.</summary>
     public void Release(Task cleanUp)
     {
         _cleanUps = _cleanUps.IsCompleted || _cleanUps == cleanUp ? cleanUp : Task.WhenAll(_cleanUps, cleanUp);

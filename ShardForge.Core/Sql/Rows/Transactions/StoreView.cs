@@ -39,7 +39,10 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     private SnapshotReads Reads => Owner.Client.Context.Reads;
 
-    /// <summary>Whether a row was last written through this frozen view, that is by the statement and not by a function.</summary>
+    /// <summary>
+    /// Whether the statement itself, through this frozen view, made the last write of a row. Returns false if a function that the statement
+    /// called has changed the row since.
+    /// </summary>
     public bool HasWritten(byte[] rowKey) => _written is not null && _written.TryGetValue(rowKey, out byte[]? value)
         && (!Owner.Transaction.Writes.TryGet(rowKey, out byte[]? last) || last.AsSpan().SequenceEqual(value));
 

@@ -43,7 +43,7 @@ internal sealed class ExactSum(bool isOfIntegers, Func<SqlNumeric, long, SqlValu
 {
     private SqlNumeric _sum = SqlNumeric.Zero;
     private SqlValue _small = SqlValue.From(SqlNumeric.Zero);       // recent values; moved to _sum before it would allocate
-    private long _integers;                                         // the same for integers
+    private long _integers;                                         // recent integers; moved to _sum before they would overflow
 
     public override SqlValue Partial => SqlValue.From(_sum + (isOfIntegers ? SqlNumeric.From(_integers) : _small.Numeric));
 

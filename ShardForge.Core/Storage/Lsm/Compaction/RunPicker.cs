@@ -8,7 +8,8 @@ namespace ShardForge.Storage.Lsm.Compaction;
 /// runs, young to old   0: a | 0: b c | 3: d … | 6: e …           level: tables
 /// merge b c, d         result one level above the next older run: 5
 /// merge with e         result in the last level
-/// merge a, b c         the next older run is in level 3: 2. Where it is in level 0 or 1: level 0, as one run of several tables
+/// merge a, b c         result in level 2, above the next older run in level 3. If that run were in level 0 or 1, the
+///                      result would stay in level 0, as one run of several SSTables
 /// </code>
 /// <para>Tiered: a fixed number of runs of similar size merge into one run of the next size, which gives the least write amplification and
 /// the most runs to read. If level 0 is large enough to slow writes, the newest runs are merged regardless of size.</para>

@@ -9,8 +9,9 @@ namespace ShardForge.Storage.Lsm.Manifest;
 /// </summary>
 /// <remarks>
 /// <code>
-/// CURRENT | magic 8 | format version 4 | zero 4 | manifest number 8 | zero 4 | CRC-32C 4 of the 28 before |
-/// CLOSED  | magic 8 | format version 4 | zero 4 | manifest number 8 | manifest end 8 | log number 8 | log end 8 | zero 4 | CRC-32C 4 of the 52 before |
+/// CURRENT | magic 8 | format version 4 | zero 4 | manifest number 8 | zero 4 | CRC-32C 4 of the preceding bytes |
+/// CLOSED  | magic 8 | format version 4 | zero 4 | manifest number 8 | manifest end 8 | log number 8 | log end 8 | zero 4 |
+///         | CRC-32C 4 of the preceding bytes |
 /// </code>
 /// CURRENT is replaced atomically: write, fsync, rename, directory fsync. CLOSED helps to detect files that were truncated while the engine
 /// was closed. CLOSED is not fsynced and is ignored if invalid; a stale one stays true, because the files it names only grow or are

@@ -7,11 +7,11 @@ namespace ShardForge.Storage.Lsm.Manifest;
 /// <remarks>
 /// <code>
 /// manifest | header 32 | record | record | ...                                          little-endian
-/// header   | magic 8 | format version 4 | zero 4 | manifest number 8 | zero 4 | CRC-32C 4 of the 28 before |
+/// header   | magic 8 | format version 4 | zero 4 | manifest number 8 | zero 4 | CRC-32C 4 of the preceding 28 bytes |
 /// record   | payload bytes 4 | CRC-32C 4 | kind 1 | promised offset 8 | payload |
 ///   CRC      seeded with manifest number and offset; over length, kind, promise, payload
 ///   kind     1 edit, 2 promise (no payload)
-///   promised all bytes below it were durable when the record was written
+///   promised offset  a durability watermark: the file was fsynced up to that offset when the record was written
 /// </code>
 /// An edit is committed when its fsync completes. A promise record, a durability watermark that says so, is then appended without an fsync.
 /// <para><b>Torn tail or corruption.</b> Reading stops at the first invalid record. If a later valid record promises an offset beyond that

@@ -10,9 +10,9 @@ namespace ShardForge.Storage.Lsm.Manifest;
 /// edit    | field | field | ...                                      numbers are varints, byte strings are length and bytes
 /// field   | tag | content |
 ///   1 next file number    | number |      no file made so far has it or a higher one
-///   2 last sequence       | number |      every table's entries are at or below it
+///   2 last sequence       | number |      every SSTable's entries are at or below it
 ///   3 log number          | number |      write-ahead logs below it are not needed any more
-///   4 version suffix      | bytes |       first edit of a directory: fixed for ever
+///   4 version suffix      | bytes |       only in a directory's first edit, and never changed
 ///   5 removed table       | level | number |
 ///   6 added table         | level | number | content length | bytes | smallest sequence | largest sequence | entries | deletes | tombstones | flags | smallest | largest |
 ///                           flags 1: largest is exclusive (the end of a range tombstone). What follows within the content length is skipped

@@ -10,11 +10,14 @@ namespace ShardForge.Storage.Lsm.Table;
 /// <code>
 /// block    | entry ... | trailers | restarts | hash index | tail 16 |                       little-endian
 /// entry    | shared varint | own varint | value bytes varint | own key bytes | value |
-///   shared   bytes taken over from the key of the restart before: all that they have in common, a search relies on it; 0 at every restart (each restart
-///            interval-th entry, from the first). So an entry can be read with its restart's key and nothing in between, and inside an interval it never grows
-/// trailers | entryCount × trailer width | trailer - trailer base of each entry: a column, so that a search touches only keys, and nothing where all are alike
+///   shared   the length of the longest prefix shared with the preceding restart key; searches rely on it being the longest. Every
+///            restart interval begins with an entry that has 0. So an entry can be decoded from its restart key alone, and the
+///            length never grows within an interval
+/// trailers | entryCount × trailer width | each entry's trailer minus the trailer base. They are stored apart so that a
+///            search touches only keys, and they take no space if all are equal
 /// restarts | count = ceil(entryCount / interval) | offset of the restart's entry: 2 bytes each, 4 where the flag says so
-/// hash     | 2^log bytes | restart number per bucket of XxHash3(key) (low bits); 254: several, 255: none. Absent where log is 255; a reader may ignore it
+/// hash     | 2^log bytes | the restart number for each bucket (the low bits of XxHash3(key)); 254 means several, and 255 none.
+///            The hash index is absent if log is 255, and a reader may ignore it
 /// tail     | trailer base 8 | entryCount 4 | restart interval 1 | trailer width 1 | hash log 1 | flags 1 |
 ///   flags    1: restart offsets have 4 bytes; others 0
 /// </code>

@@ -28,7 +28,7 @@ internal sealed unsafe class BlockCacheShard
     private readonly Queue<(long Stamp, long Bytes, nint First)> _limbo = new();
     private List _small, _main;
     private CachedBlock* _batch;
-    private long _batchBytes, _limboBytes;      // limbo: of closed batches
+    private long _batchBytes, _limboBytes;      // the sizes of the open batch, and of all closed batches in limbo
     private long _budgetBytes, _usedBytes, _evicted;
     private bool _closed;
 

@@ -34,9 +34,9 @@ internal sealed unsafe class BlockMemory
     private readonly Lock _gate = new();
     private readonly bool _usesSlabs;
     private readonly nint[] _withRoom = new nint[SizesMax];    // first slab of each size that has room
-    private readonly int[] _singles = new int[SizesMax];       // allocated one by one, of each size
+    private readonly int[] _singles = new int[SizesMax];       // for each size, the blocks allocated outside slabs
     private Slab* _newest;
-    private long _heldBytes, _closingBytes, _limitBytes;      // closing: of slabs that are closed and still held
+    private long _heldBytes, _closingBytes, _limitBytes;      // _closingBytes counts closed slabs that are not freed yet
     private bool _isCrowded, _closed;
 
     public BlockMemory(long budgetBytes)

@@ -81,8 +81,8 @@ internal static unsafe class Lz4Decoder
         while ((at += Step) < count);
     }
 
-    // A match may reach into what it writes itself, as "ab" becomes "ababab" by distance 2 and length 4. What is written is the pattern
-    // again, so each piece can be twice as long as the one before.
+    // // A match may overlap its own output: distance 2 and length 4 turn "ab" into "ababab". Each copy repeats the pattern, so the next
+    // copy can be twice as long.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private static void Repeat(byte* from, byte* to, long count)
     {

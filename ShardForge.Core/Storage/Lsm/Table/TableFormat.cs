@@ -14,14 +14,16 @@ internal enum BlockCompression : byte
 /// <remarks>
 /// <code>
 /// table   | header 16 | data block ... | filter | range tombstones | properties | index | footer 64 |      little-endian
-/// header  | magic 8 | format version 4 | CRC-32C 4 of the 12 before |
+/// header  | magic 8 | format version 4 | CRC-32C 4 of the preceding 12 bytes |
 /// stored  | content | compression 1 | CRC-32C 4 |                                       every block is stored like this
 ///   content  the block; with LZ4: varint length of the block, then one LZ4 block (no frame)
 ///   CRC      seeded with table id and offset, over content and compression: a block that lies in the wrong place fails it
 ///   table id the file's number; an external SSTable has any id with the highest bit set. Its entries are stored with sequence 0 and
 ///            are read with the sequence number that the manifest records for it
-/// footer  | index offset 8 | properties offset 8 | index bytes 4 | properties bytes 4 | table id 8 | zero 16 | format version 4 | CRC-32C 4 of the 52 before | magic 8 |
-/// index   a block: key = a separator at or above all of the data block and below the next one's, value = the block's handle (two varints)
+/// footer  | index offset 8 | properties offset 8 | index bytes 4 | properties bytes 4 | table id 8 | zero 16 | format version 4 |
+///         | CRC-32C 4 of the preceding 52 bytes | magic 8 |
+/// index   a block with one entry for each data block. The key is a separator: at or above the data block's last key, and below the
+///         next block's first key. The value is the data block's handle (offset and size, as varints)
 /// properties  a block of names and values (<see cref="TableProperties"/>), with the handles of filter and range tombstones
 /// range tombstones  a block: key = start, value = end (exclusive), trailer with the sequence number
 /// </code>

@@ -15,7 +15,7 @@ internal sealed class ExpiryClock(TimeProvider timeProvider, TimeSpan timeToLive
     public const int HeaderBytes = sizeof(long);
 
     private readonly Lock _gate = new();
-    private readonly SortedDictionary<long, int> _moments = [];    // of open snapshots
+    private readonly SortedDictionary<long, int> _moments = [];    // the times of open snapshots, each with a count
 
     public long Now => timeProvider.GetUtcNow().ToUnixTimeMilliseconds();
 

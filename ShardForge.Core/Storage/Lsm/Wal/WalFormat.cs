@@ -9,11 +9,12 @@ namespace ShardForge.Storage.Lsm.Wal;
 /// <remarks>
 /// <code>
 /// log    | header 32 | record | record | ... | zeros, stale records of a recycled file, or end of file |                     little-endian
-/// header | magic 8 | format version 4 | zero 4 | log number 8 | zero 4 | CRC-32C 4 of the 28 before |
+/// header | magic 8 | format version 4 | zero 4 | log number 8 | zero 4 | CRC-32C 4 of the preceding 28 bytes |
 /// record | payload bytes 4 | CRC-32C 4 | sequence &lt;&lt; 8 | kind 8 | promised offset 8 | payload | zeros to a multiple of 8 |
-///   CRC      seeded with log number and offset, over all but itself and the zeros: a stale or misplaced record fails it
+///   CRC      covers all but itself and the padding. Its seed is the log number and offset, so a stale or misplaced record fails it
 ///   kind     1 batch (payload: <see cref="StorageBatch"/>; its operations get sequence, sequence + 1, ...), 2 promise (no payload; sequence of the next batch)
-///   promised all bytes of this log below it were durable when the record was written, and, where it is above 0, all earlier logs to their ends
+///   promised offset  a durability watermark: this log was fsynced up to that offset when the record was written. An offset above 0
+///            also means that all earlier logs were completely fsynced
 /// </code>
 /// When the log goes idle after an fsync, a promise record (a durability watermark, itself not fsynced) is appended, so that a later record
 /// vouches for the last fsynced one too.
