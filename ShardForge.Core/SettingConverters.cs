@@ -75,7 +75,7 @@ internal static class SettingConverters
 
     private sealed class EndPointConverter : FromText
     {
-        // // The configuration binder swallows a converter's exception for an element of a collection (Members, Join), and omits the
+        // The configuration binder swallows a converter's exception for an element of a collection (Members, Join), and omits the
         // element.
         protected override object Parse(string text)
         {

@@ -12,7 +12,7 @@ namespace ShardForge.Admin;
 /// <summary>Turns the locks that the nodes report of their SQL sessions into the rows of <c>shardforge locks</c>.</summary>
 internal sealed class SqlLocks
 {
-    // // This exceeds the nodes' timeout for each other, so that one unresponsive node does not lose the whole wait-for graph.
+    // This exceeds the nodes' timeout for each other, so that one unresponsive node does not lose the whole wait-for graph.
     private static readonly TimeSpan s_readLimit = TimeSpan.FromSeconds(3);
 
     private readonly WaitForGraph? _graph;

@@ -32,7 +32,7 @@ internal struct TimeSlice(int unwatchedSteps)
             _begun = now;
         TimeSpan passed = Stopwatch.GetElapsedTime(_begun, now);
 
-        // // Long work gets a shorter slice while other work is queued. Another caller's commit passes through the thread pool several
+        // Long work gets a shorter slice while other work is queued. Another caller's commit passes through the thread pool several
         // times, and each time it may have to wait for one slice of every long-running task.
         if (passed < s_turn && !(_isLong && passed >= s_sharedTurn && ThreadPool.PendingWorkItemCount > 0))
         {

@@ -19,7 +19,7 @@ namespace ShardForge.Mvcc;
 /// </remarks>
 internal sealed class MvccCursor : IDisposable
 {
-    // // A step costs about a tenth of a seek, so a seek is cheaper after this many steps. A backward step costs more than a forward one.
+    // A step costs about a tenth of a seek, so a seek is cheaper after this many steps. A backward step costs more than a forward one.
     private const int StepsBeforeSeek = 8, StepsBackBeforeSeek = 3;
 
     // The numbers of consecutive deleted keys after which the cursor looks for a vacant range to skip, and after which it reports the run

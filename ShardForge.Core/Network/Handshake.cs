@@ -214,7 +214,7 @@ internal static class Handshake
             if (!HandshakeFormat.TryRead(ref buffer, local.Protocol, out message))
                 return false;
 
-            // // HandshakeKind.None is passed for the first message of a connection, which may be a hello or a challenge.
+            // HandshakeKind.None is passed for the first message of a connection, which may be a hello or a challenge.
             if (expected == HandshakeKind.None)
                 expected = message.Kind == HandshakeKind.Challenge ? HandshakeKind.Challenge : HandshakeKind.Hello;
             if (message.Kind != expected && message.Kind != HandshakeKind.Refused)

@@ -135,7 +135,7 @@ internal sealed class TcpTransport : ITransport
 
     private sealed class TcpConnection : ITransportConnection
     {
-        // // One read takes at most this many bytes from the socket, and a batch of frames usually fits into one write of this size.
+        // One read takes at most this many bytes from the socket, and a batch of frames usually fits into one write of this size.
         private const int BufferBytes = 64 * 1024;
 
         private readonly Socket _socket;

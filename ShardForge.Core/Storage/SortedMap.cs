@@ -173,7 +173,7 @@ internal sealed class SortedMapInner(object owner) : SortedMapNode(owner)
 internal sealed class SortedMapCursor(SortedMap map)
 {
     private SortedMap _map = map;
-    // // Sixteen levels with at least 16 children per node hold more entries than fit in an address space. Deletes never add a level.
+    // Sixteen levels with at least 16 children per node hold more entries than fit in an address space. Deletes never add a level.
     private const int DepthMax = 16;
     private readonly SortedMapInner[] _path = new SortedMapInner[DepthMax];
     private readonly int[] _children = new int[DepthMax];

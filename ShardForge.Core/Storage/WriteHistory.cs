@@ -20,7 +20,7 @@ internal sealed record TransactionStart(IStorageSnapshot Snapshot, long Sequence
 /// </remarks>
 internal sealed class WriteHistory(int entriesMax = WriteHistory.EntriesDefault)
 {
-    // // This takes at most about 50 MB, and only if a transaction stays open while a million other writes happen.
+    // This takes at most about 50 MB, and only if a transaction stays open while a million other writes happen.
     internal const int EntriesDefault = 1_000_000;
 
     private readonly Lock _gate = new();

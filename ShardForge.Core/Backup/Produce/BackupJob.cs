@@ -130,7 +130,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         return manifest with { FormerClusters = [.. clusters.Except([source.Cluster], StringComparer.Ordinal)] };
     }
 
-    // // A resumed backup cannot sum up its SSTables: a key that changed during the interruption is in them twice, and a key that was
+    // A resumed backup cannot sum up its SSTables: a key that changed during the interruption is in them twice, and a key that was
     // deleted meanwhile is still in them. So the keys are counted by reading the range again.
     private async Task<BackupManifest> RecountAsync(BackupManifest manifest, CancellationToken cancellationToken)
     {

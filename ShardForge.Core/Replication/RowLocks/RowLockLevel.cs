@@ -42,10 +42,13 @@ internal readonly record struct RowLockLevel(RowLockMode Mode, bool Writes = fal
 /// <summary>When a granted lock is kept, which depends on whether its key has a value. The numbers are on the wire.</summary>
 internal enum RowLockKeep : byte
 {
-    /// <summary>For UPDATE, DELETE and locking clauses. A key without a committed value is neither waited for nor locked.</summary>
+    /// <summary>
+    /// The lock is kept if the key has a committed value, as UPDATE, DELETE and locking clauses need. Any other key is neither waited for
+    /// nor locked.
+    /// </summary>
     IfPresent = 0,
 
-    /// <summary>For INSERT. A duplicate key stays unlocked.</summary>
+    /// <summary>The lock is kept if the key has no value, as INSERT needs. A duplicate key stays unlocked.</summary>
     IfAbsent = 1,
 
     Always = 2,

@@ -160,7 +160,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
             RowLockItem wish = request.Wishes[i];
             bool isBlocked = results[i].IsBlocked;
 
-            // // A statement without a snapshot has not read the row yet, so a blocked key is still read below. If the key has no committed
+            // A statement without a snapshot has not read the row yet, so a blocked key is still read below. If the key has no committed
             // value, the statement must not wait for the transaction that is inserting it.
             if (isBlocked && (wish.Keep != RowLockKeep.IfPresent || request.Snapshot != Timestamp.Max))
             {
@@ -205,7 +205,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         if (!isNewer || wish.Keep != RowLockKeep.IfPresent)
             return null;
 
-        // R61: the row of the snapshot ended with the first tombstone or trace after the snapshot.
+        // The row that the snapshot saw ceased to exist at the first tombstone or row trace after the snapshot (R61).
         byte[] traceKey = RowTrace.KeyOf(wish.Key);
         ShardResponse newestTrace = reads.ReadChecked(shape, traceKey, Timestamp.Max, request.Decided, out _);
         if (FindFirst(shape, request, wish.Key, newest, isPresent: false, out ShardResponse? tombstone) is { } refusal)

@@ -53,7 +53,7 @@ internal sealed class ExpressionBinder
         if (scope.Groups?.Replace(bound) is not { } grouped || grouped == bound)
             return bound;
 
-        // // The expression repeats a GROUP BY key, so its value comes from the group. The subqueries that were just bound for it are
+        // The expression repeats a GROUP BY key, so its value comes from the group. The subqueries that were just bound for it are
         // dropped.
         scope.Subqueries.RemoveRange(firstSubquery, scope.Subqueries.Count - firstSubquery);
         return grouped;

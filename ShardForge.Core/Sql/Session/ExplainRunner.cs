@@ -18,7 +18,7 @@ namespace ShardForge.Sql.Session;
 /// </summary>
 internal sealed class ExplainRunner
 {
-    // // The depth is limited because the total indentation grows with its square, and the JSON writer recurses without a stack check.
+    // The depth is limited because the total indentation grows with its square, and the JSON writer recurses without a stack check.
     private const int DepthMax = 3_000, JsonDepthMax = 250, RepeatedStepsMax = 1_000;
 
     private readonly Explain _explain;

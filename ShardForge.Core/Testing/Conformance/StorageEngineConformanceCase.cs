@@ -5,7 +5,7 @@ namespace ShardForge.Testing;
 /// <summary>One test of the <see cref="IStorageEngine"/> contract.</summary>
 public sealed class StorageEngineConformanceCase
 {
-    // // This is far longer than any case needs, and only turns a hang into a failure.
+    // This is far longer than any case needs, and only turns a hang into a failure.
     private static readonly TimeSpan s_timeMax = TimeSpan.FromMinutes(3);
 
     private readonly Func<ConformanceRun, Task> _body;

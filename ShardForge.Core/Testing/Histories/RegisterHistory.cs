@@ -84,7 +84,7 @@ public sealed class RegisterHistory
         {
             if (state.Known == known)
                 return true;    // what is left has an unknown outcome, and may never have happened
-            // // An operation can be linearized next only if it started before the earliest end among the remaining operations.
+            // An operation can be linearized next only if it started before the earliest end among the remaining operations.
             long firstEnd = long.MaxValue;
             for (int i = 0; i < operations.Length; i++)
             {

@@ -23,7 +23,7 @@ internal sealed class FaultyTransport(ITransport inner, NetworkFaults faults, in
         if (faults.OwnerOf(endPoint) is not int target)
             return await inner.ConnectAsync(endPoint, cancellationToken).ConfigureAwait(false);
 
-        // // Connecting needs a packet in each direction, so it hangs if either direction is blocked.
+        // Connecting needs a packet in each direction, so it hangs if either direction is blocked.
         await faults.WaitUntilOpenAsync(node, target, cancellationToken).ConfigureAwait(false);
         await faults.WaitUntilOpenAsync(target, node, cancellationToken).ConfigureAwait(false);
         return new FaultyConnection(await inner.ConnectAsync(endPoint, cancellationToken).ConfigureAwait(false), faults, node, target);

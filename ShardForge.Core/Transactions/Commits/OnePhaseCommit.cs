@@ -67,7 +67,7 @@ internal readonly struct OnePhaseCommit(TransactionContext context, CommitSpec s
             spans?.ForEach(static span => span.Dispose());
         }
 
-        // // A replica has stopped, so the outcome is unknown. The commit is repeated on the general path under the same transaction id,
+        // A replica has stopped, so the outcome is unknown. The commit is repeated on the general path under the same transaction id,
         // whose prewrites detect anything that the first attempt wrote (R14).
         return await new ShardCommit(context, spec with { IsInDoubt = true }).RunAsync(deadline.Remaining, cancellationToken)
             .ConfigureAwait(false);

@@ -37,7 +37,10 @@ internal sealed class TransactionRowLocks
         _calls = new RowLockCalls(context, transaction, this, pessimistic);
     }
 
-    /// <summary>The latest timestamp of any key. Keys derived from a locked row, such as index entries, are validated from it.</summary>
+    /// <summary>
+    /// The latest timestamp at which any of the keys was read. Keys derived from a locked row, such as index entries, are validated from
+    /// it.
+    /// </summary>
     public Timestamp Newest { get; private set; }
 
     /// <summary>The number of locks in the shard that answered last, which tells how many rows SKIP LOCKED may have to pass.</summary>
@@ -154,7 +157,7 @@ internal sealed class TransactionRowLocks
                 if (results[i].IsBlocked || !wishes[i].IsKeptFor(results[i].IsPresent))
                     continue;
 
-                // // FOR KEY SHARE lets other transactions update the row, so the commit must not treat a newer version as a conflict.
+                // FOR KEY SHARE lets other transactions update the row, so the commit must not treat a newer version as a conflict.
                 KeyClaim before = Find(key);
                 bool fixesValue = level.Mode > RowLockMode.KeyShare;
                 Timestamp moment = before.Moment.IsZero && (fixesValue || level.Writes)

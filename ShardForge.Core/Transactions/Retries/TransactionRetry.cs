@@ -102,11 +102,11 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
         bool isFirstConflict = _contended.Count == 0;
         _keysRead = failed?.KeysRead ?? [];
 
-        // // A SQL statement (IsPatient) needs no retry queue: its next attempt locks the rows, and so waits in their lock queues.
+        // A SQL statement (IsPatient) needs no retry queue: its next attempt locks the rows, and so waits in their lock queues.
         if (error is TransactionConflictException or DeadlockException && failed is not null && !options.IsPatient)
             NoteContended(failed, hasMetConflict: true);
 
-        // // The first conflict needs no backoff, because the retry waits in a queue anyway.
+        // The first conflict needs no backoff, because the retry waits in a queue anyway.
         if (options.IsPatient ? attempt > 1 || error is not TransactionConflictException : _contended.Count == 0 || !isFirstConflict)
             await context.PauseAsync(pause, cancellationToken).ConfigureAwait(false);
         await WaitShortlyAsync(rollback, left - pause, cancellationToken).ConfigureAwait(false);

@@ -110,7 +110,7 @@ internal sealed class InputText : IDisposable
             char[] buffer = new char[BufferBytes];
             while (reader.Read(buffer) > 0)
             {
-                // Decoding is the check.
+                // The decoder throws for invalid bytes, so reading the file is enough to validate it.
             }
         }
         catch (DecoderFallbackException error)

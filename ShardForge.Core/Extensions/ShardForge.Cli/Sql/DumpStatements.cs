@@ -38,7 +38,8 @@ internal sealed partial class DumpStatements(IClusterAdmin admin, Encoding encod
             return name != _database ? null : $"Statements about the database {name} are left out: the dump goes into the cluster's own.";
         }
 
-        // Only the superuser is replaced. Another owner's SECURITY DEFINER function must not come to run as the administrator.
+        // Ownership is skipped only if the owner is postgres, which the administrator replaces. Skipping it for another owner would make
+        // that owner's SECURITY DEFINER functions run as the administrator.
         if (!OwnerIsPostgres().IsMatch(statement.Text))
             return null;
         _hasPostgresRole ??= (await sql.RunAsync("select 1 from pg_catalog.pg_roles where rolname = 'postgres'", cancellationToken)

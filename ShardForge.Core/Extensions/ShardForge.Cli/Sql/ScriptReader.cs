@@ -21,7 +21,7 @@ internal sealed class ScriptReader(ILineSource lines)
     /// <summary>Whether pg_dump wrote the script.</summary>
     public bool IsDump { get; private set; }
 
-    /// <summary>Whether a dump has begun whose last line has not been read.</summary>
+    /// <summary>Whether the reader has seen the first line of a pg_dump script but not yet its last line.</summary>
     public bool IsInDump { get; private set; }
 
     /// <summary>Returns the next statement or command, or null at the end. Unread data of the previous COPY is skipped.</summary>

@@ -116,7 +116,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
         return true;
     }
 
-    /// <summary>Prints a message only for the first line that it applies to.</summary>
+    /// <summary>Prints a message only once, for the first line that causes it.</summary>
     public Task TellOnceAsync(ScriptItem item, string message) =>
         _told.Add(message) ? session.TellAsync($"Line {item.Line}: {message}") : Task.CompletedTask;
 

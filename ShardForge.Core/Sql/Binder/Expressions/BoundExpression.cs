@@ -11,7 +11,7 @@ namespace ShardForge.Sql.Binder.Expressions;
 /// <remarks><paramref name="modifier"/> is the type modifier (typmod), if known. It is reported to clients.</remarks>
 internal abstract class BoundExpression(SqlType type, int modifier = TypeModifier.None)
 {
-    // // A tree of at most this size is too shallow to exhaust the margin that the runtime's stack check guarantees.
+    // A tree of at most this size is too shallow to exhaust the margin that the runtime's stack check guarantees.
     private const int SmallSizeMax = 64;
 
     private int _size;

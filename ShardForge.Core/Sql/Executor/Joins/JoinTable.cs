@@ -26,7 +26,7 @@ internal sealed class JoinTable : IDisposable
     private List<SqlValue[]> _entries = [];
     private HashOrderedFile? _file;
 
-    // // The hash chains store entry numbers plus one, so that zero can end a chain.
+    // The hash chains store entry numbers plus one, so that zero can end a chain.
     private int[] _buckets = [];
     private (int Hash, int Next, SqlValue[] Entry)[] _links = [];
 

@@ -77,7 +77,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     /// <summary>Locks rows, and returns those that were locked and still satisfy the query's conditions.</summary>
     private async ValueTask<List<SqlValue[]>> LockAsync(List<SqlValue[]> rows, StatementRun run)
     {
-        // // With SKIP LOCKED on several tables, a joined row that is skipped because of one table must not be locked in the next.
+        // With SKIP LOCKED on several tables, a joined row that is skipped because of one table must not be locked in the next.
         bool isByTable = clauses.Count > 1 && clauses.Any(static clause => clause.Wait == LockWait.SkipLocked);
         HashSet<SqlValue[]> changed = [];
         foreach (LockingClause[] some in clauses.Chunk(isByTable ? 1 : clauses.Count))

@@ -108,7 +108,8 @@ internal sealed class NodeLeases(StoreClient client, string nodeId)
         Exception? failure = null;
         try
         {
-            // Otherwise the first session after a restart would be blocked by the locks from before the restart.
+            // Abandoned leases are ended first. Otherwise the first session after a restart would be blocked by the locks from before the
+            // restart.
             await EndAbandonedAsync(client.Context.Stopping).ConfigureAwait(false);
             await LeaseRows.CreateAsync(client, use.Lease.Id, nodeId, client.Context.Stopping).ConfigureAwait(false);
             use.Started.SetResult();

@@ -204,7 +204,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
             if (numbers.Count == 0)
                 return default;
 
-            // // A block takes at most half of the sequence's remaining numbers, so that a crash cannot exhaust a small sequence.
+            // A block takes at most half of the sequence's remaining numbers, so that a crash cannot exhaust a small sequence.
             long size = Math.Min(Math.Clamp(block.GivenCount / 8, BlockNumbersMin, BlockNumbersMax), numbers.Count / 2);
             numbers = numbers.Split(Math.Max(count, size)).Taken;
             state = new SequenceState(numbers.Last, IsCalled: true) { Node = peers.NodeId, Reservation = client.Context.NextId().ToGuid() };

@@ -109,9 +109,7 @@ internal sealed class TransactionStore : StoreView
 
     // ---- statements
 
-    /// <summary>
-    /// Sets the timestamps for a new statement. LOCK TABLE passes false, because it must not take the transaction's snapshot.
-    /// </summary>
+    /// <summary>Sets the timestamps for a new statement. LOCK TABLE asks not to take the transaction's snapshot.</summary>
     public async ValueTask BeginStatementAsync(CancellationToken cancellationToken, bool takesSnapshot = true)
     {
         // A restarted statement must not see the rows that it had bulk-loaded.

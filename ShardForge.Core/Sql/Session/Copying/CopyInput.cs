@@ -8,7 +8,7 @@ namespace ShardForge.Sql.Session.Copying;
 /// <remarks>Length fields in the data are not trusted: the buffer grows only as bytes actually arrive.</remarks>
 internal sealed class CopyInput(ICopyChannel channel, CopyOptions options)
 {
-    // // A value may be 64 MiB long, which doubles when it is written as hexadecimal text.
+    // A value may be 64 MiB long, which doubles when it is written as hexadecimal text.
     public const int RowBytesMax = 160 * 1024 * 1024;
 
     private const int StepBytesMax = 256 * 1024;

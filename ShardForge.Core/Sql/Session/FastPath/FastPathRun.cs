@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Session.FastPath;
 /// </remarks>
 internal sealed class FastPathRun
 {
-    // // This is enough for the statements of a typical transaction. Each cached run keeps the parameter values of its last execution.
+    // This is enough for the statements of a typical transaction. Each cached run keeps the parameter values of its last execution.
     private const int CachedRunsMax = 8;
 
     private readonly StatementPlan _plan;

@@ -21,7 +21,7 @@ namespace ShardForge.Sql.Session.FastPath;
 /// </remarks>
 internal sealed class KeyQuery
 {
-    // // A range that had too many rows or was being written will probably fail again, so the next calls do not try the short scan.
+    // A range that had too many rows or was being written will probably fail again, so the next calls do not try the short scan.
     private const int CallsSkippedAfterFailure = 32;
 
     private readonly StatementPlan _plan;

@@ -64,7 +64,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         }
         catch (StatementOutdatedException)
         {
-            // // The catalog has changed, so the writes are undone below and the statement takes the general path.
+            // The catalog has changed, so the writes are undone below and the statement takes the general path.
         }
         catch (SqlException) when (unconfirmed is not null)
         {

@@ -466,7 +466,7 @@ internal ref struct DateTimeParser
 
     private readonly long GetDays()
     {
-        // // A single number is taken as a month, so most inputs with only one number are reported as out of range.
+        // A single number is taken as a month, so most inputs with only one number are reported as out of range.
         if (_month is < 1 or > 12)
             throw FieldOutOfRange();
         if (_year is not { } year || ((_month is null || _day is null) && _dayOfYear is null))

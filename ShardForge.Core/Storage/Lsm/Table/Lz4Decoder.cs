@@ -81,7 +81,7 @@ internal static unsafe class Lz4Decoder
         while ((at += Step) < count);
     }
 
-    // // A match may overlap its own output: distance 2 and length 4 turn "ab" into "ababab". Each copy repeats the pattern, so the next
+    // A match may overlap its own output: distance 2 and length 4 turn "ab" into "ababab". Each copy repeats the pattern, so the next
     // copy can be twice as long.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private static void Repeat(byte* from, byte* to, long count)

@@ -56,7 +56,9 @@ internal sealed class ForeignKeyLink
     /// <summary>The index that finds a parent's children, or null if the child table must be scanned.</summary>
     public TableIndex? ChildIndex { get; }
 
-    /// <summary>Whether children refer to the primary key, so that the key of the parent follows from a child.</summary>
+    /// <summary>
+    /// Whether the foreign key references the parent's primary key, so that a child's values give the parent's row key directly.
+    /// </summary>
     public bool IsToPrimaryKey => _target.IsPrimary;
 
     /// <summary>See <see cref="CatalogImage.UnreadableIndexes"/>.</summary>
