@@ -78,8 +78,9 @@ internal sealed class ThreadPoolMonitor : IDisposable
             if (SpareDescriptors.AreShort)
                 continue;       // do not ask for threads now: if the pool cannot start one, the process aborts
 
-            // If this thread wakes late or CPU usage is high, threads are waiting for CPUs. A loop of awaited reads is treated as blocking
-            // instead: the reads complete synchronously, though the caller expects each await to release the thread.
+            // A stuck pool is either blocked or CPU-bound. It counts as CPU-bound if this thread woke up late or the process used at least
+            // half of the CPUs. A loop of awaited reads counts as blocked even so: the reads complete synchronously, although the caller
+            // expects each await to release the thread.
             bool isStuck = probe.IsWaiting && ThreadPool.CompletedWorkItemCount == endedCount;
             TimeSpan passed = Stopwatch.GetElapsedTime(lookedAt);
             bool computes = isStuck && !s_hasRead && (passed >= s_shortPause * 2

@@ -13,7 +13,7 @@ namespace ShardForge;
 /// </remarks>
 public sealed class ClockOffsetException : ShardForgeException
 {
-    // Far more than the skew of clocks synchronised by NTP, or the jump at a leader change.
+    // This limit is far above the skew of clocks that NTP synchronises, and above the clock's jump at a leader change.
     private static readonly TimeSpan s_offsetMax = TimeSpan.FromSeconds(10);
 
     /// <summary>Creates the exception.</summary>

@@ -12,8 +12,8 @@ namespace ShardForge.Replication.Upkeep;
 /// <para>For each key, the newest version at or below the limit is kept. With k@70, k@50, k@30 and a limit of 60, only k@30 is dropped.
 /// That newest version is dropped too if it is a tombstone or has expired, nothing lies below it, and no hold needs it (R55).</para>
 /// <para>The limit and range come from the engine's last durable state, because a crash could undo a newer limit but not the drops that it
-/// caused. The range that the replica was created with is in the node log before the engine is opened. Each version is written only once,
-/// because a log replay starts after what the engine has.</para>
+/// caused. Until the first split the engine stores no range, so the replica's initial range is used, which is durable in the node log. A
+/// dropped version cannot be written again, because a log replay starts after the last entry that the engine has.</para>
 /// </remarks>
 /// <param name="shard">The shard that owns the engine.</param>
 /// <param name="created">The range and epoch that the replica was created with.</param>

@@ -6,7 +6,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor;
 
-/// <summary>The executor's view of things that the earlier stages hold for it.</summary>
+/// <summary>
+/// Extension members that give the executor typed access to its own objects. The earlier stages store those objects behind interfaces,
+/// because they may not refer to the executor's types.
+/// </summary>
 internal static class ExecutorMembers
 {
     extension(IBoundQuery query)

@@ -58,7 +58,8 @@ internal sealed class PlanContext : BindContext
     /// </summary>
     public string? UnpopulatedView { get; set; }
 
-    // The target is always in Relations once, so a second entry is a read. A view may read the target too.
+    // Whether the statement may read the table that it modifies. Relations lists that table once for the write, so a second entry means a
+    // read. Any view may read the table too.
     private bool MayReadTarget =>
         Relations.Count(read => Targets.Contains(read.Id)) > 1
             || Relations.Exists(read => Catalog.TryGetView(read.Schema, read.Name, out _));

@@ -139,7 +139,8 @@ internal sealed class PlanVerifier
     {
         SqlType?[] first = Visit(node.Inputs[0], seed), side = Read(node, join.Side.Keys, Visit(join.Side.Node, seed));
 
-        // The first input of an adaptive lookup is no side of the join, but another way to find the same rows.
+        // In an adaptive lookup the first input is the index lookup that the hash join may replace, so the probe keys come from the seed
+        // row.
         SqlType?[] probing = Read(node, join.Keys, node is AdaptiveLookupNode ? seed : first);
         Require(join.Keys.Length == join.Side.Keys.Length && join.Keys.Zip(join.Side.Keys).All(
             static pair => KeyTypes.HaveSameKeys(pair.First.Type, pair.Second.Type)), node, "compares keys of different types");
@@ -159,7 +160,7 @@ internal sealed class PlanVerifier
         return Fill(node, [(query.Slot, SqlTypes.Unknown)], row);
     }
 
-    // The value of a slot that column pruning has removed may read other slots that it has removed.
+    // Assignments to pruned slots are not checked, because their expressions may read other slots that were pruned too.
     private SqlType?[] Assign(PlanNode node, SqlType?[] input, SqlType?[] output)
     {
         (int Slot, BoundExpression Value)[] used = [.. node.Assignments.Where(each => !_layout.IsUnread(each.Slot))];

@@ -12,7 +12,8 @@ internal static class SessionRole
         if (session.Transaction.Store is not { } store || !store.Transaction.Writes.Contains(session.Engine.Catalogs.VersionKey))
             return await session.Engine.Roles.ReadAsync(cancellationToken).ConfigureAwait(false);
 
-        // The transaction sees the roles that it has created itself, and what others have revoked since its last statement.
+        // The catalog is read through the transaction and at the present time. That includes both the roles that the transaction has
+        // created and the changes that others have committed since its last statement.
         if (store.Schema is { } schema)
             await schema.SettleAsync(cancellationToken).ConfigureAwait(false);
         await store.RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);

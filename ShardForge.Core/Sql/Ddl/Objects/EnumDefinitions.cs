@@ -9,7 +9,7 @@ namespace ShardForge.Sql.Ddl.Objects;
 internal sealed class EnumDefinitions(DdlContext context)
 {
     // A label added at either end gets a sort key that leaves a wide gap. A label added in between is placed a small step above its lower
-    // neighbour. One gap so has room for thousands of labels added in ascending order ("before 'other'"), or 28 in descending order.
+    // neighbour. One gap therefore has room for thousands of labels added in ascending order ("before 'other'"), or 28 in descending order.
     private const long Gap = 1L << 40;
     private const long StepMax = 1L << 28;
 

@@ -55,7 +55,8 @@ internal static class DdlCompletion
     /// <summary>Returns the other tables whose writers check foreign keys in key ranges that this change drops.</summary>
     public static IEnumerable<long> FindDependents(DdlContext context, Table old, Table table)
     {
-        // Only older versions validate the index on the referencing columns.
+        // A changed index on the referencing columns affects the referenced table only while older nodes exist, because only they validate
+        // that index when they delete a parent row.
         bool hasOlderNodes = !context.Store.Client.Context.Features.AreKnown(FeatureLevels.Locks);
         IEnumerable<long> targets = table.ForeignKeys.Where(key => hasOlderNodes
                 && !IsSameRange(ForeignKeyLink.FindIndex(old, key.Columns), ForeignKeyLink.FindIndex(table, key.Columns)))

@@ -16,7 +16,8 @@ internal sealed class EntryBuffer(int expectedCount = 0)
 {
     private const int HeadBytes = PackedWrites.HeadBytes;
 
-    // The GC frees small blocks cheaply but copies them if they live long, and never moves large ones. So only the first are small.
+    // The GC frees small arrays cheaply but copies those that live long, and it never moves arrays on the large object heap. So a buffer
+    // starts with small blocks, and switches to large ones as it grows.
     private const int SmallBlockBytes = 32 * 1024, SmallBlocksMax = 32, LargeBlockBytes = 128 * 1024;
 
     private readonly List<byte[]> _blocks = [];

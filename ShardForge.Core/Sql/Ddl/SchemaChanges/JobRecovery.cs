@@ -33,7 +33,7 @@ internal sealed partial class JobRecovery(SchemaChangeService service, ILogger l
             }
             catch (Exception error) when (SystemTransactions.IsOutage(error))
             {
-                // No job could write its heartbeat during the outage either.
+                // Jobs could not write their heartbeats during the outage either, so the missed heartbeats are counted from zero again.
                 _seen.Clear();
             }
         }

@@ -27,7 +27,7 @@ internal sealed class FunctionScanNode(IReadOnlyList<SetReturningCall> calls, Sc
         List<SqlValue[]> rows = [];
         for (long number = 1; ReadRow(sources, seed, number, run) is { } row; number++)
         {
-            // A row of a series of long numerics takes milliseconds.
+            // Cancellation is checked for each row, because one row of a series of very long numerics can take milliseconds.
             run.Cancellation.ThrowIfCancellationRequested();
             rows.Add(row);
             if (rows.Count < BatchRowsMax)

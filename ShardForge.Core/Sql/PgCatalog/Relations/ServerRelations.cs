@@ -12,7 +12,8 @@ internal static class ServerRelations
     /// <summary>PostgreSQL's encoding number for UTF-8.</summary>
     public const int Utf8 = 6;
 
-    // The database has two names. This is the oid of the entry for the name that the session did not connect with.
+    // The one database is listed under two names if the session connected with another name than the configured one. This is the oid of the
+    // row for the name that the session did not use.
     private const uint OtherNameOid = 4;
 
     private const uint DefaultTablespace = 1_663;

@@ -60,7 +60,8 @@ internal static class ViewText
     {
         RelationEntry relation = catalog.Objects.GetRelation(used.Id);
 
-        // A whole-row reference shows the current columns, which a list of the old ones would hide.
+        // A whole-row reference must show the table's current columns. Wrapping the table in a subquery that lists its old columns would
+        // hide the new ones, so that is avoided unless a column was renamed.
         if (hasWholeRow && view.Reads.Where(read => read.Relation == used.Id && read.IsUsed)
             .All(read => relation.FindColumn(read.Column)?.Name == read.Name))
             return null;

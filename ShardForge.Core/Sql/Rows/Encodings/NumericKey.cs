@@ -6,8 +6,10 @@ namespace ShardForge.Sql.Rows.Encodings;
 
 /// <summary>The order-preserving key encoding of numeric values of any precision.</summary>
 /// <remarks><code>
-/// -Infinity 70 | negative 71, the rest complemented | 0 80 | positive 8F | Infinity 90 | NaN 91
-/// rest = exponent as an integer, pairs of decimal digits + 2 (the last one not 00), end 01        number = 0.pairs * 100^exponent
+/// first byte  70 -Infinity, 71 negative, 80 zero, 8F positive, 90 Infinity, 91 NaN
+/// after 8F    | exponent, as an integer key | one byte for each pair of decimal digits: the pair's value + 2 | 01 |
+///             The number is 0.pairs * 100^exponent, and trailing 00 pairs are left out.
+/// after 71    the same bytes as for the absolute value, complemented
 /// 12.5 = 12.50 = 8F 81 01 0E 34 01       -12.5 = 71 7E FE F1 CB FE       0.001 = 8F 7F 0C 01
 /// </code></remarks>
 internal static class NumericKey

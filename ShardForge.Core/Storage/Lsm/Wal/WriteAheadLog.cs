@@ -24,7 +24,7 @@ internal sealed class WriteAheadLog : IDisposable
     /// </summary>
     private const int GatherShare = 3;
 
-    // 200 µs, 50 µs
+    // These are 200 µs and 50 µs in stopwatch ticks.
     private static readonly long s_gatherTicksMax = Stopwatch.Frequency / 5000, s_awakeTicks = Stopwatch.Frequency / 20_000;
 
     private readonly string _name;
