@@ -6,18 +6,18 @@ namespace ShardForge.Tests.Architecture;
 public sealed class RecursionTests
 {
     private static readonly string[] s_folders =
-        ["Language", "Plan", "Procedures", "SystemCatalog.Texts", "Types.Json", "Types.Patterns"];
+        ["Syntax", "Binder", "Planner", "Session.Procedures", "PgCatalog.Texts", "Types.Json", "Types.Patterns"];
 
     /// <summary>Methods whose recursion has a small bound of its own, or only seems to be one.</summary>
     private static readonly Dictionary<string, string> s_bounded = new(StringComparer.Ordinal)
     {
         ["PrintMembers"] = "the compiler checks the stack",
         ["get_IsConstant"] = "it calls the method that it overrides",
-        ["ChangeTarget."] = "views are nested 100 deep at most",
+        ["ModifyTarget."] = "views are nested 100 deep at most",
         ["JsonWriter.WriteLevel"] = "an array has six dimensions at most",
         ["CharacterSet.FindClass"] = "one level",
         ["JsonObject.get_Parsed"] = "one level",
-        ["DefinitionParser.ParseSchema"] = "a schema holds no schemas",
+        ["DdlParser.ParseSchema"] = "a schema holds no schemas",
     };
 
     [Test]

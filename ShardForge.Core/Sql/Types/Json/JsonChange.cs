@@ -16,7 +16,9 @@ internal static class JsonChange
         Remove,
     }
 
-    public static JsonValue Apply(JsonValue value, ReadOnlySpan<SqlValue> path, JsonValue? changed, Mode mode)
+    /// <summary>Returns the changed value. <paramref name="position"/> is that of the first element in the whole path, for
+    /// errors.</summary>
+    public static JsonValue Apply(JsonValue value, ReadOnlySpan<SqlValue> path, JsonValue? changed, Mode mode, int position = 1)
     {
         if (value is not (JsonObject or JsonArray))
             throw new SqlException(SqlState.InvalidParameterValue, mode == Mode.Remove
@@ -24,21 +26,22 @@ internal static class JsonChange
                 : "cannot set path in scalar");
         StackGuard.Check();
         if (path is [{ IsNull: true }, ..])
-            throw new SqlException(SqlState.NullNotAllowed, "path element is null");
+            throw new SqlException(SqlState.NullNotAllowed, $"path element at position {position} is null");
         return path.IsEmpty || (mode == Mode.Remove && value is JsonArray { Items.Count: 0 }) ? value : value is JsonObject members
-            ? ChangeMember(members, path, changed, mode)
-            : ChangeElement((JsonArray)value, path, changed, mode);
+            ? ChangeMember(members, path, changed, mode, position)
+            : ChangeElement((JsonArray)value, path, changed, mode, position);
     }
 
-    private static JsonValue Deeper(JsonValue value, ReadOnlySpan<SqlValue> path, JsonValue? changed, Mode mode) =>
-        value is JsonObject or JsonArray ? Apply(value, path, changed, mode) : value;
+    private static JsonValue Deeper(JsonValue value, ReadOnlySpan<SqlValue> path, JsonValue? changed, Mode mode, int position) =>
+        value is JsonObject or JsonArray ? Apply(value, path, changed, mode, position) : value;
 
-    private static JsonObject ChangeMember(JsonObject members, ReadOnlySpan<SqlValue> path, JsonValue? changed, Mode mode)
+    private static JsonObject ChangeMember(JsonObject members, ReadOnlySpan<SqlValue> path, JsonValue? changed, Mode mode, int position)
     {
         string key = path[0].Text;
         bool exists = members.TryGet(key, out JsonValue? old);
         if (path.Length > 1)
-            return exists ? new JsonObject(members.Members.Append(new(key, Deeper(old!, path[1..], changed, mode)))) : members;
+            return exists ? new JsonObject(members.Members.Append(new(key, Deeper(old!, path[1..], changed, mode, position + 1))))
+                : members;
         if (mode == Mode.Remove)
             return new JsonObject(members.Members.Where(member => member.Key != key));
         if (exists && mode is Mode.Insert or Mode.InsertAfter)
@@ -48,17 +51,17 @@ internal static class JsonChange
         return exists || mode != Mode.Replace ? new JsonObject(members.Members.Append(new(key, changed!))) : members;
     }
 
-    private static JsonArray ChangeElement(JsonArray array, ReadOnlySpan<SqlValue> path, JsonValue? changed, Mode mode)
+    private static JsonArray ChangeElement(JsonArray array, ReadOnlySpan<SqlValue> path, JsonValue? changed, Mode mode, int position)
     {
         if (!int.TryParse(path[0].Text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out int index))
-            throw new SqlException(SqlState.InvalidText, $"path element at position 1 is not an integer: \"{path[0].Text}\"");
+            throw new SqlException(SqlState.InvalidText, $"path element at position {position} is not an integer: \"{path[0].Text}\"");
         List<JsonValue> items = [.. array.Items];
         int place = index < 0 ? items.Count + index : index;
         bool exists = place >= 0 && place < items.Count;
         if (path.Length > 1)
         {
             if (exists)
-                items[place] = Deeper(items[place], path[1..], changed, mode);
+                items[place] = Deeper(items[place], path[1..], changed, mode, position + 1);
         }
         else if (mode == Mode.Remove)
         {
