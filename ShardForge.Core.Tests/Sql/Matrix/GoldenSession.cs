@@ -39,7 +39,7 @@ internal sealed class GoldenSession(ShardForgeConnection connection, Sending sen
         Planned |= isAutocommit ? paths : FastPaths.None;
 
         // These queries have no side effects. The second time, the command finds the text without parsing it, and does not wait.
-        if ((paths & (FastPaths.PointRead | FastPaths.ShortScan)) != 0 && await answerAsync(text) is var again && again != answer)
+        if ((paths & (FastPaths.PointRead | FastPaths.ShortScan)) != FastPaths.None && await answerAsync(text) is var again && again != answer)
             return $"{answer}\nand the second time\n{again}";
         return answer;
     }

@@ -248,4 +248,20 @@ public sealed class SequenceTests
         await node.RunAsync($"alter sequence s {options}");
         Assert.That(await node.RunAsync($"select last_value, is_called from s; {Altered}"), Is.EqualTo($"3|t {taken}"));
     }
+
+    [Test]
+    public async Task A_timeout_of_a_system_transaction_is_not_reported_as_the_timeout_of_the_user_transaction()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        Task<int> run = connection.Session.Engine.Client.RunSystemTransactionAsync<int>(static async (transaction, cancellationToken) =>
+        {
+            while (true)
+            {
+                await transaction.GetAsync("key"u8.ToArray(), cancellationToken);
+                await Task.Yield();
+            }
+        }, new TransactionOptions { Timeout = TimeSpan.FromMilliseconds(50) }, CancellationToken.None);
+        await Assert.ThatAsync(() => run, Throws.TypeOf<ShardUnavailableException>());
+    }
 }
