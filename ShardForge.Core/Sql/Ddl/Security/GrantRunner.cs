@@ -80,8 +80,10 @@ internal sealed class GrantRunner(DdlContext context)
         List<PrivilegeGrant> changed = Apply(grant, old, grantor, allowed);
         List<PrivilegeGrant> kept = AccessList.WithoutAbandoned(changed, owner, ofWhole);
         return grant.IsCascade || kept.SequenceEqual(changed) ? kept
-            : throw new SqlException(
-                SqlState.DependentObjectsStillExist, "dependent privileges exist") { Hint = "Use CASCADE to revoke them too." };
+            : throw new SqlException(SqlState.DependentObjectsStillExist, "dependent privileges exist")
+            {
+                Hint = "Use CASCADE to revoke them too.",
+            };
     }
 
     /// <summary>

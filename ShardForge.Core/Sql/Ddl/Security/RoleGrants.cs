@@ -122,8 +122,10 @@ internal sealed class RoleGrants(DdlContext context)
         List<Membership> kept = WithoutAbandoned(changed);
         bool IsOfGroup(Membership each) => each.Role == group.Oid;
         if (!isCascade && kept.Count(IsOfGroup) < changed.Count(IsOfGroup))
-            throw new SqlException(
-                SqlState.DependentObjectsStillExist, "dependent privileges exist") { Hint = "Use CASCADE to revoke them too." };
+            throw new SqlException(SqlState.DependentObjectsStillExist, "dependent privileges exist")
+            {
+                Hint = "Use CASCADE to revoke them too.",
+            };
         _security = _security.WithMembers(changed.Where(each => !IsOfGroup(each)).Concat(kept.Where(IsOfGroup)));
     }
 

@@ -7,8 +7,8 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
-using static ShardForge.Sql.Types.Cell;
 using static ShardForge.Sql.PgCatalog.Functions.ServerFunctions;
+using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.PgCatalog.Functions;
 

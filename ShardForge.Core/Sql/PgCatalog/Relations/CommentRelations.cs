@@ -2,8 +2,8 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
-using static ShardForge.Sql.Types.Cell;
 using static ShardForge.Sql.PgCatalog.Functions.ServerFunctions;
+using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.PgCatalog.Relations;
 

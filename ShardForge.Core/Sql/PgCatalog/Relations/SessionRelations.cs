@@ -83,8 +83,8 @@ internal static class SessionRelations
         server.Loaded.Clients = await own.ListClientsAsync(run.Cancellation).ConfigureAwait(false);
         if (own.HasClient)
             return;
-        server.Loaded.Clients!.Add(
-            new ClientReport(own.ProcessId, own.Settings.Login.Name, own.DatabaseName, own.Settings.Get("application_name"))
+        string application = own.Settings.Get("application_name");
+        server.Loaded.Clients!.Add(new ClientReport(own.ProcessId, own.Settings.Login.Name, own.DatabaseName, application)
         {
             UserOid = own.Settings.Login.Oid,
             State = "active",

@@ -208,8 +208,10 @@ internal ref struct JsonParser
         _at += 4;
         return code != 0 || _onlyChecks
             ? (char)code
-            : throw new SqlException(SqlState.UntranslatableCharacter,
-                "unsupported Unicode escape sequence") { Detail = "\\u0000 cannot be converted to text." };
+            : throw new SqlException(SqlState.UntranslatableCharacter, "unsupported Unicode escape sequence")
+            {
+                Detail = "\\u0000 cannot be converted to text.",
+            };
     }
 
     private SqlNumeric ReadNumber()
