@@ -41,8 +41,7 @@ internal static class ArchiveCommands
             if (session.Output.IsJson)
                 await session.Output.WriteJsonAsync(await admin.GetArchivesAsync(token), CliJson.Default.IReadOnlyListArchiveStatus);
             await session.TellAsync(
-                $"Changes go to {folder} until the node stops. "
-                + "With a full backup of the chain, any later point in time can be restored.");
+                $"Changes go to {folder} until the node stops. With a full backup of the chain, any later time can be restored.");
             return ExitCode.Done;
         });
     }
