@@ -70,6 +70,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         {
             HurryDecision = primary => FindServing(primary)?.HurryDecision(primary),
             FindRowLocks = slots => RowLockRecovery!.CollectAsync(slots),
+            IsOpenHere = transaction => RowLockRecovery!.IsOpenHere(transaction),
         };
         ShardReplica replica = child?.Engine is { } engine
             ? await ShardReplica.OpenAsync(options, engine).ConfigureAwait(false)

@@ -13,6 +13,8 @@ namespace ShardForge.Node;
 /// <remarks>The locks of a node that does not answer are lost, and its transactions may fail at their commits.</remarks>
 internal sealed class RowLockRecovery(TransactionContext context, PeerBroadcast peers) : IPeerRequestHandler
 {
+    public bool IsOpenHere(OperationId transaction) => context.RowLocks.Contains(transaction);
+
     public async Task<IReadOnlyList<ReportedRowLock>> CollectAsync(SlotRange slots)
     {
         List<ReportedRowLock> locks = context.RowLocks.Report(slots);

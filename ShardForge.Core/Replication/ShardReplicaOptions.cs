@@ -58,6 +58,9 @@ internal sealed record ShardReplicaOptions
     /// <summary>How long a SQL transaction's row locks survive without a heartbeat from its node.</summary>
     public TimeSpan RowLockLife { get; init; } = TimeSpan.FromSeconds(5);
 
+    /// <summary>Tells whether a SQL transaction is open on this node. Its row locks then need no heartbeat.</summary>
+    public Func<OperationId, bool>? IsOpenHere { get; init; }
+
     /// <summary>Collects from all nodes the row locks that they hold in some slots (R60). If null, no locks are recovered.</summary>
     public Func<SlotRange, Task<IReadOnlyList<ReportedRowLock>>>? FindRowLocks { get; init; }
 

@@ -54,6 +54,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
             leader.RowLocks = table = new RowLockTable(Core.Shape, Options.TimeProvider, Options.RowLockLife, Core.Continuations)
             {
                 Recovery = recovered.Task,
+                IsOpenHere = Options.IsOpenHere,
             };
         }
 

@@ -64,6 +64,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     /// <summary>Completes when the locks that an earlier leader had granted are restored.</summary>
     public required Task Recovery { get; init; }
 
+    /// <summary>Recognises the transactions of the leader's own node, which keep their locks even if the process stalls.</summary>
+    public Func<OperationId, bool>? IsOpenHere { get; init; }
+
     /// <summary>The number of keys that are locked.</summary>
     public int Count => Volatile.Read(ref _count);
 
@@ -279,7 +282,8 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         return false;
     }
 
-    private bool IsSilent(Owner owner, long now) => timeProvider.GetElapsedTime(owner.HeardAt, now) >= ownerLife;
+    private bool IsSilent(Owner owner, long now) =>
+        timeProvider.GetElapsedTime(owner.HeardAt, now) >= ownerLife && IsOpenHere?.Invoke(owner.Id) != true;
 
     private Owner HearLocked(OperationId id)
     {
@@ -301,7 +305,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         {
             _sweptAt = now;
             foreach (Owner owner in _owners.Values
-                .Where(owner => timeProvider.GetElapsedTime(owner.HeardAt, now) > 12 * ownerLife).ToArray())
+                .Where(owner => timeProvider.GetElapsedTime(owner.HeardAt, now) > 12 * ownerLife && IsSilent(owner, now)).ToArray())
             {
                 owner.NumberMin = 0;
                 ReleaseLocked(owner, ref woken);

@@ -26,6 +26,8 @@ internal sealed class OpenRowLocks
 
     public void Remove(OperationId id) => _open.TryRemove(id, out _);
 
+    public bool Contains(OperationId id) => _open.ContainsKey(id);
+
     public void SendHeartbeats(TimeSpan young)
     {
         foreach ((_, TransactionRowLocks locks) in _open)

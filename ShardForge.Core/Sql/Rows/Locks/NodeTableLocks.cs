@@ -263,12 +263,16 @@ internal sealed class NodeTableLocks
     {
         foreach ((OperationId id, StrongHolder holder) in _strong)
         {
-            if (Stopwatch.GetElapsedTime(holder.HeardAt) <= Life)
+            if (Stopwatch.GetElapsedTime(holder.HeardAt) <= Life || IsAliveHereLocked(holder.Message))
                 continue;
             _strong.Remove(id);
             ReplaceLocked(holder, holder.Message with { Held = [], Wish = null });
         }
     }
+
+    // A stall of this process delays the renewals of its own sessions, which are known to be alive without them.
+    private bool IsAliveHereLocked(StrongLockMessage message) => message is { Held.Length: > 0 } or { Wish: not null }
+        && _sessions.Any(session => session.Id == message.Session && session.Transaction?.IsOverdue != true);
 
     // ---- the queue
 

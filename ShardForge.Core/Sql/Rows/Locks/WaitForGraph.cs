@@ -63,8 +63,9 @@ internal sealed class WaitForGraph
     public bool IsInCycle(int self) => FindPath(self, self, static edge => !edge.IsOfQueueOrder) is not null;
 
     /// <summary>Whether the session is in a soft deadlock, which is resolved by moving it ahead in its queue.</summary>
-    public bool IsInSoftDeadlock(int self) => !IsInCycle(self)
-        && _edges[self].Any(edge => edge.IsOfQueueOrder && FindPath(edge.Blocker, self, static _ => true) is not null);
+    /// <remarks>A cycle through a member of a real deadlock does not count, because that deadlock's victim may end it.</remarks>
+    public bool IsInSoftDeadlock(int self) => !IsInCycle(self) && _edges[self].Any(edge =>
+        edge.IsOfQueueOrder && FindPath(edge.Blocker, self, static _ => true) is { } path && !path.Exists(IsInCycle));
 
     /// <summary>Whether the session waits, directly or through others, for a session that no node has reported.</summary>
     public bool LeadsToUnknownBlocker(int self) => _sessions.Values.Any(last => last.Wait is not null

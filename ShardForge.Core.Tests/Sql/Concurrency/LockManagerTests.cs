@@ -1,0 +1,58 @@
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Rows.Locks;
+
+namespace ShardForge.Tests.Sql.Concurrency;
+
+/// <summary>Tests the lock managers in states that sessions cannot bring about at will, such as a stall of the process.</summary>
+public sealed class LockManagerTests
+{
+    private static readonly OperationId s_local = new(1, 1), s_remote = new(2, 1), s_other = new(1, 2);
+
+    [Test]
+    public async Task A_table_lock_that_is_not_renewed_expires_only_if_its_session_is_on_another_node()
+    {
+        NodeTableLocks node = new();
+        node.Add(new LockingSession(s_local, processId: 1));
+        await node.AnswerAsync(new(s_local.High, s_local.Low, 1, Version: 1, [new TableLock(1, TableLockMode.Exclusive)], Wish: null));
+        await node.AnswerAsync(new(s_remote.High, s_remote.Low, 2, Version: 1, [new TableLock(2, TableLockMode.Exclusive)], Wish: null));
+        await Task.Delay(NodeTableLocks.Life + NodeTableLocks.Poll);
+
+        LockingSession writer = new(s_other, processId: 3);
+        Assert.That(node.Enqueue(writer, new TableLock(1, TableLockMode.RowExclusive), heldModes: 0).IsGranted, Is.False);
+        Assert.That(node.Enqueue(writer, new TableLock(2, TableLockMode.RowExclusive), heldModes: 0).IsGranted, Is.True);
+    }
+
+    [Test]
+    public void A_row_lock_without_heartbeats_expires_only_if_its_transaction_is_on_another_node()
+    {
+        RowLockTable table = new(shape: null!, TimeProvider.System, ownerLife: TimeSpan.Zero, TaskCreationOptions.None)
+        {
+            Recovery = Task.CompletedTask,
+            IsOpenHere = static transaction => transaction == s_local,
+        };
+        Assert.That(TryLock(s_local, key: 1) && TryLock(s_remote, key: 2), Is.True);
+
+        Assert.That(TryLock(s_other, key: 2), Is.True);
+        table.Sweep();
+        Assert.That(TryLock(s_other, key: 1), Is.False);
+
+        bool TryLock(OperationId transaction, byte key)
+        {
+            RowLockResult[] results = new RowLockResult[1];
+            RowLockItem wish = new([key], RowLockLevel.Writer, RowLockKeep.Always);
+            table.TryLock(new RowLockRequest { Step = RowLockStep.Try, Transaction = transaction, Wishes = [wish] }, results);
+            return !results[0].IsBlocked;
+        }
+    }
+
+    [Test]
+    public void A_waiter_does_not_pass_its_queue_because_of_a_deadlock_of_others()
+    {
+        // Session 2 holds a lock for which 3, 1 and 4 are queued in this order.
+        WaitEdge[] queue = [new(3, 2), new(1, 2), new(4, 2), new(1, 3, IsOfQueueOrder: true), new(4, 1, IsOfQueueOrder: true)];
+        Assert.That(GraphOf([.. queue, new(2, 4)]).IsInSoftDeadlock(1), Is.False);
+        Assert.That(GraphOf([new(1, 3, IsOfQueueOrder: true), new(3, 2), new(2, 1)]).IsInSoftDeadlock(1), Is.True);
+
+        static WaitForGraph GraphOf(WaitEdge[] edges) => new([new LockReport(default!, [], edges)], []);
+    }
+}
