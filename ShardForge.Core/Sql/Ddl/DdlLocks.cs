@@ -41,8 +41,7 @@ internal sealed class DdlLocks(DdlContext context)
                 await TakeAsync(DefinitionOf(granted)).ConfigureAwait(false);
         }
 
-        RefuseOwnCursors(statement);
-        RefusePendingEvents(statement);
+        RefuseTablesInUse(statement);
         if (statement is CreateIndex { Name: { } name } create && context.CreatePlan().FindTable(create.Table) is { } table)
             await TakeNameAsync(table.Schema, name).ConfigureAwait(false);
         await context.Schema.BeginAsync(Catalog, context.Cancellation).ConfigureAwait(false);
@@ -53,7 +52,8 @@ internal sealed class DdlLocks(DdlContext context)
         || (statement is not CreateTable && FindNamed(statement).ToArray() is [_, ..] named && Array.TrueForAll(named,
             each => each.Relation is { } id && Catalog.FindTable(id) is { } table && SchemaNames.IsTemporary(table.Schema)));
 
-    private void RefuseOwnCursors(Statement statement)
+    /// <summary>Refuses DDL on a table that an open cursor or a deferred check of this session still needs.</summary>
+    private void RefuseTablesInUse(Statement statement)
     {
         (IEnumerable<ObjectName> names, string command) = statement switch
         {
@@ -72,20 +72,26 @@ internal sealed class DdlLocks(DdlContext context)
                     $"cannot {command} \"{used.Name}\" because it is being used by active queries in this session");
             }
         }
+
+        if (context.Store.Deferred.Count == 0)
+            return;
+        foreach (Table table in names.Select(name => Find(name) is { } id ? Catalog.FindTable(id) : null).OfType<Table>())
+        {
+            RefusePendingEvents(table, command);
+
+            // A foreign key's pending checks may belong to the table that it references.
+            foreach (DropConstraint drop in (statement as Alter)?.Actions.OfType<DropConstraint>() ?? [])
+            {
+                if (table.ForeignKeys.FirstOrDefault(key => key.Name == drop.Constraint) is { } dropped)
+                    RefusePendingEvents(Catalog.GetTable(dropped.ReferencedTable), command);
+            }
+        }
     }
 
-    private void RefusePendingEvents(Statement statement)
+    private void RefusePendingEvents(Table table, string command)
     {
-        (ObjectName? name, string command) = statement switch
-        {
-            CreateIndex create => (create.Table, "CREATE INDEX"),
-            Alter { Kind: ObjectKind.Table } alter
-                when alter.Actions.Any(static action => action is AddColumn or DropColumn or AddConstraint) =>
-                (alter.Name, "ALTER TABLE"),
-            _ => (null, ""),
-        };
-        if (name is not null && context.Store.Deferred.Count > 0 && Find(name) is { } table && context.Store.Deferred.HasEventsOf(table))
-            throw new SqlException(SqlState.ObjectInUse, $"cannot {command} \"{name.Name}\" because it has pending trigger events");
+        if (context.Store.Deferred.HasEventsOf(table.Id))
+            throw new SqlException(SqlState.ObjectInUse, $"cannot {command} \"{table.Name}\" because it has pending trigger events");
     }
 
     /// <summary>
@@ -199,6 +205,7 @@ internal sealed class DdlLocks(DdlContext context)
     {
         if (table is null)
         {
+            RefusePendingEvents(old, "DROP TABLE");
             await TakeAsync(old.Id, TableLockMode.AccessExclusive).ConfigureAwait(false);
         }
         else if (!HoldsLockAgainstDdl(old))

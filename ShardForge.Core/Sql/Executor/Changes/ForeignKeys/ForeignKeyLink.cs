@@ -137,6 +137,9 @@ internal sealed class ForeignKeyLink
         return lefts.WrittenSpan.SequenceEqual(rights.WrittenSpan);
     }
 
+    /// <summary>Returns whether a child row satisfies the constraint without a parent, because of its NULLs.</summary>
+    public bool NeedsNoParent(SqlValue[] row) => Array.Exists(_ordinals, ordinal => row[ordinal].IsNull) && !IsMixed(row);
+
     /// <summary>Returns whether a row violates MATCH FULL, because some of its referencing columns are NULL and others are not.</summary>
     public bool IsMixed(SqlValue[] row) =>
         Key.IsMatchFull && Array.Exists(_ordinals, ordinal => row[ordinal].IsNull)

@@ -77,7 +77,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
 
         foreach (ForeignKeyLink link in references.Outgoing)
         {
-            if (!link.HasSameValues(old, row))
+            if (!link.HasSameValues(old, row) && !link.NeedsNoParent(row))
                 _events.Add(new ForeignKeyEvent(link, IsParentEvent: false, row, null));
         }
     }

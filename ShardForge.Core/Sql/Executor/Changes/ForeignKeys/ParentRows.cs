@@ -58,15 +58,18 @@ internal static class ParentRows
     {
         if (rows.Any(planned.IsMixed))
             throw planned.Mixed();
-        if (rows.All(row => planned.ToTarget(row, run.Context) is null)
-            || await LockOtherTableAsync(planned, new TableLock(planned.Target.Id, TableLockMode.RowShare), run)
-                .ConfigureAwait(false) is not { } link)
-        {
+        if (rows.Count == 0)
             return;
-        }
 
-        link.CheckTargetOwner();
+        // As in PostgreSQL, rows that reference nothing wait for the lock on the parent table, but do not keep it.
         TransactionStore store = run.Transaction;
+        Action? release = rows.All(row => planned.ToTarget(row, run.Context) is null) ? store.Tables!.SetSavepoint() : null;
+        ForeignKeyLink? link =
+            await LockOtherTableAsync(planned, new TableLock(planned.Target.Id, TableLockMode.RowShare), run).ConfigureAwait(false);
+        release?.Invoke();
+        if (link is null || release is not null)
+            return;
+        link.CheckTargetOwner();
         IEnumerable<Parent> parents =
             from row in rows
             let target = link.ToTarget(row, run.Context)
@@ -76,7 +79,8 @@ internal static class ParentRows
             select new Parent(link.EntryKeyOf(target), guard, row);
         foreach (Parent[] some in parents.DistinctBy(static parent => parent.Key, ByteOrder.Instance).Chunk(PlanNode.BatchRowsMax))
         {
-            List<Parent> missing = store.Tables!.IsOwn(link.Target) || store.Tables.KeepsWritersOutOf(link.Target.Id)
+            List<Parent> missing = store.Tables!.IsOwn(link.Target)
+                || (store.Snapshot.IsZero && store.Tables.KeepsWritersOutOf(link.Target.Id))
                 ? await ReadAsync(some, run).ConfigureAwait(false)
                 : link.IsToPrimaryKey && store.Snapshot.IsZero ? await LockNewestAsync(link, some, run).ConfigureAwait(false)
                 : await LockVisibleAsync(link, some, run).ConfigureAwait(false);
