@@ -280,13 +280,14 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R46_A_key_that_is_still_visible_in_the_snapshot_cannot_be_inserted_again(
+    public async Task R46_A_reused_key_never_hides_a_row_of_the_snapshot(
         [Values("insert into t values (1, 9)", "insert into t values (9, 1)", "update t set a = 1 where id = 2")] string taking)
     {
         await _node.RunAsync("create unique index on t (a)");
         await using ShardForgeConnection old = await _node.OpenAsync($"begin isolation level repeatable read; {Count}");
         await _node.RunAsync("delete from t where id = 1");
-        Assert.That(await old.RunAsync(taking).StateAsync(), Is.EqualTo("40001"));
+        await old.RunAsync(taking);
+        Assert.That(await old.RunAsync(Count).StateAsync(), Is.EqualTo("40001"));
     }
 
     [Test]

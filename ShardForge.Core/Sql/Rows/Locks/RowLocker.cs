@@ -47,15 +47,24 @@ internal sealed class RowLocker(TransactionStore store)
     /// <param name="stopsAtDuplicate">True to stop waiting after a key that exists. The remaining keys are reported as postponed.</param>
     /// <param name="cancellationToken">Cancels a wait.</param>
     /// <exception cref="SqlException">55P03 for NOWAIT or after <c>lock_timeout</c>; 40P01 for a deadlock.</exception>
+    /// <exception cref="TransactionConflictException">A row has changed since a REPEATABLE READ or SERIALIZABLE snapshot.</exception>
     public async ValueTask<RowLockResult[]> LockAsync(
         IReadOnlyList<KeyToLock> keys, Timestamp snapshot, bool knowsValues, bool stopsAtDuplicate, CancellationToken cancellationToken)
     {
         RowLockResult[] results = new RowLockResult[keys.Count];
         List<int> open = await AnswerWithoutLocksAsync(keys, results, knowsValues, cancellationToken).ConfigureAwait(false);
+
+        // With a transaction-wide snapshot, a newer version fails the statement whoever holds the row, so it must not wait first (R45).
+        // A request without a snapshot reports the newest version of blocked rows too. KEY SHARE accepts some newer versions.
+        bool refusesNewer = !store.Snapshot.IsZero && snapshot != Timestamp.Max
+            && keys.All(static key => key.Wish.Level.Mode > RowLockMode.KeyShare);
         while (open.Count > 0)
         {
-            int blocked = open is [var only] && keys[only].Wait == LockWait.Wait ? 0
-                : await TryLockAsync(keys, open, results, snapshot, knowsValues, cancellationToken).ConfigureAwait(false);
+            int blocked = !refusesNewer && open is [var only] && keys[only].Wait == LockWait.Wait ? 0
+                : await TryLockAsync(keys, open, results, refusesNewer ? Timestamp.Max : snapshot, knowsValues, cancellationToken)
+                    .ConfigureAwait(false);
+            if (refusesNewer && HasVersionAfter(results, snapshot))
+                throw RowVersions.Conflict();
             if (blocked < 0 || (stopsAtDuplicate && Array.Exists(results[..open[blocked]], static result => result.IsPresent)))
                 break;
             KeyToLock key = keys[open[blocked]];
@@ -68,6 +77,10 @@ internal sealed class RowLocker(TransactionStore store)
 
         return results;
     }
+
+    // Beside nodes below feature level 4, a blocked key is not read, and its result repeats the request's snapshot.
+    private static bool HasVersionAfter(RowLockResult[] results, Timestamp snapshot) =>
+        Array.Exists(results, result => result.Written > snapshot && result.Written != Timestamp.Max);
 
     /// <summary>Reports which keys could be locked without waiting, using one request for each shard. Takes no locks.</summary>
     public async ValueTask<bool[]> PeekAsync(IReadOnlyList<KeyToLock> keys, CancellationToken cancellationToken) => Array.ConvertAll(
@@ -153,7 +166,7 @@ internal sealed class RowLocker(TransactionStore store)
             HashSet<byte[]> kept = new(wishes.Take(i).Select(static wish => wish.Key), ByteOrder.Instance);
             Locks.Restore(wishes.Zip(before).Skip(i + 1).Where(each => !kept.Contains(each.First.Key))
                 .Select(static each => (each.First.Key, each.Second)));
-            results[open[i]] = new RowLockResult(RowLockOutcome.Postponed);
+            results[open[i]] = answers[i] with { Outcome = RowLockOutcome.Postponed };
             return i;
         }
 

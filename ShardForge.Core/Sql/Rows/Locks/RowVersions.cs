@@ -89,6 +89,7 @@ internal static class RowVersions
             return gone;
         if (store.Transaction.Writes.Contains(key))
         {
+            store.FreedKeys?.RequireReadable(key);
             return result.IsPresent && row.Value is null ? new LockedRow(RowState.Changed, key, result.Value)
                 : result.IsPresent && !run.View.HasWritten(key) && result.Value.AsSpan().SequenceEqual(row.Value) ? unchanged
                 : row.Level.Writes && !run.View.HasWritten(key) && ReferenceEquals(key, row.Key) ? throw ChangedByFunction() : gone;

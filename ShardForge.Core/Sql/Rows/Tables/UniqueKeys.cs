@@ -104,23 +104,26 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
         }
 
         if (!run.Transaction.Snapshot.IsZero)
-            await RequireFreeInSnapshotAsync(keys, results).ConfigureAwait(false);
+            await NoteFreedKeysAsync(keys, results).ConfigureAwait(false);
         return results;
     }
 
-    /// <summary>
-    /// Fails with a conflict if a key was freed after the snapshot. The snapshot still has the old row there, and one key cannot show two
-    /// rows.
-    /// </summary>
-    private async ValueTask RequireFreeInSnapshotAsync(List<KeyToLock> keys, RowLockResult[] results)
+    /// <summary>Finds the keys that were freed after the snapshot, which still has the old rows there.</summary>
+    private async ValueTask NoteFreedKeysAsync(List<KeyToLock> keys, RowLockResult[] results)
     {
-        Timestamp snapshot = run.Transaction.Snapshot;
+        TransactionStore store = run.Transaction;
         ReadOnlyMemory<byte>[] freed = [.. keys.Where((key, i) => key.Wish.Keep != RowLockKeep.Never
-            && results[i].Outcome == RowLockOutcome.Absent && results[i].Written > snapshot).Select(static key => key.Wish.Key)];
-        if (freed.Length > 0 && Array.Exists(
-            await run.Transaction.At(snapshot).GetManyAsync(freed, run.Cancellation).ConfigureAwait(false), static old => old is not null))
+            && results[i].Outcome == RowLockOutcome.Absent && results[i].Written > store.Snapshot).Select(static key => key.Wish.Key)];
+        byte[]?[] old = freed.Length == 0 ? [] : await store.At(store.Snapshot).GetManyAsync(freed, run.Cancellation).ConfigureAwait(false);
+        for (int i = 0; i < old.Length; i++)
         {
-            throw RowVersions.Conflict();
+            if (old[i] is null)
+                continue;
+
+            // The transaction may have read the old row, and a written key is validated only from the time of its lock (R62).
+            if (store.Level == SqlIsolationLevel.Serializable)
+                throw RowVersions.Conflict();
+            (store.FreedKeys ??= new FreedKeys(store.Transaction)).Add(table, freed[i].ToArray());
         }
     }
 

@@ -107,6 +107,9 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     private bool IsHidden(ReadOnlySpan<byte> key) => HidesLaterStorages && Owner.SnapshotCatalog.IsHidden(key);
 
+    /// <summary>The reused keys that this view cannot show. A view of the latest rows has none.</summary>
+    private FreedKeys? Freed => HidesLaterStorages ? Owner.FreedKeys : null;
+
     public ValueTask<byte[]?> GetSharedAsync(SharedKey key, CancellationToken cancellationToken)
     {
         Owner.Client.Context.CheckAnyKey(key.Key);
@@ -123,6 +126,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
         for (int i = 0; i < values.Length; i++)
         {
             ReadOnlySpan<byte> key = keys[i].Span;
+            Freed?.RequireReadable(key);
             if (TryGetOwn(key, out values[i]) || IsHidden(key))
                 continue;
             if (IsValidated(key))
@@ -137,6 +141,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken)
     {
+        Freed?.RequireScannable(range.Keys);
         IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries = IsHidden(range.Keys.Start.Span)
             ? OwnWritesMerge.RunAsync(AsyncEnumerable.Empty<KeyValuePair<byte[], byte[]>>(), Own, range, options)
             : Reads.ScanAsync(range, MomentOf(range.Keys.Start.Span), Own, options, cancellationToken);
@@ -144,8 +149,11 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     }
 
     /// <remarks>Own writes in the range allow pushdown only if they are frozen, since otherwise they may be newer than the scan.</remarks>
-    public IAsyncEnumerable<IScanResult>? TryPushDown(KeyRange range, IScanPushdown program, CancellationToken cancellationToken) =>
-        IsValidated(range.Start.Span) || IsHidden(range.Start.Span) ? null
-        : !Own.HasAny(range) ? Reads.ComputeAsync(range, MomentOf(range.Start.Span), program, cancellationToken)
-        : Frozen is null ? null : Reads.TryCompute(range, MomentOf(range.Start.Span), Frozen, program, cancellationToken);
+    public IAsyncEnumerable<IScanResult>? TryPushDown(KeyRange range, IScanPushdown program, CancellationToken cancellationToken)
+    {
+        Freed?.RequireScannable(range);
+        return IsValidated(range.Start.Span) || IsHidden(range.Start.Span) ? null
+            : !Own.HasAny(range) ? Reads.ComputeAsync(range, MomentOf(range.Start.Span), program, cancellationToken)
+            : Frozen is null ? null : Reads.TryCompute(range, MomentOf(range.Start.Span), Frozen, program, cancellationToken);
+    }
 }

@@ -93,6 +93,9 @@ internal sealed class TransactionStore : StoreView
     /// </summary>
     public List<byte[]> DroppedKeys => field ??= [];
 
+    /// <summary>The keys that were freed after the snapshot and that the transaction has asked for, or null if there are none.</summary>
+    public FreedKeys? FreedKeys { get; set; }
+
     /// <summary>The constraint checks that wait for the commit, or null before the first statement that could defer one.</summary>
     public IDeferredChecks? DeferredChecks { get; set; }
 

@@ -1,0 +1,118 @@
+using ShardForge.Sql;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.Concurrency;
+
+/// <summary>Tests writes and row locks at REPEATABLE READ on rows that another session has changed since the snapshot.</summary>
+public sealed class SnapshotConflictTests
+{
+    private ShardForgeCluster _node = null!;
+
+    [SetUp]
+    public async Task StartAsync()
+    {
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await _node.RunAsync("""
+            create table t (id int primary key, code int unique, n int); create index on t (n); create table child (id int references t);
+            insert into t values (1, 10, 0), (2, 20, 0)
+            """);
+    }
+
+    [TearDown]
+    public async Task StopAsync() => await _node.DisposeAsync();
+
+    [TestCase("update t set n = 5 where id = 1", 1)]
+    [TestCase("delete from t where id = 1", 1)]
+    [TestCase("select from t where id = 1 for share nowait", 1)]
+    [TestCase("select from t where id = 1 for update skip locked", 1)]
+    [TestCase("select from t order by id for update", 2)]
+    public async Task A_changed_row_fails_the_statement_before_it_waits(string statement, int lockedRow)
+    {
+        await using ShardForgeConnection session = await BeginAsync();
+        await _node.RunAsync("update t set n = 1 where id = 1");
+        await using ShardForgeConnection holder = await _node.OpenAsync($"begin; update t set n = 2 where id = {lockedRow}");
+
+        Assert.That(await session.RunAsync($"set lock_timeout = '1s'; {statement}").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task An_unchanged_row_is_waited_for([Values("rollback", "commit")] string end)
+    {
+        await using ShardForgeConnection session = await BeginAsync();
+        await using ShardForgeConnection holder = await _node.OpenAsync("begin; update t set n = 2 where id = 1");
+        (int waiter, int blocker) = (await session.PidAsync(), await holder.PidAsync());
+        Task<string> update = session.RunAsync("update t set n = n + 5 where id = 1; commit").StateAsync();
+        await _node.UntilBlockedAsync(waiter, blocker);
+        await holder.RunAsync(end);
+
+        Assert.That($"{await update} {await _node.RunAsync("select n from t where id = 1")}",
+            Is.EqualTo(end == "commit" ? "40001 2" : "done 5"));
+    }
+
+    [TestCase("insert into t values (1, 10, 0)", "1|10 2|20")]
+    [TestCase("insert into t values (1, 10, 0) on conflict (id) do update set n = 9", "1|10 2|20")]
+    [TestCase("insert into t values (3, 10, 0)", "2|20 3|10")]
+    [TestCase("update t set id = 1 where id = 2", "1|20")]
+    public async Task A_key_that_was_freed_after_the_snapshot_can_be_reused(string statement, string expected)
+    {
+        await using ShardForgeConnection session = await BeginAsync();
+        await _node.RunAsync("delete from t where id = 1");
+        await session.RunAsync($"{statement}; table child; update t set n = 0 where id = 3; commit");
+
+        foreach (string filter in (string[])["true", "n = 0", "code in (10, 20)"])
+            Assert.That(await _node.RunAsync($"select id, code from t where {filter} order by id"), Is.EqualTo(expected), filter);
+    }
+
+    [TestCase("table t")]
+    [TestCase("select count(*) from t")]
+    [TestCase("select n from t where id = 1")]
+    [TestCase("select count(*) from t where n = 0")]
+    [TestCase("select id from t where code = 10")]
+    [TestCase("update t set n = 1 where id = 1")]
+    [TestCase("fetch 1 from c")]
+    public async Task A_reused_key_cannot_be_read_until_the_insert_is_rolled_back(string read)
+    {
+        await using ShardForgeConnection session = await BeginAsync();
+        await session.RunAsync("declare c cursor for select id from t order by id for update");
+        await _node.RunAsync("delete from t where id = 1");
+        await session.RunAsync("savepoint s; insert into t values (1, 10, 0)");
+
+        Assert.That(await session.RunAsync(read).StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await session.RunAsync("rollback to s; select id from t order by id"), Is.EqualTo("1 2"));
+    }
+
+    [Test]
+    public async Task A_reused_key_is_validated_if_its_lock_is_lost([Values("1, 30", "3, 10")] string keys)
+    {
+        await using ShardForgeConnection session = await BeginAsync();
+        await _node.RunAsync("delete from t where id = 1");
+        await session.RunAsync("insert into t values (1, 10, 5)");
+        await session.LoseLocksAsync();
+        await _node.RunAsync($"insert into t values ({keys}, 7)");
+
+        Assert.That(await session.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await _node.RunAsync("select n from t order by n"), Is.EqualTo("0 7"));
+    }
+
+    [Test]
+    public async Task A_serializable_transaction_does_not_replace_a_deleted_row_that_it_has_read()
+    {
+        await using ShardForgeConnection session = await _node.OpenAsync("begin isolation level serializable; select from t where id = 1");
+        await _node.RunAsync("delete from t where id = 1");
+
+        Assert.That(await session.RunAsync("insert into t values (1, 10, 5); commit").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [TestCase("delete from t where id = 1", 1, "40001")]
+    [TestCase("insert into t values (3)", 3, "23503")]
+    [TestCase("update t set n = 1", 1, "done")]
+    public async Task A_foreign_key_check_reads_the_snapshot_of_a_locked_parent_table(string change, int parent, string expected)
+    {
+        await using ShardForgeConnection session = await BeginAsync();
+        await _node.RunAsync(change);
+
+        Assert.That(await session.RunAsync($"lock t; insert into child values ({parent}); commit").StateAsync(), Is.EqualTo(expected));
+    }
+
+    private Task<ShardForgeConnection> BeginAsync() => _node.OpenAsync("begin isolation level repeatable read; select 1 from t");
+}
