@@ -9,6 +9,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 internal sealed class ScheduleRecorder
 {
     private readonly ScheduleServer _postgres;
+    private readonly PostgresAnomalies _anomalies;
     private readonly bool _hasTableLocks;
     private readonly Dictionary<int, Transaction> _transactions = [];
     private readonly List<Round> _rounds = [];
@@ -16,8 +17,11 @@ internal sealed class ScheduleRecorder
     /// <summary>When the current wait of each process began. A new value shows that the process has run and waits again.</summary>
     private Dictionary<string, string> _waitStarts = [];
 
-    private ScheduleRecorder(ScheduleServer postgres, IReadOnlyList<Step> schedule) =>
-        (_postgres, _hasTableLocks) = (postgres, schedule.Any(static step => step.Kind is StepKind.SchemaChange or StepKind.LockTable));
+    private ScheduleRecorder(ScheduleServer postgres, IReadOnlyList<Step> schedule)
+    {
+        (_postgres, _anomalies) = (postgres, new PostgresAnomalies(postgres));
+        _hasTableLocks = schedule.Any(static step => step.Kind is StepKind.SchemaChange or StepKind.LockTable);
+    }
 
     /// <summary>The last round reads the final tables.</summary>
     public IReadOnlyList<Round> Rounds => _rounds;
@@ -95,7 +99,7 @@ internal sealed class ScheduleRecorder
         bool hasOtherVictim = round.Answers.Any(answer => answer.Text == Answer.Deadlock && answer.Step.Session != step.Session);
         int ran = round.Answers.Count(answer => answer.Step.Session == step.Session
             ? hasOtherVictim : answer.Text != Answer.Deadlock && (!answer.IsWaiting || HasNewWait(_postgres.Pids[answer.Step.Session])));
-        _rounds.Add(round with { HasRace = ran > 1 });
+        _rounds.Add(await _anomalies.MarkAsync(round with { HasRace = ran > 1 }));
         Track(round);
 
         bool HasNewWait(string pid) => before.GetValueOrDefault(pid) != _waitStarts.GetValueOrDefault(pid);

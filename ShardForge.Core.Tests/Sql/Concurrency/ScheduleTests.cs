@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Globalization;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.Execution;
 
@@ -46,10 +47,12 @@ public sealed class ScheduleTests
         string[] workloads = TestSettings.List("SHARDFORGE_WORKLOADS");
         int first = TestSettings.Number("SHARDFORGE_FIRST_SEED", 1), count = TestSettings.Number("SHARDFORGE_SCHEDULES", usualCount);
         int differencesMax = TestSettings.Number("SHARDFORGE_DIFFERENCES", 3), steps = 0, waits = 0, deadlocks = 0, selectsLeftOut = 0;
+        int[] seeds = TestSettings.List("SHARDFORGE_SEED_LIST") is [_, ..] named
+            ? Array.ConvertAll(named, static seed => int.Parse(seed, CultureInfo.InvariantCulture)) : [.. Enumerable.Range(first, count)];
         List<Verdict> verdicts = [];
         List<int> differing = [];
         long begun = Stopwatch.GetTimestamp();
-        for (int seed = first; seed < first + count && differing.Count < differencesMax; seed++)
+        foreach (int seed in seeds.TakeWhile(_ => differing.Count < differencesMax))
         {
             List<Step> schedule = ScheduleGenerator.Generate(seed, workloads);
             ScheduleRecorder recorded = await ScheduleRecorder.RecordAsync(reference, schedule);
@@ -72,7 +75,7 @@ public sealed class ScheduleTests
                 + $"dotnet test ShardForge.Core.Tests --filter Name={TestContext.CurrentContext.Test.Name}\n{comparison}");
         }
 
-        Report($"{TestContext.CurrentContext.Test.Name}: {verdicts.Count} schedules from seed {first} in "
+        Report($"{TestContext.CurrentContext.Test.Name}: {verdicts.Count} schedules from seed {seeds[0]} in "
             + $"{Stopwatch.GetElapsedTime(begun).TotalSeconds:0} s: {string.Join(' ', verdicts.Order().CountBy(static each => each))}. "
             + $"{steps} steps were the same, with {waits} waits and {deadlocks} deadlocks; {selectsLeftOut} plain SELECTs were left out.");
         Assert.That(differing, Is.Empty, "These seeds differ. The output has their schedules.");
