@@ -15,6 +15,8 @@ public sealed class RecursionTests
         ["get_IsConstant"] = "it calls the method that it overrides",
         ["ModifyTarget."] = "views are nested 100 deep at most",
         ["JsonWriter.WriteLevel"] = "an array has six dimensions at most",
+        ["ObjectFinder.FindRoutine"] = "a parameter's type may name a table, but not another routine",
+        ["ObjectFinder.Missing"] = "one level",
         ["CharacterSet.FindClass"] = "one level",
         ["JsonObject.get_Parsed"] = "one level",
         ["DdlParser.ParseSchema"] = "a schema holds no schemas",
