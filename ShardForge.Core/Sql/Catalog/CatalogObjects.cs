@@ -43,7 +43,14 @@ internal sealed record RelationEntry(uint Oid, string Name, SchemaEntry Schema, 
     public bool IsIdentity { get; set; }
 
     /// <summary>The columns, without hidden ones.</summary>
-    public IReadOnlyList<ColumnEntry> Columns { get; set; } = [];
+    public IReadOnlyList<ColumnEntry> Columns
+    {
+        get => LazyColumns?.Value ?? field;
+        set;
+    } = [];
+
+    /// <summary>The columns of an index. The types of its expressions may depend on other relations, so they are found later.</summary>
+    public Lazy<IReadOnlyList<ColumnEntry>>? LazyColumns { private get; set; }
 
     public ColumnEntry GetColumn(string name) => Columns.FirstOrDefault(column => column.Name == name)
         ?? throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" of relation \"{Name}\" does not exist");
@@ -285,9 +292,9 @@ internal sealed class CatalogObjects
             };
             ColumnEntry?[] columns =
                 [.. index.Columns.Select(static part => part.ColumnId).Concat(index.Included).Select(entry.FindColumn)];
-            indexEntry.Columns = [.. index.ColumnNamesIn(table).Select((name, i) => new ColumnEntry(indexEntry, i + 1, name,
+            indexEntry.LazyColumns = new(() => [.. index.ColumnNamesIn(table).Select((name, i) => new ColumnEntry(indexEntry, i + 1, name,
                 columns[i]?.Type ?? TypeOfKey(table, index.Columns[i]), columns[i]?.Modifier ?? TypeModifier.None,
-                IsNotNull: false))];
+                IsNotNull: false))], LazyThreadSafetyMode.PublicationOnly);
             Add(indexEntry);
             if (index.IsPrimary || index.IsConstraint)
             {

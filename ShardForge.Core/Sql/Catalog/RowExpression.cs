@@ -24,6 +24,9 @@ internal abstract class RowExpression
     /// <summary>Whether the expression has a call that is not immutable, which older versions accepted in an index.</summary>
     public abstract bool DependsOnSession { get; }
 
+    /// <summary>Whether the expression reads the whole row or names a table's row type, both of which ALTER TABLE would change.</summary>
+    public abstract bool UsesRowType { get; }
+
     public static RowExpression Bind(Table table, string text, bool isCondition) => Factory(table, text, isCondition);
 
     public static SqlException NotImmutable(bool isCondition) => new(SqlState.InvalidObjectDefinition,

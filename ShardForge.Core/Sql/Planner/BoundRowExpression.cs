@@ -19,8 +19,12 @@ internal sealed class BoundRowExpression : RowExpression
     /// <exception cref="SqlException">The expression is not valid for the table, or is not immutable.</exception>
     public BoundRowExpression(Table table, string text, bool isCondition)
     {
+        StackGuard.Check();
         (_table, _text) = (table, text);
-        PlanContext plan = new(table.Catalog ?? CatalogImage.Empty, EvaluationContext.Default, new ParameterTable([], names: null));
+        PlanContext plan = new(table.Catalog ?? CatalogImage.Empty, EvaluationContext.Default, new ParameterTable([], names: null))
+        {
+            Names = new UsedNames(),
+        };
         ScopeColumn[] columns = [.. table.Columns.Select(
             column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })];
 
@@ -32,6 +36,8 @@ internal sealed class BoundRowExpression : RowExpression
         Value = isCondition ? plan.Expressions.BindCondition(SqlParser.ParseExpression(text), scope, "WHERE")
             : plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
         _width = plan.Layout.Count;
+        UsesRowType = plan.Names.Columns.Exists(static used => used.Column is null)
+            || plan.Objects.Exists(static used => (used.Oid & CatalogTypes.RowBit) != 0);
         Routines = plan.CalledRoutines;
         if (Routines.Count > 0)
         {
@@ -46,6 +52,8 @@ internal sealed class BoundRowExpression : RowExpression
     public BoundExpression Value { get; }
 
     public override SqlType Type => Value.Type;
+
+    public override bool UsesRowType { get; }
 
     public override IEnumerable<SqlFunction> Calls => CallsOf(Value);
 

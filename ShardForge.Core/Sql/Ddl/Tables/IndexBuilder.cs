@@ -36,8 +36,11 @@ internal sealed class IndexBuilder(DdlContext context)
         {
             Name = create.Name ?? context.ChooseName(table.Schema, [table.Name, .. index.ColumnNamesIn(table), "idx"], []),
         });
+        IndexLayout layout = table.Storage.LayoutOf(index);
+        if (layout.Expressions.Append(layout.Condition).Any(static each => each is { UsesRowType: true }))
+            throw SqlException.NotSupported("An index on a whole row or on a table's row type", create.Position);
         Verify(table, index);
-        if (table.Storage.LayoutOf(index) is { DependsOnSession: true } layout)
+        if (layout.DependsOnSession)
             throw RowExpression.NotImmutable(isCondition: layout.Condition is { DependsOnSession: true });
         if (FindHidden(table, index) is { } hidden)
         {

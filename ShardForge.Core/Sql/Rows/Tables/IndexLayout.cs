@@ -50,7 +50,7 @@ internal sealed class IndexLayout
         Columns = [.. index.Columns.Select((column, i) =>
             new KeyColumn(Expressions[i]?.Type ?? table.Columns[Ordinals[i]].Type, column.IsDescending, column.IsNullsFirst))];
         DataVersion = IndexDataVersion.Of([.. Expressions, Condition]);
-        DependsOnSession = Expressions.Append(Condition).Any(static each => each is { DependsOnSession: true });
+        DependsOnSession = Expressions.Append(Condition).Any(static each => each is { DependsOnSession: true } or { UsesRowType: true });
         Prefix = PrefixOf(table, index);
         _head = NamespaceKey.Prefix(KeyNamespace.Tables, Prefix).Start.ToArray();
 
