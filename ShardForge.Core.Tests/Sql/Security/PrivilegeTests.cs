@@ -205,4 +205,22 @@ public sealed class PrivilegeTests
         await node.ExecuteAsync("grant usage on type mood to kim; grant select on t, t_id_seq to kim; delete from t");
         Assert.That(await kim.AskAsync(statement).StateAsync(), Is.Null);
     }
+
+    [TestCase("", "", "55000")]
+    [TestCase("", "where secret::int = 1", "55000")]
+    [TestCase("with (security_barrier)", "", "0A000")]
+    public async Task An_upsert_through_a_view_does_not_reach_a_hidden_row(string options, string where, string state)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync($"""
+            create role kim login; create table t (id int primary key, owner text, secret text);
+            insert into t values (1, 'other', 'x'), (2, 'kim', '1');
+            create view v {options} as select * from t where owner = current_user; grant select, insert, update on v to kim
+            """);
+        await using NpgsqlConnection kim = await node.Cluster.ConnectAsync("Username=kim");
+        string upsert = $"on conflict (id) do update set owner = 'kim' {where.Replace("secret", "v.secret", StringComparison.Ordinal)}";
+        Assert.That(await kim.AskAsync($"insert into v values (1, 'kim', '') {upsert}").StateAsync(), Is.EqualTo(state));
+        Assert.That(await kim.AskAsync($"insert into v values (2, 'kim', '') {upsert}").StateAsync(), state == "0A000" ? Is.Not.Null
+            : Is.Null);
+    }
 }

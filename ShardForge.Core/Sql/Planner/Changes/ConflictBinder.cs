@@ -51,6 +51,12 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
         both.Tables.AddRange([target.Names, target.Rename(excluded)]);
         BoundExpression?[] assigned = new ModifyPlanner(plan).BindAssignments(target, clause.Assignments, both);
         BoundExpression? where = clause.UpdateWhere is null ? null : plan.Expressions.BindCondition(clause.UpdateWhere, both, "WHERE");
+        if (target.BindConditions(both) is [_, ..] conditions)
+        {
+            VisibleRowValue visible = new(new LogicValue(isAnd: true, conditions), target.ViewName!);
+            where = where is null ? visible : new LogicValue(isAnd: true, [visible, where]);
+        }
+
         target.RequireStoredColumns(both.Tables[1]);
         plan.HideWritesFrom(both);
         return new ConflictAction(indexes, excluded, new RowUpdate(table, assigned, rules, checks, where)

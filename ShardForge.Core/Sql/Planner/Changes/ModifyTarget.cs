@@ -55,6 +55,8 @@ internal sealed class ModifyTarget
 
     public bool IsView => _view is not null;
 
+    public string? ViewName => _view?.Name;
+
     /// <summary>Returns the view's SELECT if each row of the view is one row of a single relation, and null otherwise.</summary>
     public static SelectBody? FindSimple(View view) =>
         view is { IsMaterialized: false, Sources.Count: > 0, Query: { With: null, Limit: null, Offset: null } }
@@ -133,7 +135,7 @@ internal sealed class ModifyTarget
 
     /// <summary>Binds the WHERE conditions of the views, innermost first. Their subqueries are added to <paramref name="scope"/>.</summary>
     public List<BoundExpression> BindConditions(Scope scope) => _view is null ? []
-        : _view.Has("security_barrier") ? throw SqlException.NotSupported("UPDATE or DELETE through a view with security_barrier")
+        : _view.Has("security_barrier") ? throw SqlException.NotSupported("Changing rows through a view with security_barrier")
         : [.. _inner!.BindConditions(scope), .. BindCondition(scope) is { } own ? Conjunction.Split(own) : []];
 
     private BoundExpression? BindCondition(Scope around)
