@@ -112,7 +112,7 @@ internal sealed class FromBinder(PlanContext plan)
                 ? alias.Columns[i] : column.Name, column.Value.DeclaredType, column.Value.Modifier))];
         ScopeTable table = new(name, columns);
         for (int i = 0; i < columns.Length && query is { HasSideEffects: false, Source: { } source }; i++)
-            columns[i].Definition = new SubqueryColumn(query.Columns[i].Value, source.CanBePulledUp, table);
+            columns[i].Definition = new SubqueryColumn(query.Columns[i].Value, () => source.CanBePulledUp, table);
         return new DerivedItem(query, table);
     }
 
