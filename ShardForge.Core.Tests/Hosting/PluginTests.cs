@@ -2,6 +2,7 @@ using System.Data.Common;
 using System.Reflection;
 using System.Runtime.CompilerServices;
 using System.Runtime.Loader;
+using ShardForge.Sql;
 using ShardForge.Tests.Architecture;
 using ShardForge.Tests.Cluster;
 
@@ -41,7 +42,8 @@ public sealed class PluginTests
 
     private static void UseDatabase(string folder) => Task.Run(async () =>
     {
-        Assert.That(Library.Assemblies.Select(static assembly => assembly.IsCollectible), Is.All.True);
+        Type[] ofEachAssembly = [typeof(ShardForgeCluster), typeof(ShardForgeConnection), typeof(ShardForgeTransaction), typeof(KeyRange)];
+        Assert.That(ofEachAssembly.Select(static type => type.Assembly.IsCollectible), Is.All.True);
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { DataDirectory = folder, ShardCount = 2, OperationTimeout = TimeSpan.FromHours(1) });
         await node.PutAsync("a", "b");
