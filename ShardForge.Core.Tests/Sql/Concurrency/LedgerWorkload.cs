@@ -118,7 +118,7 @@ internal sealed class LedgerWorkload(string[] levels)
     private IEnumerable<string> Told(Func<string, bool> hasState) =>
         _bookings.Where(booking => hasState(booking.Value.State)).Select(static booking => $"{booking.Key}|{booking.Value.Amount}");
 
-    /// <summary>A booking in one statement.</summary>
+    /// <summary>A booking in one statement, which fails with a division by zero if it does not find its account.</summary>
     private static string ChooseStatement(string name, int id, int amount, Random random)
     {
         string change = random.Next(5) switch
@@ -130,8 +130,9 @@ internal sealed class LedgerWorkload(string[] levels)
             _ => "",
         };
         return change.Length == 0 ? $"select book('{name}', {id}, {amount})"
-            : $"with changed as ({change} returning id) "
-                + $"insert into ledger (name, account, amount) select '{name}', id, {amount} from changed";
+            : $"with changed as ({change} returning id), "
+                + $"booked as (insert into ledger (name, account, amount) select '{name}', id, {amount} from changed returning 1) "
+                + "select 1 / count(*) from booked";
     }
 
     private static async Task BookAsync(ShardForgeConnection session, string name, int id, int amount, Random random)

@@ -29,6 +29,7 @@ internal readonly struct CommitChecks(TransactionStore store)
         List<(byte[] Key, Timestamp Moment)> keys = [.. Transaction.Rows.Unwritten];
         List<(PlacedRange Range, Timestamp Moment)> ranges = store.UnchangedRanges;
         List<(TableStorage Storage, Timestamp Moment)> fences = store.Tables?.Fences ?? [];
+        List<(TableStorage Storage, Timestamp Moment)> parents = store.Tables?.ParentFences ?? [];
         Transaction.Rows.NoteRead(store.PrivateAt);
 
         Timestamp start = Transaction.IsOld
@@ -40,17 +41,27 @@ internal readonly struct CommitChecks(TransactionStore store)
             await Transaction.AdvanceAsync(start, HasOwnMoment, cancellationToken).ConfigureAwait(false);
         Transaction.MoveTo(start);
 
-        if (keys.Count + ranges.Count > 0 || fences.Exists(each => each.Moment < start))
-            await ValidateUpToAsync(start, [.. keys, .. fences.Select(EpochKeyOf)], ranges, cancellationToken).ConfigureAwait(false);
+        if (keys.Count + ranges.Count + parents.Count > 0 || fences.Exists(each => each.Moment < start))
+        {
+            await ValidateUpToAsync(start, [.. keys, .. fences.Select(EpochKeyOf), .. parents.Select(RetirementKeyOf)], ranges,
+                cancellationToken).ConfigureAwait(false);
+        }
+
         foreach ((byte[] key, _) in keys)
             Transaction.KeepUnchanged(key);
         foreach ((PlacedRange range, _) in ranges)
             Transaction.KeepUnchanged(range);
-        if (fences.Count > 0)
-            Transaction.Fence = TableEpoch.FenceOf(fences.ConvertAll(static each => each.Storage));
+        if (fences.Count + parents.Count > 0)
+        {
+            Transaction.Fence =
+                TableEpoch.FenceOf(fences.ConvertAll(static each => each.Storage), parents.ConvertAll(static each => each.Storage));
+        }
 
         static (byte[], Timestamp) EpochKeyOf((TableStorage Storage, Timestamp Moment) fence) =>
             (TableEpoch.KeyOf(fence.Storage.Table.StorageId, part: 0), fence.Moment);
+
+        static (byte[], Timestamp) RetirementKeyOf((TableStorage Storage, Timestamp Moment) fence) =>
+            (fence.Storage.EpochKeyOf(TableEpoch.PartCount), fence.Moment);
     }
 
     private bool HasOwnMoment(ReadOnlyMemory<byte> key) => store.IsPrivate(key.Span)
@@ -98,6 +109,16 @@ internal readonly struct CommitChecks(TransactionStore store)
             }
 
             store.UnchangedRanges.Add((RowSnapshot.RowsOf(table), since));
+            if (catalog.FindTable(table.Id) is { } moved && moved.StorageId != table.StorageId && catalog.ReferencesTo(table.Id).Any())
+                Retire(table);
         }
+    }
+
+    /// <summary>Fails the later commits of transactions that have lost their lock on a parent table, and used its old storage.</summary>
+    private void Retire(Table parent)
+    {
+        store.Tables!.ParentFences.RemoveAll(fence => fence.Storage.Table.StorageId == parent.StorageId);
+        for (int part = 0; part < TableEpoch.PartCount; part++)
+            store.Write(parent.Storage.EpochKeyOf(TableEpoch.PartCount + part), value: null);
     }
 }

@@ -42,6 +42,9 @@ internal static class DdlCompletion
                     $"cannot {context.Command} \"{old.Name}\" because it has pending trigger events");
             }
 
+            if (old.StorageId != table.StorageId && !work.IsPrivate(old) && change.GetReferences(table.Id).Any())
+                await RequireNoNewChildrenAsync(context, old).ConfigureAwait(false);
+
             // No other transaction has a plan for new storage, so it needs no epoch.
             if (work.IsPrivate(table))
                 change.Replace(table, table with { Epoch = null });
@@ -50,6 +53,15 @@ internal static class DdlCompletion
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         if (work.Session.Transaction.Status != TransactionStatus.Idle)
             work.Job.Filled = null;
+    }
+
+    /// <summary>Fails the commit if a transaction that has lost its lock references a row of the old storage from now on.</summary>
+    /// <remarks>A later delete of that row in this transaction would validate the child marks of the new storage only (R51).</remarks>
+    private static async ValueTask RequireNoNewChildrenAsync(DdlContext context, Table old)
+    {
+        Timestamp now = await context.Store.Client.TakeTimestampAsync(context.Cancellation).ConfigureAwait(false);
+        foreach (TableIndex index in old.Indexes.Where(static index => index.IsKey))
+            context.Store.UnchangedRanges.Add((RowSnapshot.RangeOf(old.Storage.GuardPrefixOf(index)), now));
     }
 
     /// <summary>Returns the other tables whose writers check foreign keys in key ranges that this change drops.</summary>
@@ -62,10 +74,14 @@ internal static class DdlCompletion
                 && !IsSameRange(ForeignKeyLink.FindIndex(old, key.Columns), ForeignKeyLink.FindIndex(table, key.Columns)))
             .Select(static key => key.ReferencedTable);
         IEnumerable<long> referring = context.Change.GetReferences(table.Id)
-            .Where(reference => reference.Table.Id != table.Id)
+            .Where(reference => reference.Table.Id != table.Id && (hasOlderNodes || !MovesWithSameKeys(reference.Key)))
             .Where(reference => !IsSameRange(reference.Key.TryFindTarget(old), reference.Key.TryFindTarget(table)))
             .Select(static reference => reference.Table.Id);
         return targets.Concat(referring).Where(id => !context.Schema.IsPrivate(context.Change.GetCurrent(id)));
+
+        // A rewrite excludes the foreign key checks of other tables by its own lock, and by retiring the storage if a lock is lost (R47).
+        bool MovesWithSameKeys(ForeignKey key) => old.StorageId != table.StorageId && key.ReferencedColumns.All(id =>
+            old.Columns.FirstOrDefault(column => column.Id == id)?.Type == table.Columns[table.IndexOfColumn(id)].Type);
 
         bool IsSameRange(TableIndex? before, TableIndex? after) =>
             old.StorageId == table.StorageId && before?.StorageId == after?.StorageId;

@@ -18,6 +18,7 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
     private long _catalogClock = beginClock;
     private int _statementMark;
     private bool _wasOutdated;
+    private CatalogImage? _lastCatalog;
 
     private SessionTableLocks Locks => session.TableLocks;
 
@@ -25,6 +26,9 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
     /// The table storages that the transaction may write, each with the timestamp since which its epoch must be unchanged.
     /// </summary>
     public List<(TableStorage Storage, Timestamp Moment)> Fences { get; } = new(2);
+
+    /// <summary>The table storages in which the transaction has found parent rows. None of them may be retired before the commit.</summary>
+    public List<(TableStorage Storage, Timestamp Moment)> ParentFences { get; } = [];
 
     public bool KeepsWritersOut => _exclusive is not null;
 
@@ -78,6 +82,7 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
             return;
         Locks.ReleaseSince(_statementMark, held => Array.IndexOf(plan.TableLocks, held) >= 0);
         Fences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
+        ParentFences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
     }
 
     /// <returns>False if the lock is not available immediately, and <paramref name="waits"/> is false.</returns>
@@ -127,6 +132,37 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
         }
     }
 
+    public void AddParentFence(Table parent)
+    {
+        foreach ((TableStorage storage, _) in ParentFences)
+        {
+            if (storage.Table.StorageId == parent.StorageId)
+                return;
+        }
+
+        if (!IsOwn(parent))
+            ParentFences.Add((parent.Storage, Timestamp.Earlier(store.Transaction.Start, store.CatalogAt)));
+    }
+
+    /// <summary>Fails if a table was rewritten or dropped under one of the transaction's locks, which must then have been lost.</summary>
+    /// <remarks>A transaction-wide snapshot would see the new storage as empty, and no validation would notice that.</remarks>
+    /// <param name="present">The catalog that was just read.</param>
+    /// <param name="lockCount">The number of locks that were already held under the previous catalog.</param>
+    public void RequireLocksKept(CatalogImage present, int lockCount)
+    {
+        if (_lastCatalog is { } before && before.Version != present.Version && !store.Snapshot.IsZero && store.Schema is null
+            && Locks.Shared.Held.Take(lockCount).Any(held => held.Lock.Kind == LockTargetKind.Relation
+                && before.FindTable(held.Lock.Id) is { } table && present.FindTable(table.Id)?.StorageId != table.StorageId))
+        {
+            throw LockWasLost();
+        }
+
+        _lastCatalog = present;
+    }
+
+    public static TransactionConflictException LockWasLost() =>
+        new("A table was rewritten or dropped after the transaction's lock on it was lost in a failure. Nothing was written.");
+
     /// <summary>Whether no other session can use the table: it is temporary, or its storage is not committed yet.</summary>
     public bool IsOwn(Table table) => SchemaNames.IsTemporary(table.Schema) || store.Schema?.IsPrivate(table) == true;
 
@@ -144,12 +180,13 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
     /// <returns>The rollback action, which releases the locks that were taken after this call.</returns>
     public Action SetSavepoint()
     {
-        (int mark, int fenceCount) = (Locks.Mark, Fences.Count);
+        (int mark, int fenceCount, int parentCount) = (Locks.Mark, Fences.Count, ParentFences.Count);
         return () =>
         {
             Locks.ReleaseSince(mark);
             ForgetReleased();
             Fences.RemoveRange(fenceCount, Fences.Count - fenceCount);
+            ParentFences.RemoveRange(parentCount, ParentFences.Count - parentCount);
         };
     }
 

@@ -14,6 +14,8 @@ namespace ShardForge.Sql.Rows.Tables;
 /// So a row written without knowledge of a new index either commits before the index, whose build has then read the row, or does not commit
 /// at all. A part is 256 slots, so a write to one shard still needs only one log entry. The keys are tombstones, unless nodes below feature
 /// level 4 compare their values with <see cref="Table.Epoch"/>. Their format is <c>21 | 1 | table | part | first slot of the part</c>.
+/// The parts from 256 to 511 are retirement keys. They are written once, when a referenced table gets new storage, and are validated by
+/// the transactions that have found a parent row in the old storage.
 /// </remarks>
 internal static class TableEpoch
 {
@@ -31,18 +33,18 @@ internal static class TableEpoch
         TableKey.AppendPrefix(bytes, TableId, TableIndex.PrimaryId);
         KeyEncoding.AppendInteger(bytes, table);
         KeyEncoding.AppendInteger(bytes, part);
-        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, new Slot((ushort)(part * PartCount)));
+        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, new Slot((ushort)(part % PartCount * PartCount)));
     }
 
-    /// <summary>Returns a fence that gives each shard its own copy of the tables' epoch keys.</summary>
-    public static ShardFence FenceOf(List<TableStorage> tables) => slots =>
+    /// <summary>Returns a fence that gives each shard its own copy of the tables' epoch keys and the parents' retirement keys.</summary>
+    public static ShardFence FenceOf(List<TableStorage> tables, List<TableStorage> parents) => slots =>
     {
         int part = (slots.First + ClientTransaction.FenceSlots - 1) / ClientTransaction.FenceSlots;
         if (part * ClientTransaction.FenceSlots > slots.Last)
             return null;
-        ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[tables.Count];
+        ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[tables.Count + parents.Count];
         for (int i = 0; i < keys.Length; i++)
-            keys[i] = tables[i].EpochKeyOf(part);
+            keys[i] = i < tables.Count ? tables[i].EpochKeyOf(part) : parents[i - tables.Count].EpochKeyOf(PartCount + part);
         return keys;
     };
 

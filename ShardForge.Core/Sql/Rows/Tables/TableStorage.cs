@@ -95,7 +95,7 @@ internal sealed class TableStorage
 
     /// <summary>Returns an epoch key; see <see cref="TableEpoch"/>. The keys are cached, because every commit needs them.</summary>
     public byte[] EpochKeyOf(int part) =>
-        (_epochKeys ??= new byte[]?[TableEpoch.PartCount])[part] ??= TableEpoch.KeyOf(Table.StorageId, part);
+        (_epochKeys ??= new byte[]?[2 * TableEpoch.PartCount])[part] ??= TableEpoch.KeyOf(Table.StorageId, part);
 
     // ---- rows
 
@@ -165,6 +165,14 @@ internal sealed class TableStorage
         TableKey.AppendPrefix(bytes, Table.StorageId, -index.Id);
         bytes.Write(columns);
         return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, layout.SlotOf(columns));
+    }
+
+    /// <summary>Returns the prefix of an index's guard keys, and of the child marks under them.</summary>
+    public byte[] GuardPrefixOf(TableIndex index)
+    {
+        ArrayBufferWriter<byte> bytes = new(18);
+        TableKey.AppendPrefix(bytes, Table.StorageId, -index.Id);
+        return bytes.WrittenSpan.ToArray();
     }
 
     /// <summary>Returns the key of the row that an index entry points to.</summary>

@@ -160,9 +160,11 @@ internal sealed class TransactionStore : StoreView
     public bool HasCommittedCatalog => Schema is null && Level is not (SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable);
 
     /// <summary>The catalog with which the current statement is planned. <paramref name="onlyReads"/> is set for a plain SELECT.</summary>
-    public async ValueTask<CatalogImage> ReadCatalogAsync(CatalogReader catalogs, bool onlyReads, CancellationToken cancellationToken)
+    public async ValueTask<CatalogImage> ReadCatalogAsync(
+        CatalogReader catalogs, bool onlyReads, CancellationToken cancellationToken, int? lockCount = null)
     {
         CatalogImage present = await catalogs.ReadAsync(this, cancellationToken).ConfigureAwait(false);
+        Tables?.RequireLocksKept(present, lockCount ?? Tables.StatementMark);
         return Catalog = HidesLaterStorages
             ? await SnapshotCatalog.ChooseAsync(catalogs, present, onlyReads, cancellationToken).ConfigureAwait(false) : present;
     }

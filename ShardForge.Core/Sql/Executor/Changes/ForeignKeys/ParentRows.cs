@@ -32,6 +32,7 @@ internal static class ParentRows
     public static async ValueTask<ForeignKeyLink?> LockOtherTableAsync(ForeignKeyLink link, TableLock wanted, StatementRun run)
     {
         TransactionStore store = run.Transaction;
+        int lockCount = store.Session!.TableLocks.Mark;
         try
         {
             await store.Tables!.TakeAsync(wanted, waits: true, run.Cancellation).ConfigureAwait(false);
@@ -39,7 +40,8 @@ internal static class ParentRows
         catch (StatementOutdatedException)
         {
             await store.RefreshCatalogAsync(run.Cancellation).ConfigureAwait(false);
-            await store.ReadCatalogAsync(store.Session!.Engine.Catalogs, onlyReads: false, run.Cancellation).ConfigureAwait(false);
+            await store.ReadCatalogAsync(store.Session.Engine.Catalogs, onlyReads: false, run.Cancellation, lockCount)
+                .ConfigureAwait(false);
         }
 
         // The event rows have the columns of this side's table, which is locked and can change only through the transaction's own DDL.
@@ -70,6 +72,7 @@ internal static class ParentRows
         if (link is null || release is not null)
             return;
         link.CheckTargetOwner();
+        store.Tables!.AddParentFence(link.Target);
         IEnumerable<Parent> parents =
             from row in rows
             let target = link.ToTarget(row, run.Context)
@@ -79,7 +82,7 @@ internal static class ParentRows
             select new Parent(link.EntryKeyOf(target), guard, row);
         foreach (Parent[] some in parents.DistinctBy(static parent => parent.Key, ByteOrder.Instance).Chunk(PlanNode.BatchRowsMax))
         {
-            List<Parent> missing = store.Tables!.IsOwn(link.Target)
+            List<Parent> missing = store.Tables.IsOwn(link.Target)
                 || (store.Snapshot.IsZero && store.Tables.KeepsWritersOutOf(link.Target.Id))
                 ? await ReadAsync(some, run).ConfigureAwait(false)
                 : link.IsToPrimaryKey && store.Snapshot.IsZero ? await LockNewestAsync(link, some, run).ConfigureAwait(false)
