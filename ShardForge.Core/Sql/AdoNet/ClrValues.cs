@@ -166,6 +166,7 @@ internal static class ClrValues
 
     /// <summary>Infers the SQL element type from the list's .NET type, for a list that has no elements except strings and nulls.</summary>
     [UnconditionalSuppressMessage("Trimming", "IL2062", Justification = "The default of a value type needs no constructor.")]
+    [UnconditionalSuppressMessage("Trimming", "IL2072", Justification = "The default of a value type needs no constructor.")]
     private static SqlType TypeOfElements(Type list)
     {
         Type? element = list.IsArray ? list.GetElementType() : list.IsGenericType ? list.GetGenericArguments()[0] : null;
