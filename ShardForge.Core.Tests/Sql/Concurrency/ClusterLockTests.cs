@@ -225,6 +225,26 @@ public sealed class ClusterLockTests
         Assert.That(await RaceAsync(path, "create table t (a int default nextval('s'))", "drop sequence s"), Is.EqualTo("2BP01"));
     }
 
+    [Test]
+    public async Task A_deadlock_is_found_between_two_nodes_whose_link_is_down()
+    {
+        await using ShardForgeTestCluster cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);
+        await cluster[0].RunAsync("create table a (id int); create table b (id int)");
+        await using ShardForgeConnection first = await cluster[0].OpenAsync("set deadlock_timeout = '3s'; begin; lock a");
+        await using ShardForgeConnection second = await cluster[2].OpenAsync("set deadlock_timeout = '3s'; begin; lock b");
+        (int firstId, int secondId) = (await first.PidAsync(), await second.PidAsync());
+        Task<string> one = first.RunAsync("lock b").StateAsync();
+        await cluster[1].UntilBlockedAsync(firstId, secondId);
+        Task<string> other = second.RunAsync("lock a").StateAsync();
+        await SqlCalls.UntilAsync(
+            () => Task.FromResult(second.Session.TableLocks.Shared.Wait is not null || other.IsCompleted), "the second wait");
+        cluster.BlockLink(2, 0);
+
+        await Task.WhenAny(one, other);
+        cluster.Heal();
+        Assert.That(await Task.WhenAll(one, other), Has.One.EqualTo("40P01"));
+    }
+
     /// <returns>The statement that selects the new schema.</returns>
     private async Task<string> CreateSchemaAsync(string content)
     {

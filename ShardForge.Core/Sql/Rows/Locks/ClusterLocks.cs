@@ -12,6 +12,8 @@ namespace ShardForge.Sql.Rows.Locks;
 /// <remarks>An unreachable node counts as having no locks. If it does have writers, their commits fail the epoch check (R47).</remarks>
 internal sealed class ClusterLocks : IPeerRequestHandler
 {
+    private static readonly TimeSpan s_relayAfter = TimeSpan.FromSeconds(1);
+
     private readonly TransactionContext _context;
     private readonly PeerBroadcast _peers;
     private readonly OlderNodeGates _older;
@@ -41,7 +43,46 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     /// <summary>
     /// Collects the locks and waits of all sessions of the cluster. Every wait that lasts throughout the call is included.
     /// </summary>
-    public async Task<WaitForGraph> CollectAsync(CancellationToken cancellationToken)
+    public async Task<WaitForGraph> CollectAsync(CancellationToken cancellationToken) =>
+        (await CollectDirectlyAsync(cancellationToken).ConfigureAwait(false)).ToGraph();
+
+    /// <summary>Collects the graph for a deadlock check. If some node cannot be reached from here, the others are asked for
+    /// theirs.</summary>
+    /// <remarks>When only the link between two nodes fails, both keep their locks at a third one. Only that node sees the whole cycle,
+    /// but the victim may be on any node.</remarks>
+    /// <returns>Null if the cluster did not answer.</returns>
+    public async Task<WaitForGraph?> TryCollectAsync(CancellationToken cancellationToken)
+    {
+        Task<ClusterLockReport?> direct = TryCollectDirectlyAsync(cancellationToken);
+        await ((Task)direct).WaitAsync(s_relayAfter, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        int members = _peers.State.NodesExcept(_peers.NodeId).Count() + 1;
+        ClusterLockReport? relayed = null;
+        if (_context.Features.AreKnown(FeatureLevels.Locks) && !cancellationToken.IsCancellationRequested
+            && (!direct.IsCompleted || (await direct.ConfigureAwait(false))?.Nodes.Count != members))
+        {
+            relayed = (await AskOthersAsync(new LockRequest(Message: null, AsksForAllNodes: true)).ConfigureAwait(false))
+                .Where(static answer => answer is [_, ..])
+                .Select(static answer => JsonSerializer.Deserialize(answer, LockJson.Default.ClusterLockReport)!)
+                .Where(report => report.Nodes.Exists(node => node.Node == _peers.NodeId)).MaxBy(static report => report.Nodes.Count);
+        }
+
+        ClusterLockReport? own = relayed?.Nodes.Count == members ? null : await direct.ConfigureAwait(false);
+        return (own is null || relayed?.Nodes.Count > own.Nodes.Count ? relayed : own)?.ToGraph();
+    }
+
+    private async Task<ClusterLockReport?> TryCollectDirectlyAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await CollectDirectlyAsync(cancellationToken).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+        {
+            return null;
+        }
+    }
+
+    private async Task<ClusterLockReport> CollectDirectlyAsync(CancellationToken cancellationToken)
     {
         Task<byte[]?[]> others = AskOthersAsync(new LockRequest(Message: null));
         Task<LockReport> here = ReportAsync();
@@ -53,7 +94,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
                 reports.Add(JsonSerializer.Deserialize(answer, LockJson.Default.LockReport)!);
         }
 
-        return new WaitForGraph(reports, advisory);
+        return new ClusterLockReport(reports, advisory);
     }
 
     public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
@@ -62,6 +103,12 @@ internal sealed class ClusterLocks : IPeerRequestHandler
             return PeerReply.Empty;
         LockRequest asked = JsonSerializer.Deserialize(request.Payload.Span, LockJson.Default.LockRequest)!;
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        if (asked.AsksForAllNodes)
+        {
+            return await TryCollectDirectlyAsync(cancellationToken).ConfigureAwait(false) is { } all
+                ? PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(all, LockJson.Default.ClusterLockReport)) : PeerReply.Empty;
+        }
+
         return PeerReply.Copy(asked.Message is { } message ? [await Local.AnswerAsync(message).ConfigureAwait(false) ? (byte)1 : (byte)0]
             : JsonSerializer.SerializeToUtf8Bytes(await ReportAsync().ConfigureAwait(false), LockJson.Default.LockReport));
     }

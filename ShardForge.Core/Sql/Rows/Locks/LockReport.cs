@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using System.Text.Json.Serialization;
+using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Transactions;
 
 namespace ShardForge.Sql.Rows.Locks;
@@ -33,3 +34,9 @@ internal sealed record SessionReport(
 
 /// <summary>One node's part of the wait-for graph: its own sessions, and the edges of its table lock queue.</summary>
 internal sealed record LockReport(string Node, SessionReport[] Sessions, WaitEdge[] Edges);
+
+/// <summary>Everything that one node has collected for a wait-for graph.</summary>
+internal sealed record ClusterLockReport(List<LockReport> Nodes, List<AdvisoryLockEntry> Advisory)
+{
+    public WaitForGraph ToGraph() => new(Nodes, Advisory);
+}

@@ -176,20 +176,8 @@ internal sealed class SessionWaits(IRowsSession session)
     /// <returns>Null if the wait has ended first, or the cluster did not answer.</returns>
     private async Task<WaitForGraph?> CollectAsync(Task waiting, CancellationToken cancellationToken)
     {
-        Task<WaitForGraph?> collecting = TryCollectAsync(session.Engine.Locks, cancellationToken);
+        Task<WaitForGraph?> collecting = session.Engine.Locks.TryCollectAsync(cancellationToken);
         await Task.WhenAny(waiting, collecting).ConfigureAwait(false);
         return waiting.IsCompleted ? null : await collecting.ConfigureAwait(false);
-
-        static async Task<WaitForGraph?> TryCollectAsync(ClusterLocks locks, CancellationToken cancellationToken)
-        {
-            try
-            {
-                return await locks.CollectAsync(cancellationToken).ConfigureAwait(false);
-            }
-            catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
-            {
-                return null;
-            }
-        }
     }
 }

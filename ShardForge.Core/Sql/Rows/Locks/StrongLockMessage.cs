@@ -32,11 +32,12 @@ internal sealed record StrongLockMessage(ulong SessionHigh, ulong SessionLow, in
     public OperationId Session => new(SessionHigh, SessionLow);
 }
 
-/// <summary>A request of <see cref="Network.PeerService.TableLocks"/>. Without a message it asks for the node's <see cref="LockReport"/>.
-/// </summary>
-internal sealed record LockRequest(StrongLockMessage? Message);
+/// <summary>A request of <see cref="Network.PeerService.TableLocks"/>.</summary>
+/// <remarks>Without a message it asks for the node's <see cref="LockReport"/>, or for a whole <see cref="ClusterLockReport"/>.</remarks>
+internal sealed record LockRequest(StrongLockMessage? Message, bool AsksForAllNodes = false);
 
 [JsonSourceGenerationOptions(DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingDefault)]
 [JsonSerializable(typeof(LockRequest))]
 [JsonSerializable(typeof(LockReport))]
+[JsonSerializable(typeof(ClusterLockReport))]
 internal sealed partial class LockJson : JsonSerializerContext;
