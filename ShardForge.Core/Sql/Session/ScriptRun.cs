@@ -143,6 +143,10 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
             // A rollback may undo SET ROLE, so the current user is captured first.
             EvaluationContext asked = session.Context.Server is { } server ? session.Context.As(server.User) : session.Context;
             Fail();
+
+            // A node that stops cancels its background work, such as writing a lease. That is not a request of the user.
+            if (error is OperationCanceledException && !Cancellation.IsCancellationRequested)
+                session.Engine.Client.Context.ThrowIfDisposed();
             if (ErrorTranslation.Translate(error) is { } translated && Authorization.Redact(translated, asked) is var told && told != error)
                 throw told;
             throw;
