@@ -17,6 +17,7 @@ internal sealed class LocalMembership(MetadataOptions options, KnownClusterState
 {
     private readonly Lock _gate = new();
     private readonly PeerRefusals _refusals = new();            // under the lock
+    private readonly HashSet<string> _refusers = new(StringComparer.Ordinal);      // under the lock
     private readonly ulong _logEndAtStart = options.LogEnd();
     private Action<ConfigurationException>? _rejected;
     private ulong _reportedLogEnd;
@@ -119,8 +120,12 @@ internal sealed class LocalMembership(MetadataOptions options, KnownClusterState
 
     private bool IsRefusedForGood(string? refusedBy)
     {
-        int otherCount = Math.Max(1, (known.Current?.Nodes.Count(static node => !node.IsRemoved) ?? 2) - 1);
+        int? memberCount = known.Current?.Nodes.Count(static node => !node.IsRemoved);
         lock (_gate)
-            return _refusals.Add(refusedBy ?? "", Stopwatch.GetTimestamp(), otherCount);
+        {
+            // A replacement node has no cluster state yet, and knows the other members only from their refusals.
+            _refusers.Add(refusedBy ?? "");
+            return _refusals.Add(refusedBy ?? "", Stopwatch.GetTimestamp(), Math.Max(1, (memberCount - 1) ?? _refusers.Count));
+        }
     }
 }
