@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Cluster;
 /// <summary>
 /// A long-lived node must not keep its caller's ambient state alive, such as <see cref="AsyncLocal{T}"/> values or the current activity.
 /// </summary>
-[Parallelizable(ParallelScope.All)]
+[NonParallelizable]
 public sealed class AmbientContextTests
 {
     private static readonly AsyncLocal<object?> s_request = new();

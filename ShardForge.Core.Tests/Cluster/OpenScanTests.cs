@@ -10,6 +10,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class OpenScanTests
 {
     [Test]
+    [NonParallelizable]
     public async Task An_undisposed_scan_releases_its_resources_when_its_enumerator_is_garbage_collected()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });

@@ -20,6 +20,7 @@ public sealed class SingleNodeTests
     };
 
     [Test]
+    [NonParallelizable]
     public async Task A_disposed_node_is_garbage_collected_and_leaves_no_unobserved_exception()
     {
         ConcurrentQueue<Exception> unobserved = [];
@@ -36,7 +37,7 @@ public sealed class SingleNodeTests
             TaskScheduler.UnobservedTaskException -= Keep;
         }
 
-        // Consider only exceptions of the consensus library, because other tests run in parallel.
+        // Consider only exceptions of the consensus library, because earlier tests may have left others.
         Assert.That(unobserved.SelectMany(static error => ((AggregateException)error).Flatten().InnerExceptions)
             .Where(static error => error is DotNext.Net.Cluster.Consensus.Raft.LeaderOperationException), Is.Empty);
 

@@ -13,6 +13,7 @@ public sealed class PluginTests
 {
     [Category("Slow")]
     [Test]
+    [NonParallelizable]
     public async Task Load_context_is_collected_after_keys_and_SQL_were_used()
     {
         // Applications that read settings have the binder, and the library then registers its converters.

@@ -23,7 +23,7 @@ public sealed class NetworkFaultTests(StoreKind kind)
     private StoreUnderTest _test = null!;
 
     [SetUp]
-    public async Task CreateAsync() => _test = await StoreUnderTest.CreateAsync(kind);
+    public async Task CreateAsync() => _test = await StoreUnderTest.CreateAsync(kind, timesOutSoon: true);
 
     [TearDown]
     public void Remove() => _test?.Dispose();

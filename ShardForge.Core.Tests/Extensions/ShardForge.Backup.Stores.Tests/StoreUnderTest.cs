@@ -16,12 +16,12 @@ public enum StoreKind
     Azure,
 }
 
-/// <summary>An empty object store with short timeouts, and the fault-injecting network that leads to it.</summary>
+/// <summary>An empty object store with short retry delays, and the fault-injecting network that leads to it.</summary>
 internal sealed class StoreUnderTest : IDisposable
 {
     private const int PageObjects = 7;
 
-    private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(2), s_delay = TimeSpan.FromMilliseconds(1);
+    private static readonly TimeSpan s_delay = TimeSpan.FromMilliseconds(1);
 
     private readonly IDisposable? _client;
     private readonly DirectoryInfo? _folder;
@@ -33,8 +33,11 @@ internal sealed class StoreUnderTest : IDisposable
 
     public Faults Network { get; }
 
-    public static async Task<StoreUnderTest> CreateAsync(StoreKind kind, string secret = "", string place = Servers.Bucket)
+    /// <summary>Creates the store. Only a test that waits for an attempt to time out sets <paramref name="timesOutSoon"/>.</summary>
+    public static async Task<StoreUnderTest> CreateAsync(
+        StoreKind kind, string secret = "", string place = Servers.Bucket, bool timesOutSoon = false)
     {
+        TimeSpan limit = TimeSpan.FromSeconds(timesOutSoon ? 2 : 60);
         string prefix = $"a/{Guid.NewGuid():N}";
         if (kind == StoreKind.Folder)
         {
@@ -57,14 +60,14 @@ internal sealed class StoreUnderTest : IDisposable
             };
             BasicAWSCredentials credentials = secret.Length > 0 ? new("UNKNOWN", secret) : new(Servers.S3Key, Servers.S3Secret);
             PagingS3 client = new(credentials, config);
-            return new StoreUnderTest(new S3ObjectStore(client, place, prefix, s_limit, s_delay), network, client);
+            return new StoreUnderTest(new S3ObjectStore(client, place, prefix, limit, s_delay), network, client);
         }
 
         Faults toAzure = new(new SocketsHttpHandler());
         BlobClientOptions options = new() { Transport = new HttpClientTransport(new HttpClient(toAzure)) };
         options.Retry.Delay = s_delay;
         options.Retry.MaxDelay = s_delay;
-        options.Retry.NetworkTimeout = s_limit;
+        options.Retry.NetworkTimeout = limit;
         options.AddPolicy(new Paging(), HttpPipelinePosition.PerCall);
         Uri address = new(Servers.Azure, $"{Servers.AzureAccount}/{place}");
         StorageSharedKeyCredential credential = new(Servers.AzureAccount, secret.Length > 0 ? secret : Servers.AzureKey);

@@ -40,7 +40,13 @@ public sealed class FastPathTests
             // The first execution plans the statement for the new setting.
             await SqlAnswers.AnswerAsync(connection, statement);
             long before = database.Uses.GetValueOrDefault(name);
-            Assert.That(await SqlAnswers.AnswerAsync(connection, statement), Is.EqualTo(answer));
+
+            // A fast path yields to the general path if it would have to wait, for example while the timestamp oracle extends its bound.
+            // A short scan then skips the next 32 executions.
+            int executions = 0;
+            do
+                Assert.That(await SqlAnswers.AnswerAsync(connection, statement), Is.EqualTo(answer));
+            while (database.Uses.GetValueOrDefault(name) == before && ++executions < (isOn ? 10_000 : 40));
             Assert.That(database.Uses.GetValueOrDefault(name) - before, Is.EqualTo(isOn ? 1 : 0));
         }
     }

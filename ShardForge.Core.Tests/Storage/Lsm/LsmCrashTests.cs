@@ -281,6 +281,7 @@ internal sealed class LsmCrashTests
     }
 
     [Test]
+    [NonParallelizable]
     public async Task A_failed_flush_whose_caller_has_left_causes_no_unobserved_exception()
     {
         ConcurrentQueue<Exception> unobserved = [];
@@ -297,7 +298,7 @@ internal sealed class LsmCrashTests
             TaskScheduler.UnobservedTaskException -= Keep;
         }
 
-        // Consider only exceptions of this engine, because other tests run in parallel.
+        // Consider only exceptions of this engine, because earlier tests may have left others.
         Assert.That(unobserved.Where(static error => error.ToString().Contains("left alone", StringComparison.Ordinal)), Is.Empty);
 
         [MethodImpl(MethodImplOptions.NoInlining)]

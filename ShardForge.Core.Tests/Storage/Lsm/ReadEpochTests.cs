@@ -63,6 +63,7 @@ internal sealed class ReadEpochTests
     }
 
     [Test]
+    [NonParallelizable]
     public void Short_lived_threads_share_a_few_slots()
     {
         int largest = 0;
