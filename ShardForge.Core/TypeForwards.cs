@@ -4,6 +4,8 @@ using System.Runtime.CompilerServices;
 // assembly that holds the type. Each type is declared in the PublicAPI files of its own project, so it is not listed again in this one's.
 #pragma warning disable RS0016, RS0041
 
+[assembly: TypeForwardedTo(typeof(ShardForge.BackgroundTaskState))]
+[assembly: TypeForwardedTo(typeof(ShardForge.BackgroundTaskStatus))]
 [assembly: TypeForwardedTo(typeof(ShardForge.ChangeSet))]
 [assembly: TypeForwardedTo(typeof(ShardForge.ClockOffsetException))]
 [assembly: TypeForwardedTo(typeof(ShardForge.ClusterHealth))]
@@ -15,6 +17,8 @@ using System.Runtime.CompilerServices;
 [assembly: TypeForwardedTo(typeof(ShardForge.DeadlockException))]
 [assembly: TypeForwardedTo(typeof(ShardForge.FeatureNotReadyException))]
 [assembly: TypeForwardedTo(typeof(ShardForge.FeedPosition))]
+[assembly: TypeForwardedTo(typeof(ShardForge.HealthProblem))]
+[assembly: TypeForwardedTo(typeof(ShardForge.HealthProblemKinds))]
 [assembly: TypeForwardedTo(typeof(ShardForge.HistoryGoneException))]
 [assembly: TypeForwardedTo(typeof(ShardForge.HoldStatus))]
 [assembly: TypeForwardedTo(typeof(ShardForge.IKeyValueStore))]

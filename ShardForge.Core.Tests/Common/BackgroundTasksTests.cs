@@ -15,7 +15,7 @@ public sealed class BackgroundTasksTests
         _ = tasks.Watch("a: failed", Task.FromException(new IOException("for good")));
         _ = tasks.Watch("c: ended", Task.CompletedTask);
 
-        Assert.That(tasks.All.Select(static task => (task.Name, task.State, task.LastError?.Message)), Is.EqualTo(new[]
+        Assert.That(tasks.All.Select(static task => (task.Name, task.State, task.LastError)), Is.EqualTo(new[]
         {
             ("a: failed", BackgroundTaskState.Failed, "for good"),
             ("b: runs", BackgroundTaskState.Running, "once"),

@@ -61,8 +61,9 @@ internal static class ActionCheck
         if (isReachable(nodeId) && RemovalCheck.Find(state, nodeId, isReachable) is { Count: > 0 } stuck)
             return No(PlacementWaits.DescribeRefusal(state, nodeId, stuck, isReachable)
                 .Replace(" Nothing was changed.", "", StringComparison.Ordinal));
+        PlacementRules rules = PlacementRules.Of(state);
         int replicas = state.Shards.Count(shard => shard.Group.IsOn(nodeId)),
-            others = Members(state).Count(static member => member.IsActive) - (node.IsActive ? 1 : 0);
+            others = Members(state).Count(member => member.IsActive && member != node && rules.Allows(member.Labels));
         if (replicas == 0)
             return Yes($"Node {nodeId} would be removed. It has no replicas of shards.");
         string shards = replicas == 1 ? "1 shard" : $"{replicas:N0} shards";

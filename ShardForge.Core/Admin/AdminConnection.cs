@@ -70,6 +70,15 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         AskAsync(new() { Command = AdminCommand.Status }, AdminJson.Default.ClusterOverview, cancellationToken);
 
     /// <inheritdoc/>
+    public Task<IReadOnlyList<BackgroundTaskStatus>> GetTasksAsync(CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.Tasks }, AdminJson.Default.IReadOnlyListBackgroundTaskStatus, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<AdminAction> CancelTaskAsync(string nodeId, long id, bool dryRun = false, CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.CancelTask, Node = nodeId, TaskId = id, DryRun = dryRun }, AdminJson.Default.AdminAction,
+            cancellationToken);
+
+    /// <inheritdoc/>
     public Task<IReadOnlyList<LockOverview>> GetLocksAsync(CancellationToken cancellationToken = default) =>
         AskAsync(new() { Command = AdminCommand.Locks }, AdminJson.Default.IReadOnlyListLockOverview, cancellationToken);
 

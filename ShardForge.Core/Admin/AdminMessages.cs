@@ -37,6 +37,8 @@ internal sealed record AdminRequest
 
     public string? Node { get; init; }
 
+    public long? TaskId { get; init; }
+
     public bool DryRun { get; init; }
 
     public bool Commits { get; init; }
@@ -108,6 +110,8 @@ internal enum AdminCommand
     StopArchive,
     DrainNode,
     CopyFrom,
+    Tasks,
+    CancelTask,
 }
 
 /// <summary>The result of a backup or restore.</summary>
@@ -188,6 +192,8 @@ internal sealed record AdminSqlFailure(string State, string Message, int Positio
 [JsonSerializable(typeof(IReadOnlyList<ShardPing>))]
 [JsonSerializable(typeof(DataVerification))]
 [JsonSerializable(typeof(NodeReport))]
+[JsonSerializable(typeof(NodeHealthReport))]
+[JsonSerializable(typeof(IReadOnlyList<BackgroundTaskStatus>))]
 [JsonSerializable(typeof(string))]
 [JsonSerializable(typeof(bool))]
 [JsonSerializable(typeof(StoreCall))]

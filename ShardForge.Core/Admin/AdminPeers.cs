@@ -1,3 +1,4 @@
+using System.Buffers.Binary;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using ShardForge.Metadata;
@@ -19,6 +20,31 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
 
     public static byte[] Encode(AdminQuestion question) => [Version, (byte)question];
 
+    /// <summary>Encodes the request to cancel a job, whose id follows the question as 8 little-endian bytes.</summary>
+    public static byte[] EncodeCancel(long id)
+    {
+        byte[] request = [.. Encode(AdminQuestion.CancelTask), .. new byte[sizeof(long)]];
+        BinaryPrimitives.WriteInt64LittleEndian(request.AsSpan(2), id);
+        return request;
+    }
+
+    /// <summary>Sends a question to another node. Returns null if that node is disconnected, too old, or does not answer.</summary>
+    public static async Task<byte[]?> AskAsync(
+        PeerNetwork network, string nodeId, ReadOnlyMemory<byte> question, TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        try
+        {
+            using PeerBuffer answer = await network.SendAsync(
+                nodeId, PeerService.Admin, PeerBuffer.Copy(question.Span), PeerPriority.Request, timeout, cancellationToken)
+                    .ConfigureAwait(false);
+            return answer.Length == 0 ? null : answer.Span.ToArray();
+        }
+        catch (ShardForgeException)
+        {
+            return null;
+        }
+    }
+
     /// <summary>Parses an answer, or returns null if it is empty or malformed.</summary>
     public static T? TryRead<T>(ReadOnlySpan<byte> answer, JsonTypeInfo<T> type) where T : class
     {
@@ -35,7 +61,11 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
     public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
         // Only members are answered, because the answers contain keys.
-        if (request.Peer.Purpose != HandshakePurpose.Link || request.Payload.Length != 2 || request.Payload.Span[0] != Version)
+        if (request.Peer.Purpose != HandshakePurpose.Link || request.Payload.Length < 2 || request.Payload.Span[0] != Version)
+            return PeerReply.Empty;
+        if (request.Payload.Span[1..] is [(byte)AdminQuestion.CancelTask, .. { Length: sizeof(long) } id])
+            return PeerReply.Copy(host.TryCancelTask(BinaryPrimitives.ReadInt64LittleEndian(id)) ? "true"u8 : "false"u8);
+        if (request.Payload.Length != 2)
             return PeerReply.Empty;
 
         // Yield the connection's thread, because querying the size of a volume can be slow.
@@ -44,6 +74,10 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
         return question switch
         {
             AdminQuestion.Report => PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.GetReport(), AdminJson.Default.NodeReport)),
+            AdminQuestion.Health =>
+                PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.GetHealth(), AdminJson.Default.NodeHealthReport)),
+            AdminQuestion.Tasks =>
+                PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.GetTasks(), AdminJson.Default.IReadOnlyListBackgroundTaskStatus)),
             AdminQuestion.Locks => PeerReply.Copy(
                 JsonSerializer.SerializeToUtf8Bytes(host.GetLocks(ClusterAdmin.LocksMax), AdminJson.Default.IReadOnlyListLockOverview)),
             AdminQuestion.SessionLocks => PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(
@@ -63,4 +97,13 @@ internal enum AdminQuestion : byte
 
     /// <summary>Known from <see cref="FeatureLevels.Locks"/> on.</summary>
     SessionLocks = 3,
+
+    /// <summary>The answer is a <see cref="NodeHealthReport"/>.</summary>
+    Health = 4,
+
+    /// <summary>The answer is a list of <see cref="BackgroundTaskStatus"/>.</summary>
+    Tasks = 5,
+
+    /// <summary>The question is followed by a job's id, and the answer is whether the job was asked to stop.</summary>
+    CancelTask = 6,
 }

@@ -114,6 +114,11 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
         return request.Command switch
         {
             AdminCommand.Status => Answer(await admin.GetStatusAsync(cancellationToken).ConfigureAwait(false), json.ClusterOverview),
+            AdminCommand.Tasks =>
+                Answer(await admin.GetTasksAsync(cancellationToken).ConfigureAwait(false), json.IReadOnlyListBackgroundTaskStatus),
+            AdminCommand.CancelTask => Answer(await admin.CancelTaskAsync(
+                Needed(request.Node, "node"), request.TaskId ?? 0, request.DryRun, cancellationToken).ConfigureAwait(false),
+                json.AdminAction),
             AdminCommand.Locks => Answer(await admin.GetLocksAsync(cancellationToken).ConfigureAwait(false),
                 json.IReadOnlyListLockOverview),
             AdminCommand.Ping => Answer(await admin.PingAsync(request.Commits, cancellationToken).ConfigureAwait(false),

@@ -3,6 +3,7 @@ using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
 using ShardForge.Backup;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Admin;
 
@@ -23,17 +24,19 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
 
     public async Task<ClusterOverview> GetStatusAsync(CancellationToken cancellationToken = default)
     {
+        // The reports come first, because they bring the status up to date.
+        Dictionary<string, NodeReport> reports = await host.CollectReportsAsync(cancellationToken).ConfigureAwait(false);
+        NodeReport own = host.GetReport();
         ClusterStatus status = host.GetStatus();
-        Dictionary<string, NodeReport> reports = new(StringComparer.Ordinal);
-        foreach ((string node, byte[] answer) in await AskAllAsync(AdminQuestion.Report, status, cancellationToken).ConfigureAwait(false))
-        {
-            if (AdminPeers.TryRead(answer, AdminJson.Default.NodeReport) is { } report)
-                reports[node] = report;
-        }
-
-        reports[status.NodeId] = host.GetReport();
-        return OverviewBuilder.Build(status, reports, host.RoundTripOf);
+        reports[status.NodeId] = own;
+        return new OverviewBuilder(status, host.State, reports).Build();
     }
+
+    public Task<IReadOnlyList<BackgroundTaskStatus>> GetTasksAsync(CancellationToken cancellationToken = default) =>
+        new ClusterTasks(host).ListAsync(cancellationToken);
+
+    public Task<AdminAction> CancelTaskAsync(string nodeId, long id, bool dryRun = false, CancellationToken cancellationToken = default) =>
+        new ClusterTasks(host).CancelAsync(nodeId, id, dryRun, cancellationToken);
 
     public async Task<IReadOnlyList<LockOverview>> GetLocksAsync(CancellationToken cancellationToken = default)
     {
@@ -160,12 +163,15 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         ClusterSetting setting = ClusterSetting.Find(name);
         SettingValue now = (await host.GetSettingsAsync(cancellationToken).ConfigureAwait(false)).First(known => known.Name == name);
         string wanted = value is null ? now.Default : setting.Normalize(value);
+        if (dryRun && wanted == now.Value)
+            return new AdminAction { Text = $"{name} is {wanted} already." };
         if (dryRun)
-            return new AdminAction
-            {
-                Text = wanted == now.Value ? $"{name} is {wanted} already."
-                    : $"{name} would be {wanted} instead of {now.Value}, on all nodes.",
-            };
+        {
+            AdminAction change = new() { Text = $"{name} would be {wanted} instead of {now.Value}, on all nodes." };
+            return !PlacementForecast.DependsOn(setting) ? change
+                : PlacementPreview.Of(change, StateOrThrow(), setting, value is null ? null : wanted, host.IsReachable, cancellationToken);
+        }
+
         now = await host.SetSettingAsync(setting, value, by is null ? null : OneLine(by), cancellationToken).ConfigureAwait(false);
         return new AdminAction { IsDone = true, Text = $"{name} is {now.Value}." };
     }
@@ -186,6 +192,8 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         ClusterState state = StateOrThrow();
         ShardId shard = new(shardId);
         AdminAction action = ActionCheck.MoveLeader(state, shard, nodeId, LeaderOf(shardId), host.IsReachable);
+        if (action.IsPossible && !host.MayLead(nodeId))
+            action = new AdminAction { IsPossible = false, Text = $"The disk of node {nodeId} is full or failing, so it cannot lead." };
         if (dryRun)
             return action;
         ThrowIfImpossible(action);
@@ -252,7 +260,7 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         string nodeId, bool ends = false, bool dryRun = false, CancellationToken cancellationToken = default)
     {
         ArgumentException.ThrowIfNullOrEmpty(nodeId);
-        AdminAction action = ActionCheck.DrainNode(StateOrThrow(), nodeId, ends, LeaderOf, host.IsReachable);
+        AdminAction action = ActionCheck.DrainNode(StateOrThrow(), nodeId, ends, GetLeaders().GetValueOrDefault, CanTakeOver);
         if (dryRun)
             return action;
         ThrowIfImpossible(action);
@@ -262,8 +270,8 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         await host.SetSettingAsync(ClusterSetting.DrainedNodes, wanted, by: null, cancellationToken).ConfigureAwait(false);
         if (ends)
             return new AdminAction { IsDone = true, Text = $"Node {nodeId} leads again." };
-        while (StateOrThrow().Shards.Any(shard =>
-            LeaderOf(shard.Shard.Value) == nodeId && ActionCheck.CanBeLedBesides(shard, nodeId, host.IsReachable)))
+        while (GetLeaders() is var leaders && StateOrThrow().Shards.Any(shard =>
+            leaders.GetValueOrDefault(shard.Shard.Value) == nodeId && ActionCheck.CanBeLedBesides(shard, nodeId, CanTakeOver)))
             await Task.Delay(s_look, cancellationToken).ConfigureAwait(false);
         return new AdminAction { IsDone = true, Text = $"Node {nodeId} leads no shard that another node can lead." };
     }
@@ -304,6 +312,12 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
     }
 
     private string? LeaderOf(int shardId) => host.GetStatus().Shards.FirstOrDefault(shard => shard.ShardId == shardId)?.LeaderNodeId;
+
+    private Dictionary<int, string?> GetLeaders() =>
+        host.GetStatus().Shards.ToDictionary(static shard => shard.ShardId, static shard => shard.LeaderNodeId);
+
+    private bool CanTakeOver(string nodeId) =>
+        host.IsReachable(nodeId) && host.MayLead(nodeId) && !LeaderRanks.Of(StateOrThrow()).IsDrained(nodeId);
 
     private ClusterState StateOrThrow() =>
         host.State ?? throw new ShardUnavailableException(

@@ -1,3 +1,5 @@
+using System.Collections.ObjectModel;
+
 namespace ShardForge.Admin;
 
 /// <summary>A snapshot of the cluster's state, which one node assembles from the reports of all nodes.</summary>
@@ -27,6 +29,14 @@ public sealed record ClusterOverview
     /// <summary>The current problems, each with advice on what to do.</summary>
     public IReadOnlyList<string> Problems { get; init; } = [];
 
+    /// <summary>The same problems as <see cref="Problems"/>, with their kinds, severities and remedies apart.</summary>
+    /// <remarks>A node of an older version leaves this list empty.</remarks>
+    public IReadOnlyList<HealthProblem> ProblemDetails
+    {
+        get => field ?? [];
+        init;
+    }
+
     /// <summary>The retention holds that keep old versions beyond the history window.</summary>
     public IReadOnlyList<HoldStatus> Holds { get; init; } = [];
 }
@@ -43,6 +53,12 @@ public sealed record NodeOverview
     /// <summary>Whether the reporting node is connected to this node.</summary>
     public bool IsConnected { get; init; }
 
+    /// <summary>Whether the node is drained, so that it leads no shard that another node can lead.</summary>
+    public bool IsDrained { get; init; }
+
+    /// <summary>Whether the node is being removed, and its replicas are moving to other nodes.</summary>
+    public bool IsLeaving { get; init; }
+
     /// <summary>The node's labels, such as its <c>zone</c>.</summary>
     public IReadOnlyDictionary<string, string> Labels { get; init; } = new Dictionary<string, string>();
 
@@ -58,6 +74,13 @@ public sealed record NodeOverview
     /// <summary>The round-trip time to the node in milliseconds, or null if it is unknown or this is the reporting node.</summary>
     public double? RoundTripMilliseconds { get; init; }
 
+    /// <summary>The round-trip times in milliseconds from this node to the nodes that it is connected to, by their ids.</summary>
+    public IReadOnlyDictionary<string, double> RoundTrips
+    {
+        get => field ?? ReadOnlyDictionary<string, double>.Empty;
+        init;
+    }
+
     /// <summary>The node's counters and disk usage, or null if it did not answer.</summary>
     public NodeStatistics? Statistics { get; init; }
 }
@@ -70,14 +93,44 @@ public sealed record NodeStatistics
     /// <summary>The time of the sample, by the node's own clock.</summary>
     public DateTimeOffset At { get; init; }
 
+    /// <summary>The seconds since the node was opened, or null for a node of an older version.</summary>
+    public double? UptimeSeconds { get; init; }
+
+    /// <summary>The number of CPUs that the node's process may use, or null for a node of an older version.</summary>
+    public int? CpuCount { get; init; }
+
+    /// <summary>The CPU time of the whole process in seconds, including its application, or null for a node of an older version.</summary>
+    public double? CpuSeconds { get; init; }
+
+    /// <summary>
+    /// The share of its CPUs that the process used over about five seconds, from 0 to 1, or null in the node's first seconds.
+    /// </summary>
+    public double? CpuUsage { get; init; }
+
+    /// <summary>The resident memory (working set) of the whole process in bytes, or null for a node of an older version.</summary>
+    public long? MemoryBytes { get; init; }
+
+    /// <summary>The memory that the process may use in bytes, by the GC's limit, or null for a node of an older version.</summary>
+    public long? MemoryLimitBytes { get; init; }
+
+    /// <summary>The memory that the node's caches and buffers hold.</summary>
+    public IReadOnlyList<MemoryPart> Memory
+    {
+        get => field ?? [];
+        init;
+    }
+
     /// <summary>The size of the data volume in bytes, or null if it is unknown or the data is in memory.</summary>
     public long? DiskBytes { get; init; }
 
     /// <summary>The free space on the data volume in bytes, or null if it is unknown.</summary>
     public long? DiskFreeBytes { get; init; }
 
-    /// <summary>The size of the replicas' files, in bytes.</summary>
+    /// <summary>The size of the replicas' data in bytes: their files, and their write buffers that are not flushed yet.</summary>
     public long DataBytes { get; init; }
+
+    /// <summary>The bytes that the write-ahead log retains, or null for a node of an older version.</summary>
+    public long? LogBytes { get; init; }
 
     /// <summary>The number of point reads by the node's storage engines.</summary>
     public long Reads { get; init; }
@@ -90,6 +143,19 @@ public sealed record NodeStatistics
 
     /// <summary>The total duration of write stalls, in milliseconds, during which writers waited for the disk to catch up.</summary>
     public double StallMilliseconds { get; init; }
+}
+
+/// <summary>One use of a node's memory.</summary>
+public sealed record MemoryPart
+{
+    /// <summary>The part's name, such as <c>block cache</c>, <c>write buffers</c> or <c>statements</c>.</summary>
+    public required string Name { get; init; }
+
+    /// <summary>The bytes in use.</summary>
+    public long Bytes { get; init; }
+
+    /// <summary>The part's limit in bytes, or null if it has no single limit.</summary>
+    public long? LimitBytes { get; init; }
 }
 
 /// <summary>A shard.</summary>
@@ -115,6 +181,12 @@ public sealed record ShardOverview
 
     /// <summary>The number of operations applied since the leader's replica was opened, or null if it is unknown.</summary>
     public long? Writes { get; init; }
+
+    /// <summary>The leader's point reads per second over about five seconds, or null if it has not led for that long.</summary>
+    public double? ReadsPerSecond { get; init; }
+
+    /// <summary>The leader's applied operations per second over about five seconds, or null if it has not led for that long.</summary>
+    public double? WritesPerSecond { get; init; }
 }
 
 /// <summary>The shard and nodes that store a key.</summary>
@@ -299,4 +371,11 @@ public sealed record AdminAction
 
     /// <summary>The id of the shard that a split created, or null for other actions.</summary>
     public int? NewShard { get; init; }
+
+    /// <summary>The replicas that the dry run of a placement setting would move, add or remove, in the order of the shards.</summary>
+    public IReadOnlyList<ReplicaMove> Moves
+    {
+        get => field ?? [];
+        init;
+    }
 }

@@ -17,8 +17,19 @@ internal interface IAdminHost
 
     bool IsReachable(string nodeId);
 
-    /// <summary>The smoothed round-trip time to a node, or null if it is unknown.</summary>
-    TimeSpan? RoundTripOf(string nodeId);
+    /// <summary>Whether a node's disk lets it lead, as far as this node knows.</summary>
+    bool MayLead(string nodeId);
+
+    /// <summary>Reports this node's health, without I/O.</summary>
+    NodeHealthReport GetHealth();
+
+    /// <summary>Asks the other nodes for their reports, which also brings <see cref="GetStatus"/> up to date.</summary>
+    Task<Dictionary<string, NodeReport>> CollectReportsAsync(CancellationToken cancellationToken);
+
+    IReadOnlyList<BackgroundTaskStatus> GetTasks();
+
+    /// <summary>Asks a job of this node to stop. Returns false if there is no such job that can be cancelled.</summary>
+    bool TryCancelTask(long id);
 
     /// <summary>Reports the state of this node's own replicas and disk.</summary>
     NodeReport GetReport();
@@ -84,6 +95,12 @@ internal sealed record NodeReport
     public required NodeStatistics Statistics { get; init; }
 
     public IReadOnlyList<ReplicaReport> Replicas { get; init; } = [];
+
+    /// <summary>The node's health, or null from an older build.</summary>
+    public NodeHealthReport? Health { get; init; }
+
+    /// <summary>The smoothed round-trip times to other nodes in milliseconds, or null from an older build.</summary>
+    public Dictionary<string, double>? RoundTrips { get; init; }
 }
 
 /// <summary>The part of a node's report that describes one replica.</summary>
@@ -102,6 +119,10 @@ internal sealed record ReplicaReport
     public long Reads { get; init; }
 
     public long Writes { get; init; }
+
+    public double? ReadsPerSecond { get; init; }
+
+    public double? WritesPerSecond { get; init; }
 
     public string? Fault { get; init; }
 }

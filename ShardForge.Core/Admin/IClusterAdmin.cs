@@ -17,6 +17,26 @@ public interface IClusterAdmin
     Task<ClusterOverview> GetStatusAsync(CancellationToken cancellationToken = default);
 
     /// <summary>
+    /// Lists the background tasks of all nodes: running jobs, the last ten finished jobs of each name, and recurring tasks. A node that
+    /// does not answer within three seconds has one entry in the state <see cref="BackgroundTaskState.Unknown"/>.
+    /// </summary>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    Task<IReadOnlyList<BackgroundTaskStatus>> GetTasksAsync(CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("This implementation does not list tasks.");
+
+    /// <summary>
+    /// Asks a backup, restore, scrub or manual compaction on any node to stop. The call that started it fails with
+    /// <see cref="ShardForgeException"/>.
+    /// </summary>
+    /// <param name="nodeId">The task's <see cref="BackgroundTaskStatus.Node"/>.</param>
+    /// <param name="id">The task's <see cref="BackgroundTaskStatus.Id"/>.</param>
+    /// <param name="dryRun">True to describe what would happen without changing anything.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    /// <exception cref="InvalidOperationException">No such task can be cancelled. A dry run returns the reason instead.</exception>
+    Task<AdminAction> CancelTaskAsync(string nodeId, long id, bool dryRun = false, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("This implementation does not cancel tasks.");
+
+    /// <summary>
     /// The row, table and advisory locks that SQL sessions hold or wait for, and the keys of commits that are not decided, oldest first.
     /// Each node that answers within a second lists at most 10,000 rows and 10,000 keys.
     /// </summary>

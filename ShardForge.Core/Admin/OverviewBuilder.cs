@@ -1,50 +1,84 @@
+using ShardForge.Metadata;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Network;
 
 namespace ShardForge.Admin;
 
-/// <summary>Pure functions that merge one node's cluster status with the reports of all nodes into an overview.</summary>
-internal static class OverviewBuilder
+/// <summary>Merges one node's cluster status with the reports of all nodes into an overview, in time linear in the replicas.</summary>
+internal sealed class OverviewBuilder
 {
+    private readonly ClusterStatus _status;
+    private readonly ClusterState? _state;
+    private readonly IReadOnlyDictionary<string, NodeReport> _reports;
+    private readonly Dictionary<(string? Node, int Shard), ReplicaReport> _replicas = [];
+    private readonly Dictionary<(string? Node, int Shard), string> _faults = [];
+
     /// <param name="status">The cluster status on this node.</param>
+    /// <param name="state">The cluster metadata, or null if this node is not a member yet.</param>
     /// <param name="reports">The reports by node id; nodes that did not answer are missing.</param>
-    /// <param name="roundTripOf">Returns the round-trip time to a node.</param>
-    public static ClusterOverview Build(
-        ClusterStatus status, IReadOnlyDictionary<string, NodeReport> reports, Func<string, TimeSpan?> roundTripOf)
+    public OverviewBuilder(ClusterStatus status, ClusterState? state, IReadOnlyDictionary<string, NodeReport> reports)
     {
-        ShardOverview[] shards = [.. status.Shards.Select(shard => Build(shard, reports))];
-        NodeOverview[] nodes = [.. status.Nodes.Select(node => Build(node, status, reports.GetValueOrDefault(node.NodeId), roundTripOf))];
+        (_status, _state, _reports) = (status, state, reports);
+        foreach ((string node, NodeReport report) in reports)
+        {
+            foreach (ReplicaReport replica in report.Replicas)
+                _replicas[(node, replica.Shard)] = replica;
+        }
+
+        // A replica that was closed after its fault is missing from its node's report.
+        foreach (HealthProblem stopped in status.ProblemDetails.Where(static problem => problem.Kind == HealthProblemKinds.ReplicaStopped))
+        {
+            foreach (int shard in stopped.Shards)
+                _faults[(stopped.Node, shard)] = stopped.Text;
+        }
+    }
+
+    public ClusterOverview Build()
+    {
+        ShardOverview[] shards = [.. _status.Shards.Select(Describe)];
+        NodeOverview[] nodes = [.. _status.Nodes.Select(Describe)];
         return new ClusterOverview
         {
-            Cluster = status.ClusterName,
-            Node = status.NodeId,
-            Health = status.Health,
-            Summary = $"{status.Health}: {nodes.Count(static node => node.IsConnected)} of {Count(nodes.Length, "node")}, "
+            Cluster = _status.ClusterName,
+            Node = _status.NodeId,
+            Health = _status.Health,
+            Summary = $"{_status.Health}: {nodes.Count(static node => node.IsConnected)} of {Count(nodes.Length, "node")}, "
                 + $"{Count(shards.Length, "shard")}",
-            FeatureLevel = status.FeatureLevel,
+            FeatureLevel = _status.FeatureLevel,
             Nodes = nodes,
             Shards = shards,
-            Problems = status.Problems,
-            Holds = status.Holds,
+            Problems = _status.Problems,
+            ProblemDetails = _status.ProblemDetails,
+            Holds = _status.Holds,
         };
     }
 
-    private static NodeOverview Build(NodeStatus node, ClusterStatus status, NodeReport? report, Func<string, TimeSpan?> tripOf) => new()
+    private NodeOverview Describe(NodeStatus node)
     {
-        Id = node.NodeId,
-        Address = node.EndPoint is { } address ? EndPointText.Format(address) : null,
-        IsConnected = node.IsConnected,
-        Labels = node.Labels,
-        Version = report?.Version,
-        Leaders = status.Shards.Count(shard => string.Equals(shard.LeaderNodeId, node.NodeId, StringComparison.Ordinal)),
-        Replicas = status.Shards.Count(shard =>
-            shard.Replicas.Any(replica => string.Equals(replica.NodeId, node.NodeId, StringComparison.Ordinal))),
-        RoundTripMilliseconds = node.IsLocal || tripOf(node.NodeId) is not { } time ? null : Math.Round(time.TotalMilliseconds, 3),
-        Statistics = report?.Statistics,
-    };
+        string id = node.NodeId;
+        NodeReport? report = _reports.GetValueOrDefault(id);
+        return new NodeOverview
+        {
+            Id = id,
+            Address = node.EndPoint is { } address ? EndPointText.Format(address) : null,
+            IsConnected = node.IsConnected,
+            IsDrained = _state is not null && LeaderRanks.Of(_state).IsDrained(id),
+            IsLeaving = _state?.FindNode(id) is { IsLeaving: true },
+            Labels = node.Labels,
+            Version = report?.Version,
+            Leaders = _status.Shards.Count(shard => string.Equals(shard.LeaderNodeId, id, StringComparison.Ordinal)),
+            Replicas = _status.Shards.SelectMany(static shard => shard.Replicas)
+                .Count(replica => string.Equals(replica.NodeId, id, StringComparison.Ordinal)),
+            RoundTripMilliseconds = _reports[_status.NodeId].RoundTrips is { } trips && trips.TryGetValue(id, out double time) ? time
+                : null,
+            RoundTrips = report?.RoundTrips ?? new Dictionary<string, double>(),
+            Statistics = report?.Statistics,
+        };
+    }
 
-    private static ShardOverview Build(ShardGroupStatus shard, IReadOnlyDictionary<string, NodeReport> reports)
+    private ShardOverview Describe(ShardGroupStatus shard)
     {
-        ReplicaReport? leader = shard.LeaderNodeId is { } node ? Find(reports, node, shard.ShardId) : null;
+        ReplicaReport? leader = _replicas.GetValueOrDefault((shard.LeaderNodeId, shard.ShardId));
         return new ShardOverview
         {
             Id = shard.ShardId,
@@ -53,22 +87,21 @@ internal static class OverviewBuilder
             Bytes = leader?.Bytes,
             Reads = leader?.Reads,
             Writes = leader?.Writes,
+            ReadsPerSecond = leader?.ReadsPerSecond,
+            WritesPerSecond = leader?.WritesPerSecond,
             Replicas = [.. shard.Replicas.Select(replica =>
             {
-                ReplicaReport? report = Find(reports, replica.NodeId, shard.ShardId);
+                ReplicaReport? report = _replicas.GetValueOrDefault((replica.NodeId, shard.ShardId));
                 return new ReplicaOverview
                 {
                     Node = replica.NodeId,
                     IsLeader = replica.IsLeader,
                     Lag = leader is null || report is null ? null : Math.Max(0, leader.CommitIndex - report.AppliedIndex),
-                    Fault = replica.Fault ?? report?.Fault,
+                    Fault = replica.Fault ?? report?.Fault ?? _faults.GetValueOrDefault((replica.NodeId, shard.ShardId)),
                 };
             })],
         };
     }
-
-    private static ReplicaReport? Find(IReadOnlyDictionary<string, NodeReport> reports, string node, int shard) =>
-        reports.GetValueOrDefault(node)?.Replicas.FirstOrDefault(replica => replica.Shard == shard);
 
     private static string Count(int count, string what) => $"{count:N0} {what}{(count == 1 ? "" : "s")}";
 }

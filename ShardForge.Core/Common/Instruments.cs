@@ -31,6 +31,7 @@ internal sealed class Instruments
     public const string FeedLag = "shardforge.feed.lag", BackupAge = "shardforge.backup.age";
     public const string RoundTrip = "shardforge.link.round_trip", LinkQueued = "shardforge.link.queued";
     public const string NodesDisconnected = "shardforge.nodes.disconnected", CertificateExpiresIn = "shardforge.certificate.expires_in";
+    public const string HealthProblems = "shardforge.health.problems";
 
     private const string Seconds = "s", Bytes = "By", Entries = "{entry}", Replicas = "{replica}", Shards = "{shard}";
 
@@ -57,6 +58,7 @@ internal sealed class Instruments
         Stalls = Duration(StallDuration, "Duration of a write stall, in which a write waits for a storage engine.");
         RoundTrips = Duration(RoundTrip, "Round-trip time of a ping to another node.");
 
+        Gauge(HealthProblems, "{problem}", "Health problems of the cluster that this node knows of.", static now => now.HealthProblems);
         Gauge(ShardsLed, Shards, "Shards that this node leads.", static now => now.ShardsLed);
         Gauge(ShardsLeaderless, Shards, "Shards without a known leader.", static now => now.ShardsLeaderless);
         Gauge(ReplicasFaulted, Replicas, "Replicas on this node that an error has stopped.", static now => now.ReplicasFaulted);

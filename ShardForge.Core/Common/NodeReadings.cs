@@ -11,6 +11,8 @@ internal sealed record NodeReadings
 
     public int? NodesDisconnected { get; init; }
 
+    public int? HealthProblems { get; init; }
+
     public long? ReplicasMissing { get; init; }
 
     public long? ReplicasLag { get; init; }

@@ -125,6 +125,8 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
 
     public long GetFreeBytes(string path) => new DriveInfo(System.IO.Path.GetFullPath(path)).AvailableFreeSpace;
 
+    public long? GetTotalBytes(string directory) => new DriveInfo(System.IO.Path.GetFullPath(directory)).TotalSize;
+
     public VolumeTraits GetTraits(string directory)
     {
         // Mapping is unsafe if an overwrite can hit a full disk, so only volumes known to write in place qualify. Overlay file systems do

@@ -16,7 +16,13 @@ internal interface IVolumes
 {
     /// <summary>Returns the traits of the volume that holds an existing directory.</summary>
     VolumeTraits GetTraits(string directory);
+
+    /// <summary>Returns the size in bytes of the volume that holds an existing directory, or null if it is unknown.</summary>
+    long? GetTotalBytes(string directory) => null;
 }
+
+/// <summary>The free space of a volume, and its size if that is known.</summary>
+internal sealed record VolumeSpace(long FreeBytes, long? TotalBytes);
 
 internal static class Volumes
 {
@@ -26,4 +32,15 @@ internal static class Volumes
     /// </summary>
     public static VolumeTraits TraitsOf(this IFileSystem files, string directory) =>
         files is IVolumes volumes ? volumes.GetTraits(directory) : new VolumeTraits(KeepsRoom: true, MapsAgree: true);
+
+    /// <summary>Measures the volume that holds an existing directory.</summary>
+    public static VolumeSpace SpaceOf(this IFileSystem files, string directory) =>
+        new(files.GetFreeBytes(directory), files.TotalBytesOf(directory));
+
+    public static long? TotalBytesOf(this IFileSystem files, string directory) => files switch
+    {
+        InMemoryFileSystem { CapacityBytes: < long.MaxValue and long capacity } => capacity,
+        IVolumes volumes => volumes.GetTotalBytes(directory),
+        _ => null,
+    };
 }

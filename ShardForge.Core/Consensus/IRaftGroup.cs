@@ -69,6 +69,13 @@ internal interface IRaftGroup : IAsyncDisposable
     /// </summary>
     ValueTask<bool> TransferLeadershipAsync(ReplicaId? target, CancellationToken cancellationToken);
 
+    /// <summary>Like <see cref="TransferLeadershipAsync"/>, but the transfer is not postponed for transactions that hold locks.</summary>
+    ValueTask<bool> TransferLeadershipNowAsync(ReplicaId target, CancellationToken cancellationToken) =>
+        TransferLeadershipAsync(target, cancellationToken);
+
+    /// <summary>The highest index that another member is known to have stored, or null if this replica is not its leader.</summary>
+    LogIndex? MatchedBy(ReplicaId member) => null;
+
     /// <summary>Brings a learner (a future member) up to date with a snapshot and entries, retrying until it is cancelled.</summary>
     /// <returns>False if this replica no longer leads in that term.</returns>
     ValueTask<bool> CatchUpAsync(Term term, RaftMember learner, CancellationToken cancellationToken);

@@ -221,7 +221,14 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         Leader.ConfirmAsync(term, cancellationToken);
 
     public ValueTask<bool> TransferLeadershipAsync(ReplicaId? target, CancellationToken cancellationToken) =>
-        Transfer.TransferAsync(target, cancellationToken);
+        Transfer.TransferAsync(target, canWait: target is not null, cancellationToken);
+
+    public ValueTask<bool> TransferLeadershipNowAsync(ReplicaId target, CancellationToken cancellationToken) =>
+        Transfer.TransferAsync(target, canWait: false, cancellationToken);
+
+    public LogIndex? MatchedBy(ReplicaId member) =>
+        Leader.Current is { } leadership && Members.View.FindRemote(member) is { Ordinal: >= 0 } peer
+            ? leadership.Of(peer.Ordinal).Matched : null;
 
     public ValueTask<bool> CatchUpAsync(Term term, RaftMember learner, CancellationToken cancellationToken) =>
         Learners.CatchUpAsync(term, learner, cancellationToken);

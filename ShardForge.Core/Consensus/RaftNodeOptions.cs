@@ -83,6 +83,9 @@ internal sealed record RaftNodeOptions
 
     public ILogger Logger { get; init; } = NullLogger.Instance;
 
+    /// <summary>Lists the snapshots that are being sent.</summary>
+    public BackgroundTasks Tasks { get; init; } = new(TimeProvider.System);
+
     internal DurableLogEnd DurableLogEnd => new(Run, LogEnd());
 
     /// <summary>The duration of a leader lease, counted from when the heartbeat was sent (R04).</summary>

@@ -32,6 +32,8 @@ internal sealed class NodeHealthCheck(ShardForgeCluster cluster) : IHealthCheck
     {
         HealthStatus health = status.Health switch
         {
+            // The cluster works without a draining node, but a load balancer must stop sending it clients.
+            _ when status.Nodes.Any(static node => node is { IsLocal: true, IsDraining: true }) => failureStatus,
             ClusterHealth.Healthy => HealthStatus.Healthy,
             ClusterHealth.Degraded => HealthStatus.Degraded,
             _ => failureStatus,

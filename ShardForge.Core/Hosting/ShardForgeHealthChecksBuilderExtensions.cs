@@ -11,8 +11,8 @@ public static class ShardForgeHealthChecksBuilderExtensions
     /// </summary>
     /// <param name="builder">The application's health checks.</param>
     /// <param name="name">Name of the check.</param>
-    /// <param name="failureStatus">The status to report for an unhealthy node, or null for unhealthy. A degraded node is always reported as
-    /// degraded.</param>
+    /// <param name="failureStatus">The status to report for an unhealthy or draining node, or null for unhealthy. Any other degraded
+    /// node is reported as degraded.</param>
     /// <param name="tags">Tags of the check.</param>
     /// <returns><paramref name="builder"/>.</returns>
     /// <remarks>

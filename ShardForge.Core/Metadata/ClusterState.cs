@@ -45,6 +45,9 @@ internal sealed record ClusterState
     public int ReplicationFactor => ChangedSettings.Get(ClusterSetting.ReplicationFactor,
         Settings.GrowsReplication ? Placement.DefaultReplicationFactor : Settings.ReplicationFactor);
 
+    /// <summary>How long a node may be unreachable before its replicas are rebuilt elsewhere, or null if they never are.</summary>
+    public TimeSpan? ReplaceAfter => ChangedSettings.Get(ClusterSetting.ReplaceAfter, otherwise: null);
+
     /// <summary>All nodes, including removed ones, in the ordinal order of their ids.</summary>
     public required IReadOnlyList<NodeInfo> Nodes { get; init; }
 

@@ -81,6 +81,9 @@ internal sealed record MetadataOptions
 
     public ILogger Logger { get; init; } = NullLogger.Instance;
 
+    /// <summary>Lists the service's loops, and the moves and splits that this node carries out.</summary>
+    public BackgroundTasks Tasks { get; init; } = new(TimeProvider.System);
+
     /// <summary>The feature level that this build supports. Only upgrade tests lower it.</summary>
     public int SupportedFeatureLevel { get; init; } = FeatureLevels.Supported;
 

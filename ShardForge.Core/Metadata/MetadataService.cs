@@ -211,10 +211,13 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <summary>Starts the loops that plan and carry out placement.</summary>
     /// <param name="findGroup">Finds a shard's open Raft group on this node.</param>
     /// <param name="split">Splits a shard that this node leads, and returns true if the split is committed.</param>
-    public void StartPlacement(Func<ShardId, IRaftGroup?> findGroup, Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split) =>
+    /// <param name="mayLead">Tells whether a node's disk lets it lead. If null, every node may lead.</param>
+    public void StartPlacement(
+        Func<ShardId, IRaftGroup?> findGroup, Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split,
+        Func<string, bool>? mayLead = null) =>
         _placement = Task.WhenAll(
-            RunAsync(new PlacementLoop(_options, _known, _client, _stop.Token).RunAsync),
-            RunAsync(new GroupStepRunner(_options, _known, _client, findGroup, split, _stop.Token).RunAsync));
+            RunAsync("placement planning", new PlacementLoop(_options, _known, _client, _stop.Token).RunAsync),
+            RunAsync("placement steps", new GroupStepRunner(_options, _known, _client, findGroup, split, mayLead, _stop.Token).RunAsync));
 
     /// <inheritdoc cref="MetadataClient.ProposeAsync"/>
     public ValueTask<MetadataOutcome> ProposeAsync(MetadataCommand command, CancellationToken cancellationToken) =>
@@ -376,8 +379,9 @@ internal sealed class MetadataService : IAsyncDisposable
         Publish(latest);
         StateFollower follower = new(_options, _known, _client, Publish, _stop.Token);
         _upkeep = Task.WhenAll(
-            RunAsync(_registration.RunAsync), RunAsync(follower.RunAsync), RunAsync(_files.RunAsync), RunAsync(_clock.RunAsync),
-            RunAsync(_addresses.LookForMovedAsync));
+            RunAsync("node registration", _registration.RunAsync), RunAsync("metadata updates", follower.RunAsync),
+            RunAsync("metadata cache", _files.RunAsync), RunAsync("clock check", _clock.RunAsync),
+            MetadataLoop.RunAsync(_options, _addresses.LookForMovedAsync, _stop.Token));
         _formed.TrySetResult(record);
     }
 
@@ -442,7 +446,8 @@ internal sealed class MetadataService : IAsyncDisposable
             MetadataLog.Serving(_options.Logger, NodeId);
     }
 
-    private Task RunAsync(Func<Task> loop) => MetadataLoop.RunAsync(_options, loop, _stop.Token);
+    private Task RunAsync(string name, Func<Task> loop) =>
+        MetadataLoop.RunAsync(_options, () => _options.Tasks.Watch(name, loop()), _stop.Token);
 
     private async Task EndLoopsAsync()
     {

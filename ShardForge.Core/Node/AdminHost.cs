@@ -1,5 +1,4 @@
 using System.Globalization;
-using System.Reflection;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Admin;
@@ -11,7 +10,6 @@ using ShardForge.Backup.Restore;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
-using ShardForge.Network;
 using ShardForge.Replication;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
@@ -28,8 +26,6 @@ namespace ShardForge.Node;
 /// </summary>
 internal sealed class AdminHost(NodeRuntime node) : IAdminHost
 {
-    private static readonly string s_version = VersionOfBuild();
-
     public ClusterState? State => node.Metadata.Current;
 
     public SqlEngine Sql => node.Sql;
@@ -41,53 +37,18 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
     public bool IsReachable(string nodeId) =>
         string.Equals(nodeId, node.Config.NodeId, StringComparison.Ordinal) || node.Network.IsConnected(nodeId);
 
-    public TimeSpan? RoundTripOf(string nodeId) =>
-        node.Network.GetStatistics(nodeId) is { RoundTrip: var time } && time > TimeSpan.Zero ? time : null;
+    public bool MayLead(string nodeId) => node.Monitor.Evacuation.MayLead(nodeId);
 
-    public NodeReport GetReport()
-    {
-        List<ReplicaReport> replicas = [];
-        long dataBytes = 0, reads = 0, writes = 0, written = 0;
-        double stalled = 0;
-        foreach (ShardReplica replica in node.Replicas)
-        {
-            StorageStatistics engine = replica.EngineStatistics ?? new StorageStatistics();
-            replicas.Add(new ReplicaReport
-            {
-                Shard = replica.Shard.Value,
-                IsLeader = replica.IsServing,
-                CommitIndex = node.FindGroup(replica.Shard)?.CommitIndex.Value ?? 0,
-                AppliedIndex = replica.AppliedIndex.Value,
-                Bytes = replica.SizeEstimate,
-                Reads = engine.Reads,
-                Writes = engine.Writes,
-                Fault = replica.Fault?.Message,
-            });
-            dataBytes += engine.DiskBytes;
-            reads += engine.Reads;
-            writes += engine.Writes;
-            written += engine.DiskBytesWritten;
-            stalled += engine.WriteStallTime.TotalMilliseconds;
-        }
+    public NodeHealthReport GetHealth() => node.Monitor.GetHealth();
 
-        (long? disk, long? free) = MeasureDisk();
-        return new NodeReport
-        {
-            Version = s_version,
-            Replicas = replicas,
-            Statistics = new NodeStatistics
-            {
-                At = node.Config.TimeProvider.GetUtcNow(),
-                DiskBytes = disk,
-                DiskFreeBytes = free,
-                DataBytes = dataBytes,
-                Reads = reads,
-                Writes = writes,
-                DiskBytesWritten = written,
-                StallMilliseconds = Math.Round(stalled, 3),
-            },
-        };
-    }
+    public Task<Dictionary<string, NodeReport>> CollectReportsAsync(CancellationToken cancellationToken) =>
+        node.Monitor.Peers.CollectReportsAsync(cancellationToken);
+
+    public IReadOnlyList<BackgroundTaskStatus> GetTasks() => node.Monitor.GetTasks();
+
+    public bool TryCancelTask(long id) => node.Transactions.Tasks.TryCancel(id);
+
+    public NodeReport GetReport() => node.Monitor.GetReport(node.Sql.WorkSpace!);
 
     public IReadOnlyList<LockOverview> GetLocks(int countMax)
     {
@@ -114,20 +75,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
         return locks;
     }
 
-    public async Task<byte[]?> AskAsync(string nodeId, ReadOnlyMemory<byte> question, TimeSpan timeout, CancellationToken cancellationToken)
-    {
-        try
-        {
-            using PeerBuffer answer = await node.Network.SendAsync(
-                nodeId, PeerService.Admin, PeerBuffer.Copy(question.Span), PeerPriority.Request, timeout, cancellationToken)
-                    .ConfigureAwait(false);
-            return answer.Length == 0 ? null : answer.Span.ToArray();
-        }
-        catch (ShardForgeException)
-        {
-            return null;
-        }
-    }
+    public Task<byte[]?> AskAsync(string nodeId, ReadOnlyMemory<byte> question, TimeSpan timeout, CancellationToken cancellationToken) =>
+        AdminPeers.AskAsync(node.Network, nodeId, question, timeout, cancellationToken);
 
     public async Task<byte[]?> GetAsync(ReadOnlyMemory<byte> key, ReadOptions? options, CancellationToken cancellationToken) =>
         await node.Client.GetAsync(key, options, cancellationToken).ConfigureAwait(false);
@@ -169,11 +118,13 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
         }
     }
 
-    public async Task CompactAsync(CancellationToken cancellationToken)
-    {
-        foreach (ShardReplica replica in node.Replicas)
-            await replica.CompactAsync(Timestamp.Zero, cancellationToken).ConfigureAwait(false);
-    }
+    public Task CompactAsync(CancellationToken cancellationToken) =>
+        node.Transactions.Tasks.RunCancellableAsync("manual compaction", detail: null, async (job, token) =>
+        {
+            foreach (ShardReplica replica in ReplicasFor(job))
+                await replica.CompactAsync(Timestamp.Zero, token).ConfigureAwait(false);
+            return true;
+        }, cancellationToken);
 
     public async Task PingAsync(ShardId shard, CancellationToken cancellationToken)
     {
@@ -235,13 +186,16 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
     /// Verifies the node's files online. Each engine writes a checkpoint of hard links and that copy is verified, so that files cannot
     /// change or disappear during the check.
     /// </summary>
-    public async Task<DataVerification> VerifyAsync(CancellationToken cancellationToken)
+    public Task<DataVerification> VerifyAsync(CancellationToken cancellationToken) =>
+        node.Transactions.Tasks.RunCancellableAsync("scrub", detail: null, ScrubAsync, cancellationToken);
+
+    private async Task<DataVerification> ScrubAsync(BackgroundJob job, CancellationToken cancellationToken)
     {
         DataVerification found = new();
         if (node.Config.DataDirectory is not { } directory)
             return found with { Skipped = ["The node keeps its data in memory: there are no files."] };
         string root = Path.GetFullPath(directory);
-        foreach (ShardReplica replica in node.Replicas)
+        foreach (ShardReplica replica in ReplicasFor(job))
         {
             string copy = Path.Combine(root, "tmp",
                 string.Create(CultureInfo.InvariantCulture, $"verify-{replica.Replica}-{Guid.NewGuid():N}"));
@@ -271,6 +225,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
             }
         }
 
+        job.Error = found.IsIntact ? null : $"Corruption was found in {found.Damage[0].Path}.";
         return found;
     }
 
@@ -278,24 +233,16 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
     private static string FolderOf(ShardReplica replica) =>
         replica.Options.FileSystem.ListDirectories(replica.Options.Directory!).Max() ?? replica.Options.Directory!;
 
-    private (long? Bytes, long? FreeBytes) MeasureDisk()
+    /// <summary>Enumerates this node's replicas, and shows how many are done as the job's progress.</summary>
+    private IEnumerable<ShardReplica> ReplicasFor(BackgroundJob job)
     {
-        if (node.Config.DataDirectory is not { } directory)
-            return (null, null);
-        try
+        ShardReplica[] replicas = [.. node.Replicas];
+        int done = 0;
+        job.ShowProgress("replicas", () => (Volatile.Read(ref done), replicas.Length));
+        foreach (ShardReplica replica in replicas)
         {
-            DriveInfo drive = new(Path.GetFullPath(directory));
-            return (drive.TotalSize, drive.AvailableFreeSpace);
+            yield return replica;
+            Interlocked.Increment(ref done);
         }
-        catch (Exception error) when (error is IOException or UnauthorizedAccessException or ArgumentException)
-        {
-            return (null, null);
-        }
-    }
-
-    private static string VersionOfBuild()
-    {
-        string version = typeof(AdminHost).Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "";
-        return version.Split('+')[0];
     }
 }

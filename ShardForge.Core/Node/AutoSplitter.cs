@@ -9,7 +9,7 @@ namespace ShardForge.Node;
 /// </summary>
 internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
 {
-    public const string TaskName = "sizes of shards";
+    public const string TaskName = "automatic splitting";
 
     /// <summary>
     /// The most automatic splits in progress in the whole cluster. Each rewrites both halves, which competes with client work.
@@ -23,6 +23,7 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
     {
         while (!core.Stopping.IsCancellationRequested)
         {
+            bool hasFailed = false;
             foreach (ShardReplica replica in replicas.Shards)
             {
                 try
@@ -43,8 +44,12 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
                         return;
                     core.Logger.LogNotTended(core.NodeId, replica.Shard, error);
                     core.Tasks.NoteFailure(TaskName, error);
+                    hasFailed = true;
                 }
             }
+
+            if (!hasFailed)
+                core.Tasks.NoteSuccess(TaskName);
 
             await Task.Delay(s_sizeInterval, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
@@ -57,7 +62,11 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
             return;
         if (replica.NeedsCleaning)
         {
-            await replica.CleanAsync(core.Stopping).ConfigureAwait(false);
+            await core.Tasks.RunAsync("split cleanup", detail: null, replica.Shard.Value, async _ =>
+            {
+                await replica.CleanAsync(core.Stopping).ConfigureAwait(false);
+                return true;
+            }).ConfigureAwait(false);
             core.Logger.LogCleaned(core.NodeId, replica.Shard);
         }
         else if (core.Live.MaxShardBytes is { } bytesMax && replica.IsServing && replica.SizeEstimate is var bytes && bytes > bytesMax)

@@ -1,6 +1,6 @@
 namespace ShardForge.Node;
 
-/// <summary>Wakes the replica hosting loop when a split has created a child, or when a replica or the log has stopped.</summary>
+/// <summary>Wakes a loop early, such as the replica hosting loop when a split has created a child or a replica has stopped.</summary>
 internal sealed class HostingSignal
 {
     private TaskCompletionSource _next = new(TaskCreationOptions.RunContinuationsAsynchronously);

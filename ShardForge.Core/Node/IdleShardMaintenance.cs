@@ -8,7 +8,7 @@ namespace ShardForge.Node;
 /// </summary>
 internal sealed class IdleShardMaintenance(NodeCore core, OpenReplicas replicas, LogRelease release)
 {
-    public const string TaskName = "compaction of quiet shards";
+    public const string TaskName = "idle shard maintenance";
 
     private const long QuietMemtableBytesMin = 1024 * 1024, QuietGrowthMax = 64 * 1024;
 
@@ -37,9 +37,11 @@ internal sealed class IdleShardMaintenance(NodeCore core, OpenReplicas replicas,
     {
         try
         {
-            if (!await shard.CompactAsync(grewAt, core.Stopping).ConfigureAwait(false))
+            if (!await core.Tasks.RunAsync("idle shard compaction", detail: null, shard.Shard.Value,
+                _ => shard.CompactAsync(grewAt, core.Stopping).AsTask()).ConfigureAwait(false))
                 return false;
             Interlocked.Increment(ref _collectionCount);
+            core.Tasks.NoteSuccess(TaskName);
             return true;
         }
         catch (Exception error) when (error is IOException or ShardForgeException or UnauthorizedAccessException or ObjectDisposedException)

@@ -49,7 +49,7 @@ internal sealed class LiveSettings(ShardForgeConfig config)
             : setting == ClusterSetting.MaxShardBytes ? ClusterSetting.MaxShardBytes.Show(config.MaxShardBytes)
             : setting == ClusterSetting.MoveBytesPerSecond ? ClusterSetting.MoveBytesPerSecond.Show(config.MoveBytesPerSecond)
             : setting == ClusterSetting.HoldAge ? ClusterSetting.HoldAge.Show(HoldList.DefaultAge)
-            : setting is ClusterSetting<string> ? SettingText.None
+            : setting is ClusterSetting<string> or ClusterSetting<TimeSpan?> ? SettingText.None
             : throw new InvalidOperationException($"No default for {setting.Name}.");
     }
 

@@ -7,7 +7,7 @@ namespace ShardForge.Node;
 /// <summary>Lets the node's write-ahead log be truncated, by flushing the storage engines that still depend on its old entries.</summary>
 internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
 {
-    public const string TaskName = "release of the log";
+    public const string TaskName = "log truncation";
 
     private const long StopLogBytesMax = 8 * 1024 * 1024;
     private static readonly TimeSpan s_stopReleaseLimit = TimeSpan.FromSeconds(5);
@@ -46,6 +46,8 @@ internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
                         if (shard.Replica == wanted)
                             await shard.ReleaseLogAsync(upTo, core.Stopping).ConfigureAwait(false);
                     }
+
+                    core.Tasks.NoteSuccess(TaskName);
                 }
                 catch (Exception error) when (error is not OperationCanceledException || !core.Stopping.IsCancellationRequested)
                 {

@@ -22,6 +22,9 @@ namespace ShardForge.Node;
     "Design", "CA1001", Justification = "The source has no timer and no wait handle; late callers may still look at its token.")]
 internal sealed class NodeCore
 {
+    /// <summary>The name of the recurring task that stands for the flushes and compactions of all storage engines.</summary>
+    public const string CompactionTaskName = "compaction";
+
     /// <summary>
     /// The log bytes per replica that justify a flush. With hundreds of shards, flushing all of them too often would write hundreds of tiny
     /// SSTables.
@@ -43,7 +46,7 @@ internal sealed class NodeCore
         Logger = Loggers.CreateLogger("ShardForge.Node");
         Random = new SeededRandom(environment.Seed);
         Instruments = NodeInstruments.Create(environment.Meters, config.NodeId, config.ClusterName);
-        Tasks = new BackgroundTasks(config.TimeProvider);
+        Tasks = new BackgroundTasks(config.TimeProvider, config.NodeId);
     }
 
     public ShardForgeConfig Config { get; }
@@ -116,7 +119,8 @@ internal sealed class NodeCore
         });
         Own = new AdvertisedAddress(Config.Members.GetValueOrDefault(Config.NodeId) ?? Config.AdvertisedEndPoint ?? Network.ListenEndPoint);
         Directory = await OpenDirectoryAsync().ConfigureAwait(false);
-        Resources = new StorageResources(Config.StorageResources) { DiskIsFull = OnDiskFull };
+        Resources = new StorageResources(Config.StorageResources) { DiskIsFull = OnDiskFull, JobEnded = OnStorageJobEnded };
+        Tasks.NoteSuccess(CompactionTaskName);
         Raft = new RaftNode(new PeerRaftLink(Network), new RaftNodeOptions
         {
             ElectionTimeoutLower = _environment.ElectionTimeout,
@@ -131,6 +135,7 @@ internal sealed class NodeCore
             SnapshotBytesPerSecond = Config.MoveBytesPerSecond,
             FileSystem = Location.Files,
             Logger = Loggers.CreateLogger("ShardForge.Consensus"),
+            Tasks = Tasks,
         });
         Live.Changed += () => Raft.SnapshotRate.SetRate(Live.MoveBytesPerSecond);
         ReloadElectionSlack();
@@ -159,6 +164,7 @@ internal sealed class NodeCore
             OldestOpenSnapshot = oldestOpenSnapshot,
             TimeProvider = Config.TimeProvider,
             Logger = Loggers.CreateLogger("ShardForge.Metadata"),
+            Tasks = Tasks,
         }, cancellationToken).ConfigureAwait(false);
         Metadata.StateChanged += Live.Apply;
         if (Metadata.Current is { } known)
@@ -209,6 +215,14 @@ internal sealed class NodeCore
 
     /// <summary>Called when an engine finds the disk full. Releases the disk reserve, so that deletes can continue.</summary>
     public void OnDiskFull() => Directory.Reserve?.ReportFull();
+
+    private void OnStorageJobEnded(Exception? error)
+    {
+        if (error is null)
+            Tasks.NoteSuccess(CompactionTaskName);
+        else
+            Tasks.NoteFailure(CompactionTaskName, error);
+    }
 
     /// <summary>
     /// Starts the deadline of one call, which combines the operation timeout, the caller's token and the node's shutdown.

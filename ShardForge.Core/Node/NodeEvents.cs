@@ -88,6 +88,10 @@ internal static partial class NodeEvents
         Message = "Node {Node} waits for others: {Problems}")]
     public static partial void LogWaits(this ILogger logger, string node, string problems);
 
+    [LoggerMessage(EventId = 1023, Level = LogLevel.Warning,
+        Message = "Node {Node}: transferred {Count} leaderships, because its disk is full or failing or it is drained")]
+    public static partial void LogEvacuated(this ILogger logger, string node, int count);
+
     [LoggerMessage(EventId = 1030, Level = LogLevel.Error,
         Message = "Node {Node}: {What} has stopped: {Why}")]
     public static partial void LogFault(this ILogger logger, string node, string what, string why, Exception fault);

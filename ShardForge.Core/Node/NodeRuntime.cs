@@ -5,6 +5,7 @@ using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
 using ShardForge.Network;
+using ShardForge.Node.Monitoring;
 using ShardForge.Replication;
 using ShardForge.Routing;
 using ShardForge.Sql.Executor.Pushdown;
@@ -29,7 +30,8 @@ namespace ShardForge.Node;
 /// <see cref="SplitChildren"/>, <see cref="ReplicaFaults"/>, <see cref="ReplicaFolders"/>. The background loops are
 /// <see cref="ReplicaHosting"/>, <see cref="LogRelease"/>, <see cref="IdleShardMaintenance"/>, <see cref="AutoSplitter"/>. Requested
 /// operations are <see cref="ShardSplits"/>, <see cref="NodeRemoval"/>, <see cref="LeadershipTransferOnStop"/>. Status comes from
-/// <see cref="Readiness"/>, <see cref="StatusReport"/>. Administrators enter through <see cref="NodeAdministration"/>.</para>
+/// <see cref="Readiness"/>, <see cref="StatusReport"/>, <see cref="NodeMonitor"/>. Administrators enter through
+/// <see cref="NodeAdministration"/>.</para>
 /// <para>Whatever was started is stopped in reverse order, also when a later step of the opening fails.</para>
 /// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "Closed in order by StopAsync, with all that it wires.")]
@@ -105,6 +107,9 @@ internal sealed class NodeRuntime
     /// <summary>The node's metrics and statistics.</summary>
     public NodeTelemetry Telemetry { get; private set; } = null!;
 
+    /// <summary>The health of this node and, through their reports, of the others.</summary>
+    public NodeMonitor Monitor { get; private set; } = null!;
+
     public MetadataService Metadata => _core.Metadata;
 
     public PeerNetwork Network => _core.Network;
@@ -175,13 +180,19 @@ internal sealed class NodeRuntime
         _core.Network.PeerRefused += metadata.OnPeerRefused;
         _core.Network.PeerStateChanged += metadata.OnPeerStateChanged;
         _hosting.ListenToLog();
-        if (_core.Directory.Reserve is { } reserve)
-            reserve.BecameFull += _release.WantAll;
 
         PeerShardLink shardLink = new(_core.Network, () => metadata.Timestamps.LastKnown);
         StartClient(shardLink);
         _readiness = new Readiness(_core, _maps, _faults, Router);
-        _status = new StatusReport(_core, _maps, _replicas, _faults, Router, _readiness, _snapshotWatch, _quiet.Written);
+        Monitor = new NodeMonitor(_core, _replicas, _faults, Router, _snapshotWatch);
+        _replicas.IsLeadershipMoving = Monitor.Evacuation.IsImminent;
+        if (_core.Directory.Reserve is { } reserve)
+        {
+            reserve.BecameFull += _release.WantAll;
+            reserve.BecameFull += Monitor.Evacuation.Wake;
+        }
+
+        _status = new StatusReport(_core, _maps, _replicas, _faults, Router, _readiness, _snapshotWatch, _quiet.Written, Monitor.Problems);
         _splits = new ShardSplits(_core, _maps, _replicas, Router, Transactions);
         _core.Network.Register(PeerService.Shard,
             new ShardService(Config.NodeId, _replicas, shardLink, metadata.Learn, Config.TimeProvider)
@@ -190,7 +201,7 @@ internal sealed class NodeRuntime
             });
         _administration = new NodeAdministration(this, hasFolder: _core.Location.Files is PhysicalFileSystem);
         _core.StartLinks();
-        _saying = _core.Tasks.Watch("waits for other nodes, told in the log", _status.RunAsync());
+        _saying = _core.Tasks.Watch("readiness logging", _status.RunAsync());
         Telemetry = new NodeTelemetry(_core, _replicas, _status, Transactions.Feeds);
         await _core.Instruments.Ready.ConfigureAwait(false);
         _core.Instruments.Show(Telemetry.Read);
@@ -216,6 +227,7 @@ internal sealed class NodeRuntime
         {
             Router = Router,
             Instruments = _core.Instruments,
+            Tasks = _core.Tasks,
             Limits = Config.Limits,
             TimeProvider = Config.TimeProvider,
             Timestamps = metadata.Timestamps,
@@ -249,6 +261,7 @@ internal sealed class NodeRuntime
         PeerBroadcast broadcast = new(_core.Network, Config.NodeId, () => metadata.State, _core.Stopping);
         Sql = new SqlEngine(Client, Config.ClusterName, peers, broadcast)
         {
+            ListTasks = token => Admin.GetTasksAsync(token),
             WorkSpace = new(_core.Directory.Files, _core.Directory.TemporaryDirectory, Config.Limits.AllStatementsBytesMax)
             {
                 IsInMemory = Config.DataDirectory is null,
@@ -274,14 +287,16 @@ internal sealed class NodeRuntime
         Task loops = Task.WhenAll(
             _core.Tasks.Watch(LogRelease.TaskName, _release.RunAsync()),
             _core.Tasks.Watch(IdleShardMaintenance.TaskName, _quiet.RunAsync(historyWindow)),
-            _core.Tasks.Watch("upkeep of transactions", transactions.RunAsync(_core.Stopping)),
+            transactions.RunAsync(_core.Stopping),
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
             new NodeLabelPublisher(_core).RunAsync(),
-            _core.Tasks.Watch("upkeep of leases", Sql.SweepLeasesAsync()),
-            _core.Tasks.Watch("upkeep of tables", Sql.RunUpkeepAsync(_core.Loggers.CreateLogger("ShardForge.Sql"))),
+            Sql.SweepLeasesAsync(),
+            Sql.RunUpkeepAsync(_core.Loggers.CreateLogger("ShardForge.Sql")),
+            _core.Tasks.Watch(NodeMonitor.TaskName, Monitor.RunAsync()),
+            _core.Tasks.Watch(LeadershipEvacuation.TaskName, Monitor.Evacuation.RunAsync()),
             _core.Tasks.Watch(AutoSplitter.TaskName, new AutoSplitter(_core, _replicas).RunAsync()),
-            _core.Tasks.Watch("age of snapshots", _snapshotWatch.RunAsync(_core.Stopping)));
-        _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync);
+            _core.Tasks.Watch("idle scan check", _snapshotWatch.RunAsync(_core.Stopping)));
+        _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync, Monitor.Evacuation.MayLead);
         return loops;
     }
 

@@ -55,6 +55,7 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
             ShardsLeaderless = now.Shards.Count(static shard => shard.LeaderNodeId is null),
             ReplicasFaulted = now.Shards.Sum(static shard => shard.Replicas.Count(static replica => replica.Fault is not null)),
             NodesDisconnected = now.Nodes.Count(static node => !node.IsConnected),
+            HealthProblems = now.Problems.Count,
             ReplicasMissing = CountMissing(state),
             ReplicasLag = replicas.Groups.Select(static group => Lag(group.Value)).DefaultIfEmpty().Max(),
             ProposalsPending = replicas.Shards.Sum(static replica => (long)replica.WritesUnderWay),

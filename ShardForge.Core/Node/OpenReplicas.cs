@@ -30,6 +30,9 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
     /// <summary>Set before a replica serves its first request.</summary>
     public RowLockRecovery? RowLockRecovery { get; set; }
 
+    /// <summary>See <see cref="ShardReplicaOptions.IsLeadershipMoving"/>. Set before a replica is opened.</summary>
+    public Func<ShardId, bool>? IsLeadershipMoving { get; set; }
+
     public IRaftGroup? FindGroup(ShardId shard) => _groups.GetValueOrDefault(shard);
 
     IShardReplica? ILocalReplicas.Find(ShardId shard) => FindShard(shard);
@@ -69,6 +72,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         ShardReplicaOptions options = settings.Of(log.Replica, log.Generation, descriptor, record.Settings, children) with
         {
             HurryDecision = primary => FindServing(primary)?.HurryDecision(primary),
+            IsLeadershipMoving = () => IsLeadershipMoving!(descriptor.Shard),
             FindRowLocks = slots => RowLockRecovery!.CollectAsync(slots),
             IsOpenHere = transaction => RowLockRecovery!.IsOpenHere(transaction),
         };

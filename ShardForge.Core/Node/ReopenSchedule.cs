@@ -80,6 +80,18 @@ internal sealed class ReopenSchedule
             return _stops.Values.FirstOrDefault(stop => stop.Shard == shard && stop.OpenedAt is null);
     }
 
+    /// <summary>The faults that are final, or have stopped a replica three times in a row with the last one less than a minute
+    /// ago.</summary>
+    public Exception[] FindPersistent(TimeSpan now)
+    {
+        lock (_stops)
+        {
+            return [.. _stops.Values
+                .Where(stop => stop.OpenedAt is { } opened ? stop.Count >= 3 && now - opened < s_proven : stop.IsFinal || stop.Count >= 3)
+                .Select(static stop => stop.Fault)];
+        }
+    }
+
     /// <summary>The last stop of a replica.</summary>
     /// <param name="Shard">The replica's shard.</param>
     /// <param name="Fault">The cause of the stop.</param>

@@ -28,6 +28,9 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
     /// <summary>Records that the node's log has failed, which stops all replicas, or could not be reopened.</summary>
     public void NoteLog(Exception fault) => Note(s_logOfAll, replica: default, fault);
 
+    /// <inheritdoc cref="ReopenSchedule.FindPersistent"/>
+    public IEnumerable<Exception> Persistent => _stopped.FindPersistent(Now);
+
     public bool IsLogNoted => _stopped.Find(s_logOfAll) is not null;
 
     public bool MayOpenLog => _stopped.MayOpen(default, Now);

@@ -3,6 +3,8 @@ using ShardForge.Consensus;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Members;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Replication;
 
 namespace ShardForge.Node;
@@ -20,7 +22,7 @@ internal sealed class ReplicaHosting(
     NodeCore core, OpenReplicas replicas, SplitChildren children, ReplicaFaults faults, ReplicaFolders folders, LogRelease release,
     HostingSignal signal)
 {
-    public const string TaskName = "opening and closing of replicas";
+    public const string TaskName = "replica hosting";
 
     /// <summary>
     /// The polling interval when nothing has changed, and the delay after a failed step, such as one caused by a full disk.
@@ -44,7 +46,7 @@ internal sealed class ReplicaHosting(
                 if (core.Metadata.Rejection is null)
                 {
                     await OpenClosedAsync(record).ConfigureAwait(false);
-                    foreach (HostedReplica added in state.ReplicasToAddOn(core.NodeId))
+                    foreach (HostedReplica added in state.ReplicasToAddOn(core.NodeId).Where(added => MayHost(state, added)))
                         await AddReplicaAsync(added, record).ConfigureAwait(false);
                     foreach (HostedReplica child in state.ChildrenOn(core.NodeId))
                     {
@@ -52,6 +54,8 @@ internal sealed class ReplicaHosting(
                             await AddReplicaAsync(child, record).ConfigureAwait(false);
                     }
                 }
+
+                core.Tasks.NoteSuccess(TaskName);
 
                 // On shutdown this wait is cancelled before the metadata service stops.
                 await Task.WhenAny(core.Metadata.WaitForNewerStateAsync(state.Version, faults.UntilNext(s_hostInterval)), localNews)
@@ -161,6 +165,11 @@ internal sealed class ReplicaHosting(
         if (core.Metadata.Rejection is { } rejection)
             core.Raft.FailAll(rejection);
     }
+
+    // A new node's labels reach the metadata a moment after the node itself, so the planner may choose a node that the placement rules
+    // forbid. It cancels that step when the labels arrive, and no data must have been copied by then.
+    private bool MayHost(ClusterState state, HostedReplica added) =>
+        added.Shard == ShardId.Metadata || PlacementRules.Of(state).Allows(NodeLabels.Write(core.Config.Labels));
 
     /// <summary>Creates an empty replica that is not yet a member of its group. The group's leader catches it up.</summary>
     private async Task AddReplicaAsync(HostedReplica added, ClusterState record)

@@ -1,6 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Metadata.Settings;
 using ShardForge.Transactions;
 
@@ -39,7 +40,9 @@ internal sealed class SettingRequests(NodeCore core, TransactionContext context)
         try
         {
             await core.BroughtUp.Task.WaitAsync(deadline.Token).ConfigureAwait(false);
-            await context.Features.RequireAsync(FeatureLevels.Settings, deadline.Token, "Settings of the cluster").ConfigureAwait(false);
+            if (PlacementForecast.WhyRefused(core.Metadata.State, setting, value) is { } refusal)
+                throw new ConfigurationException(setting.Name, $"{refusal} Nothing was changed.");
+            await context.Features.RequireAsync(LevelOf(setting), deadline.Token, "Settings of the cluster").ConfigureAwait(false);
             Timestamp at = await core.Metadata.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
             SetSettingCommand command = new(
                 setting.Name, value, (ulong?)ifRevision, at, by is null ? core.NodeId : $"{core.NodeId}: {by}");
@@ -57,6 +60,11 @@ internal sealed class SettingRequests(NodeCore core, TransactionContext context)
             throw isSent ? new OutcomeUnknownException(message, error) : new ShardUnavailableException(message, error);
         }
     }
+
+    // An older build would keep such a setting, but would ignore it while it leads the metadata group.
+    private static int LevelOf(ClusterSetting setting) =>
+        setting == ClusterSetting.RequiredLabels || setting == ClusterSetting.ForbiddenLabels || setting == ClusterSetting.ReplaceAfter
+            ? FeatureLevels.Locks : FeatureLevels.Settings;
 
     private async Task<ClusterState> GetStateAsync(CancellationToken cancellationToken)
     {

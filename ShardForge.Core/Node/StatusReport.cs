@@ -6,6 +6,7 @@ using ShardForge.Metadata.History;
 using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Rebalancing;
 using ShardForge.Network;
+using ShardForge.Node.Monitoring;
 using ShardForge.Routing;
 using ShardForge.Transactions.History;
 
@@ -14,15 +15,12 @@ namespace ShardForge.Node;
 /// <summary>Builds the cluster status and the list of problems, for the status API, error messages and the log.</summary>
 internal sealed class StatusReport(
     NodeCore core, ShardMaps maps, OpenReplicas open, ReplicaFaults faults, Router router, Readiness readiness, SnapshotWatch snapshots,
-    WrittenBytes written)
+    WrittenBytes written, ClusterProblems clusterProblems)
 {
     private const int ProblemsDescribedMax = 4;
     private static readonly TimeSpan s_describedFor = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan s_firstLook = TimeSpan.FromSeconds(2), s_nextLook = TimeSpan.FromSeconds(5),
         s_saidAgain = TimeSpan.FromMinutes(5);
-
-    // A hold is reported only after this long: a large backup takes hours, and an archive's store may be unreachable for a while.
-    private static readonly TimeSpan s_longHold = TimeSpan.FromHours(12);
 
     private Description? _described;
 
@@ -34,8 +32,8 @@ internal sealed class StatusReport(
     {
         if (Volatile.Read(ref _described) is { } described && Stopwatch.GetElapsedTime(described.At) < s_describedFor)
             return described.Text;
-        IReadOnlyList<string> problems = Get().Problems;
-        string text = string.Join(' ', problems.Take(ProblemsDescribedMax));
+        IReadOnlyList<HealthProblem> problems = Get().ProblemDetails;
+        string text = string.Join(' ', problems.Take(ProblemsDescribedMax).Select(static problem => problem.Text));
         if (problems.Count > ProblemsDescribedMax)
             text += $" And {problems.Count - ProblemsDescribedMax} more.";
         Volatile.Write(ref _described, new Description(text, Stopwatch.GetTimestamp()));
@@ -75,97 +73,42 @@ internal sealed class StatusReport(
 
     public ClusterStatus Get()
     {
-        List<string> problems = [];
-        bool isUnhealthy = false;
+        List<HealthProblem> problems = [];
         if (core.Metadata.Rejection is { } rejection)
         {
-            isUnhealthy = true;
-            problems.Add(rejection.Message);
+            problems.Add(HealthProblem.Unhealthy(HealthProblemKinds.NotMember, core.NodeId, rejection.Message,
+                "Stop the node, and correct its configuration or its data directory."));
         }
 
         if (core.Metadata.Current is not { } state)
         {
-            problems.Add($"Node {core.NodeId} is not a member of a formed cluster yet.");
-            problems.AddRange(core.Metadata.MembershipWaits);
-            return new ClusterStatus
-            {
-                NodeId = core.NodeId,
-                ClusterName = core.Config.ClusterName,
-                Health = ClusterHealth.Unhealthy,
-                Problems = problems,
-            };
+            problems.Add(HealthProblem.Unhealthy(HealthProblemKinds.NotMember, core.NodeId,
+                string.Join(' ', core.Metadata.MembershipWaits.Prepend($"Node {core.NodeId} is not a member of a formed cluster yet.")),
+                "Start the nodes in Members or Join, and check that they can reach each other."));
+            return With(problems, new ClusterStatus { NodeId = core.NodeId, ClusterName = core.Config.ClusterName });
         }
 
-        List<NodeStatus> nodes = new(state.Nodes.Count);
-        bool isDegraded = false;
-        foreach (NodeInfo node in state.Nodes)
-        {
-            if (node.IsRemoved)
-                continue;
-            bool isLocal = core.IsThisNode(node.NodeId);
-            bool isConnected = isLocal || core.Network.IsConnected(node.NodeId);
-            EndPoint? address = (isLocal ? core.Network.ListenEndPoint : null) ?? EndPointText.Parse(node.Address);
-            nodes.Add(new NodeStatus(node.NodeId, address, isLocal, isConnected) { Labels = NodeLabels.Read(node.Labels) });
-            if (!isConnected)
-            {
-                isDegraded = true;
-                problems.Add($"Node {node.NodeId} is not connected{WhyNot(node)}");
-            }
-        }
+        LeaderRanks ranks = LeaderRanks.Of(state);
+        NodeStatus[] nodes = [.. state.Nodes.Where(static node => !node.IsRemoved).Select(node => StatusOf(node, ranks))];
+        ShardGroupStatus metadata = StatusOf(ShardId.Metadata, SlotRange.All, state.MetadataGroup);
+        ShardGroupStatus[] shards = [.. state.Shards.Select(shard => StatusOf(shard.Shard, shard.Slots, shard.Group))];
+        List<int> leaderless = [.. shards.Where(static shard => shard.LeaderNodeId is null).Select(static shard => shard.ShardId)];
+        bool isReady = core.BroughtUp.Task.IsCompletedSuccessfully && leaderless.Count == 0
+            && !nodes.Any(static node => node is { IsLocal: true, IsDraining: true });
 
-        // Outgoing connections carry their own replies, so a node with a wrong advertised address seems to work, although no peer can reach
-        // it to give it a replica.
-        if (nodes.Exists(static node => node is { IsLocal: false, IsConnected: true })
-            && !nodes.Exists(node => !node.IsLocal && core.Network.IsReachedBy(node.NodeId)))
-        {
-            isDegraded = true;
-            problems.Add($"No other node has reached this one, which they are to dial at {core.Own?.Value}. "
-                + "Where that stays so, set AdvertisedEndPoint to an address that they can dial.");
-        }
-
-        problems.AddRange(PlacementWaits.Describe(state, core.IsReachable));
-        ShardGroupStatus metadata = StatusOf(ShardId.Metadata, SlotRange.All, state.MetadataGroup, problems, ref isUnhealthy);
+        // A node without a replica of the metadata group does not know its leader, but can tell if there can be none.
+        if (open.FindGroup(ShardId.Metadata) is null
+            ? !PlacementPlanner.HasMajority(state, state.MetadataGroup.Replicas, core.IsReachable) : metadata.LeaderNodeId is null)
+            leaderless.Insert(0, metadata.ShardId);
+        problems.AddRange(clusterProblems.Find(state, leaderless));
         if (readiness.IsOracleMissed)
         {
-            isUnhealthy = true;
             string members = string.Join(", ", state.MetadataGroup.Replicas.Select(static replica => replica.NodeId));
-            problems.Add($"The metadata group, on {members}, gives node {core.NodeId} no timestamps.");
+            problems.Add(HealthProblem.Unhealthy(HealthProblemKinds.NoLeader, node: null,
+                $"The metadata group, on {members}, gives node {core.NodeId} no timestamps.", "Bring back a majority of those nodes."));
         }
 
-        ShardGroupStatus[] shards = new ShardGroupStatus[state.Shards.Count];
-        for (int i = 0; i < shards.Length; i++)
-            shards[i] = StatusOf(state.Shards[i].Shard, state.Shards[i].Slots, state.Shards[i].Group, problems, ref isUnhealthy);
-
-        TimeSpan clockOffset = core.Metadata.ClockOffset;
-        if (ClockOffsetException.IsExcessive(clockOffset))
-        {
-            isDegraded = true;
-            problems.Add(ClockOffsetException.Describe(clockOffset, core.NodeId));
-        }
-
-        (TimeSpan? oldestSnapshotAge, string? standsStill) = snapshots.Look();
-        if (standsStill is not null)
-        {
-            isDegraded = true;
-            problems.Add(standsStill);
-        }
-
-        foreach (HistoryHold notice in state.Holds.Where(static hold => hold.Kind == HoldKind.Notice))
-        {
-            isDegraded = true;
-            problems.Add(notice.Reason);
-        }
-
-        HoldStatus[] holds = DescribeHolds(state, core.Config.TimeProvider.GetUtcNow());
-        foreach (HoldStatus hold in holds)
-        {
-            if (hold.KeepsValues && core.Config.TimeProvider.GetUtcNow() - hold.Since > s_longHold)
-                problems.Add(
-                    $"Every value since {hold.Since:O} is kept for {hold.Reason} ({hold.Name}, until {hold.Expires:O}). The disks fill up "
-                    + "meanwhile.");
-        }
-
-        return new ClusterStatus
+        return With(problems, new ClusterStatus
         {
             NodeId = core.NodeId,
             ClusterName = state.ClusterName,
@@ -175,15 +118,19 @@ internal sealed class StatusReport(
             Nodes = nodes,
             Shards = shards,
             Metadata = metadata,
-            IsReady = core.BroughtUp.Task.IsCompletedSuccessfully
-                && Array.TrueForAll(shards, static shard => shard.LeaderNodeId is not null),
-            Health = isUnhealthy ? ClusterHealth.Unhealthy : isDegraded ? ClusterHealth.Degraded : ClusterHealth.Healthy,
-            Problems = problems,
-            ClockOffset = clockOffset,
-            OldestSnapshotAge = oldestSnapshotAge,
-            Holds = holds,
-        };
+            IsReady = isReady,
+            ClockOffset = core.Metadata.ClockOffset,
+            OldestSnapshotAge = snapshots.Look().OldestAge,
+            Holds = DescribeHolds(state, core.Config.TimeProvider.GetUtcNow()),
+        });
     }
+
+    private static ClusterStatus With(List<HealthProblem> problems, ClusterStatus status) => status with
+    {
+        Health = problems.Select(static problem => problem.Severity).DefaultIfEmpty(ClusterHealth.Healthy).Max(),
+        Problems = problems.ConvertAll(static problem => problem.ToString()),
+        ProblemDetails = problems,
+    };
 
     // An expired hold retains nothing, but stays in the list until the list next changes.
     private HoldStatus[] DescribeHolds(ClusterState state, DateTimeOffset now) =>
@@ -195,34 +142,31 @@ internal sealed class StatusReport(
             Bytes = hold.Kind == HoldKind.History ? written.Since(hold.At.Time) : 0,
         };
 
-    /// <summary>Describes why a node is not connected, using the failures at its last known address and at its configured one.</summary>
-    private string WhyNot(NodeInfo node)
+    private NodeStatus StatusOf(NodeInfo node, LeaderRanks ranks)
     {
-        EndPoint?[] known = [EndPointText.Parse(node.Address), core.Config.Members.GetValueOrDefault(node.NodeId)];
-        IEnumerable<EndPoint> addresses = known.OfType<EndPoint>().Distinct();
-        string[] failures = [.. addresses.Select(core.Network.FailureAt).OfType<Exception>().Select(static failure => failure.Message)];
-        return failures.Length > 0 ? $": {string.Join(' ', failures)}" : ".";
+        bool isLocal = core.IsThisNode(node.NodeId);
+        EndPoint? address = (isLocal ? core.Network.ListenEndPoint : null) ?? EndPointText.Parse(node.Address);
+        return new NodeStatus(node.NodeId, address, isLocal, core.IsReachable(node.NodeId))
+        {
+            Labels = NodeLabels.Read(node.Labels),
+            IsDraining = node.IsLeaving || ranks.IsDrained(node.NodeId),
+        };
     }
 
-    private ShardGroupStatus StatusOf(ShardId shard, SlotRange slots, GroupInfo group, List<string> problems, ref bool isUnhealthy)
+    private string? LeaderOf(ShardId shard, GroupInfo group, RaftStatus? local)
+    {
+        if (shard == ShardId.Metadata)
+            return local?.Leader is { } id ? group.NodeOf(id) : null;
+
+        // Unless the local replica follows it, the leader comes from the router's cache, which may name a node that has gone since.
+        string? leader = router.GetLeader(shard);
+        return leader is null || local?.Leader is not null || core.Network.IsConnected(leader) ? leader : null;
+    }
+
+    private ShardGroupStatus StatusOf(ShardId shard, SlotRange slots, GroupInfo group)
     {
         RaftStatus? local = open.FindGroup(shard)?.Status;
-        string? leader = shard == ShardId.Metadata
-            ? local?.Leader is { } id ? group.NodeOf(id) : null
-            : router.GetLeader(shard);
-        string? fault = faults.WhyStopped(shard);
-        if (leader is null && (shard != ShardId.Metadata || local is not null))
-        {
-            isUnhealthy = true;
-            problems.Add($"Shard {shard} has no leader that node {core.NodeId} knows of.");
-        }
-
-        if (fault is not null)
-        {
-            isUnhealthy = true;
-            problems.Add($"The replica of shard {shard} on node {core.NodeId} has stopped: {fault}");
-        }
-
+        string? leader = LeaderOf(shard, group, local), fault = faults.WhyStopped(shard);
         ReplicaStatus[] replicas = [.. group.Replicas.Select(replica => new ReplicaStatus(
             (long)replica.Replica.Value,
             replica.NodeId,

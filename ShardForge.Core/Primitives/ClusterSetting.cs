@@ -63,7 +63,30 @@ public abstract class ClusterSetting
     /// </summary>
     public static ClusterSetting<string> LeaderPreference { get; } = new("leader.preference", "labels such as zone=a,zone=b, or none",
         "Which nodes lead where they can.", SettingText.NormalizeList, static text => text,
-        static text => text.Length <= TextLengthMax && SettingText.ParseList(text).All(static label => label.IndexOf('=') > 0));
+        AreLabels);
+
+    /// <summary>
+    /// <c>replica.require</c>: the labels that a node must have to hold replicas of shards. Labels with the same name are alternatives, so
+    /// <c>zone=a,zone=b,disk=ssd</c> admits the nodes with an SSD in zone a or b. A value that admits too few nodes is refused.
+    /// </summary>
+    public static ClusterSetting<string> RequiredLabels { get; } = new("replica.require", "labels such as disk=ssd,zone=a, or none",
+        "Which labels a node must have to hold replicas.", SettingText.NormalizeList, static text => text, AreLabels);
+
+    /// <summary>
+    /// <c>replica.forbid</c>: a node with any of these labels holds no replicas of shards. A value that admits too few nodes is refused.
+    /// </summary>
+    public static ClusterSetting<string> ForbiddenLabels { get; } = new("replica.forbid", "labels such as zone=c, or none",
+        "Which labels keep replicas off a node.", SettingText.NormalizeList, static text => text, AreLabels);
+
+    /// <summary>
+    /// <c>node.replace-after</c>: how long a node may be unreachable before its replicas are rebuilt on other nodes. The node stays a
+    /// member. With null, the default, its replicas stay until it is removed.
+    /// </summary>
+    public static ClusterSetting<TimeSpan?> ReplaceAfter { get; } = new("node.replace-after", "1 second to 365 days, or none",
+        "After how long the replicas of a dead node are rebuilt on the others.",
+        static text => text == SettingText.None ? null : SettingText.ParseTime(text),
+        static time => time is { } some ? SettingText.Show(some) : SettingText.None,
+        static time => time is null || (time >= TimeSpan.FromSeconds(1) && time <= s_year));
 
     /// <summary><c>node.drained</c>: the ids of drained nodes, which lead no shard as long as another node can.</summary>
     public static ClusterSetting<string> DrainedNodes { get; } = new("node.drained", "ids of nodes, or none",
@@ -72,7 +95,10 @@ public abstract class ClusterSetting
 
     /// <summary>All settings that this version knows, sorted by name.</summary>
     public static IReadOnlyList<ClusterSetting> All { get; } =
-        [HoldAge, HistoryWindow, LeaderPreference, MoveBytesPerSecond, DrainedNodes, OperationTimeout, ReplicationFactor, MaxShardBytes];
+        [
+            HoldAge, HistoryWindow, LeaderPreference, MoveBytesPerSecond, DrainedNodes, ReplaceAfter, OperationTimeout, ForbiddenLabels,
+            RequiredLabels, ReplicationFactor, MaxShardBytes,
+        ];
 
     /// <summary>The setting's name, such as <c>history.window</c>.</summary>
     public string Name { get; }
@@ -106,6 +132,9 @@ public abstract class ClusterSetting
 
     /// <summary>Returns the setting's name.</summary>
     public override string ToString() => Name;
+
+    private static bool AreLabels(string text) =>
+        text.Length <= TextLengthMax && SettingText.ParseList(text).All(static label => label.IndexOf('=') > 0);
 }
 
 /// <summary>A cluster-wide setting with a typed value.</summary>

@@ -16,14 +16,22 @@ public sealed record ClusterStatus
     /// </summary>
     public Guid? ClusterId { get; init; }
 
-    /// <summary>Whether this node knows a leader for every shard, so that all keys can be read and written.</summary>
+    /// <summary>
+    /// Whether this node should get clients: it knows a leader for every shard, and it is neither drained nor being removed.
+    /// </summary>
     public bool IsReady { get; init; }
 
     /// <summary>The overall health of the cluster.</summary>
     public ClusterHealth Health { get; init; }
 
-    /// <summary>The current problems, one sentence each. Empty while <see cref="Health"/> is <see cref="ClusterHealth.Healthy"/>.</summary>
+    /// <summary>
+    /// The current problems of the whole cluster, each followed by its remedy. Empty while <see cref="Health"/> is
+    /// <see cref="ClusterHealth.Healthy"/>. Those of other nodes arrive within about two seconds.
+    /// </summary>
     public IReadOnlyList<string> Problems { get; init; } = [];
+
+    /// <summary>The same problems as <see cref="Problems"/>, with their kinds, severities and remedies apart.</summary>
+    public IReadOnlyList<HealthProblem> ProblemDetails { get; init; } = [];
 
     /// <summary>
     /// The metadata version, which increases with every change of nodes, shards or replicas. The status with the higher version is newer.
@@ -81,7 +89,7 @@ public sealed record HoldStatus(string Name, string Reason, bool KeepsValues, Da
 /// <summary>The health of a cluster, from best to worst.</summary>
 public enum ClusterHealth
 {
-    /// <summary>Every shard has a leader, and all nodes are connected.</summary>
+    /// <summary>Every shard has a leader, all nodes are connected, and no node reports a problem.</summary>
     Healthy,
 
     /// <summary>
@@ -91,8 +99,8 @@ public enum ClusterHealth
     Degraded,
 
     /// <summary>
-    /// Some keys cannot be read or written now, since their shard has no leader that this node knows of; or a replica on this node has
-    /// stopped.
+    /// Some keys cannot be read or written now, since their shard has no leader that this node knows of or too many full disks; or a
+    /// replica on this node has stopped.
     /// </summary>
     Unhealthy,
 }
@@ -106,6 +114,9 @@ public sealed record NodeStatus(string NodeId, EndPoint? EndPoint, bool IsLocal,
 {
     /// <summary>The node's labels, such as its <c>zone</c>.</summary>
     public IReadOnlyDictionary<string, string> Labels { get; init; } = new Dictionary<string, string>();
+
+    /// <summary>Whether the node is drained or being removed. Such a node is not ready.</summary>
+    public bool IsDraining { get; init; }
 }
 
 /// <summary>A shard: the keys whose hash falls in one range of slots, replicated on several nodes by a Raft group.</summary>

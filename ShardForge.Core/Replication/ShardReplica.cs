@@ -84,7 +84,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         ExpiredValues expired = new();
         _vacant = new VacantRanges(expired);
         CommitHints hints = new(_core, _locks);
-        EngineStall stall = new(_core);
+        EngineStall stall = Stall = new(_core);
 
         _surveyor = new VacancySurveyor(_core, _vacant);
         _pointReads = new PointReads(_core, _locks, hints);
@@ -128,6 +128,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     /// <summary>This shard's steps of one-phase commits.</summary>
     public OnePhaseParticipant Joint { get; }
+
+    /// <summary>Whether the engine is refusing to apply an entry, and why.</summary>
+    public EngineStall Stall { get; }
 
     /// <summary>The number of writes that wait for latches or replication at this leader.</summary>
     public int WritesUnderWay => _core.Leader?.RegisteredCount ?? 0;

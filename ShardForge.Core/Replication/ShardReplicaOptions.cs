@@ -118,6 +118,9 @@ internal sealed record ShardReplicaOptions
     /// <summary>Called each time the apply loop meets a full disk.</summary>
     public Action? DiskIsFull { get; init; }
 
+    /// <summary>Tells whether a node with more disk space is about to lead the shard, so that a write should be retried there.</summary>
+    public Func<bool>? IsLeadershipMoving { get; init; }
+
     /// <summary>Called, on any thread, when a fault has stopped the replica.</summary>
     public Action? Stopped { get; init; }
 

@@ -54,6 +54,9 @@ internal sealed partial class Router(RouterOptions options)
     /// <summary>Clears the leader cache, so that the next calls discover the leaders again.</summary>
     public void ForgetLeaders() => _leaders.Clear();
 
+    /// <summary>Removes a shard's leader from the cache, unless another one has been found meanwhile.</summary>
+    public void Forget(ShardId shard, string leader) => _leaders.TryRemove(KeyValuePair.Create(shard, leader));
+
     /// <summary>Executes a read, and retries it until it is answered or the deadline passes.</summary>
     /// <param name="request">The read.</param>
     /// <param name="find">Finds the request's shard in a map. Called again for each attempt.</param>
@@ -244,7 +247,8 @@ internal sealed partial class Router(RouterOptions options)
 
     private bool IsLocal(string nodeId) => string.Equals(nodeId, _options.NodeId, StringComparison.Ordinal);
 
-    private void Remember(ShardId shard, string leader)
+    /// <summary>Caches the node that leads a shard.</summary>
+    public void Remember(ShardId shard, string leader)
     {
         if (!_leaders.TryGetValue(shard, out string? known) || !string.Equals(known, leader, StringComparison.Ordinal))
             _leaders[shard] = leader;

@@ -36,6 +36,9 @@ public sealed class StorageResources : IDisposable
     /// <summary>Called, on any thread, whenever an engine's background job finds the disk full.</summary>
     internal Action? DiskIsFull { get; init; }
 
+    /// <summary>Called, on any thread, after each flush or compaction, with its error or null.</summary>
+    internal Action<Exception?>? JobEnded { get; init; }
+
     /// <summary>The state shared by all <c>lsm</c> engines, created on first use.</summary>
     internal LsmShared Lsm
     {
@@ -44,7 +47,7 @@ public sealed class StorageResources : IDisposable
             lock (_gate)
             {
                 ObjectDisposedException.ThrowIf(_disposed, this);
-                return _lsm ??= new LsmShared(Options) { DiskIsFull = DiskIsFull };
+                return _lsm ??= new LsmShared(Options) { DiskIsFull = DiskIsFull, JobEnded = JobEnded };
             }
         }
     }

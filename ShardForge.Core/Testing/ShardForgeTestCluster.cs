@@ -348,7 +348,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             {
                 if (_cluster is not null)
                     throw new InvalidOperationException($"Node {index} is running.");
-                _cluster = await ShardForgeCluster.OpenWithoutWaitAsync(config, new NodeEnvironment
+                ShardForgeConfig labelled = config with { Labels = owner._options.LabelsOf?.Invoke(index) ?? config.Labels };
+                _cluster = await ShardForgeCluster.OpenWithoutWaitAsync(labelled, new NodeEnvironment
                 {
                     FileSystem = files,
                     Transport = new FaultyTransport(owner._transport, owner._faults, index),

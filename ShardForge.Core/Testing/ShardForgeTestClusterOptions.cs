@@ -73,6 +73,9 @@ public sealed record ShardForgeTestClusterOptions
     /// <summary>Returns the clock of each node by index, to simulate skew. If null, all use <see cref="TimeProvider"/>.</summary>
     internal Func<int, TimeProvider>? TimeProviderOf { get; init; }
 
+    /// <summary>Returns the labels of each node by index, at each start of the node. If null, no node has labels.</summary>
+    internal Func<int, IReadOnlyDictionary<string, string>>? LabelsOf { get; init; }
+
     /// <summary>The PostgreSQL listener of every node, on a real socket; use port 0. With null, the default, there is none.</summary>
     public Sql.PostgresListenerOptions? Postgres { get; init; }
 

@@ -49,6 +49,9 @@ internal sealed class TransactionContext
     /// <summary>The node's metrics.</summary>
     public NodeInstruments Instruments { get; init; } = NodeInstruments.None;
 
+    /// <summary>The registry of the node's background tasks.</summary>
+    public BackgroundTasks Tasks { get; init; } = new(TimeProvider.System);
+
     public ClusterFeatures Features { get; set; } = ClusterFeatures.All;
 
     /// <summary>The cluster's holds on history, or null if this node does not support holds.</summary>

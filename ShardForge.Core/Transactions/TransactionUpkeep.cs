@@ -35,17 +35,17 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
     }
 
     public Task RunAsync(CancellationToken cancellationToken) => Task.WhenAll(
-        RepeatAsync(s_round, SendHeartbeatsAsync, cancellationToken),
-        RepeatAsync(s_round, ResolveOldLocksAsync, cancellationToken),
-        RepeatAsync(s_round, () => CollectAsync(cancellationToken), cancellationToken),
-        RepeatAsync(RaisePause, () => CollectVacantAsync(cancellationToken), cancellationToken),
-        RepeatAsync(RaisePause, RaiseLimitsAsync, cancellationToken),
-        RepeatAsync(s_sweepPause, () => _records.RunAsync(cancellationToken), cancellationToken));
+        Start("transaction heartbeats", static () => s_round, SendHeartbeatsAsync, cancellationToken),
+        Start("abandoned lock resolution", static () => s_round, ResolveOldLocksAsync, cancellationToken),
+        Start("expired value collection", static () => s_round, () => CollectAsync(cancellationToken), cancellationToken),
+        Start("deleted range compaction", RaisePause, () => CollectVacantAsync(cancellationToken), cancellationToken),
+        Start("old version collection", RaisePause, RaiseLimitsAsync, cancellationToken),
+        Start("transaction record cleanup", static () => s_sweepPause, () => _records.RunAsync(cancellationToken), cancellationToken));
 
-    private Task RepeatAsync(TimeSpan pause, Func<Task> round, CancellationToken cancellationToken) =>
-        RepeatAsync(() => pause, round, cancellationToken);
+    private Task Start(string name, Func<TimeSpan> pause, Func<Task> round, CancellationToken cancellationToken) =>
+        context.Tasks.Watch(name, RepeatAsync(name, pause, round, cancellationToken));
 
-    private async Task RepeatAsync(Func<TimeSpan> pause, Func<Task> round, CancellationToken cancellationToken)
+    private async Task RepeatAsync(string name, Func<TimeSpan> pause, Func<Task> round, CancellationToken cancellationToken)
     {
         using PeriodicTimer timer = new(pause(), context.TimeProvider);
         while (true)
@@ -57,6 +57,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
                 if (pause() is var now && now != timer.Period)
                     timer.Period = now;
                 await round().ConfigureAwait(false);
+                context.Tasks.NoteSuccess(name);
             }
             catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
             {
@@ -67,6 +68,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
                 if (cancellationToken.IsCancellationRequested)
                     return;
                 LogRoundFailed(logger, error);
+                context.Tasks.NoteFailure(name, error);
             }
         }
     }

@@ -31,7 +31,15 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
     public async Task<BackupInfo> RunAsync(CancellationToken cancellationToken)
     {
         BackupCatalog.CheckChain(options.Chain);
+        return await client.Context.Tasks.RunCancellableAsync("backup", $"chain {options.Chain}", (job, token) =>
+        {
+            job.ShowProgress("keys", _progress.Read);
+            return HoldAndWriteAsync(token);
+        }, cancellationToken).ConfigureAwait(false);
+    }
 
+    private async Task<BackupInfo> HoldAndWriteAsync(CancellationToken cancellationToken)
+    {
         // The timestamp is taken first, and is later than every write that was acknowledged before the call.
         BackupHold hold = await BackupHold.TakeAsync(client, options.Chain, cancellationToken).ConfigureAwait(false);
         await using (hold.ConfigureAwait(false))

@@ -25,7 +25,11 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
     public Task<RestoreInfo> RunAsync(CancellationToken cancellationToken)
     {
         RestoreOptions.Check(options);
-        return RestoreRecord.WithLeaseAsync(client, RestoreAsync, cancellationToken);
+        return client.Context.Tasks.RunCancellableAsync("restore", $"chain {options.Chain}", (job, token) =>
+        {
+            job.ShowProgress("keys", _progress.Read);
+            return RestoreRecord.WithLeaseAsync(client, RestoreAsync, token);
+        }, cancellationToken);
     }
 
     private async Task<RestoreInfo> RestoreAsync(CancellationToken cancellationToken)

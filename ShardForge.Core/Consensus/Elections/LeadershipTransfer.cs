@@ -18,15 +18,14 @@ internal sealed class LeadershipTransfer(RaftGroup group)
     private const int ChosenHeirLagMax = 1_000;
 
     /// <inheritdoc cref="IRaftGroup.TransferLeadershipAsync"/>
-    public async ValueTask<bool> TransferAsync(ReplicaId? target, CancellationToken cancellationToken)
+    public async ValueTask<bool> TransferAsync(ReplicaId? target, bool canWait, CancellationToken cancellationToken)
     {
         if (group.Leader.Current is not { } leadership || group.IsStopped)
             return false;
         if (target == group.LocalReplica || PickSuccessor(leadership, target) is not { } heir)
             return false;
         Follower follower = leadership.Of(heir.Ordinal);
-        // A transfer to a chosen replica is only for balance and can wait. Blocking proposals while it catches up would cost clients too
-        // much.
+        // A transfer to a chosen replica is retried later. Blocking proposals while it catches up would cost clients too much.
         if (target is not null && group.Log.Stored.LastIndex.Value - follower.Matched.Value > ChosenHeirLagMax)
             return false;
 
@@ -34,7 +33,7 @@ internal sealed class LeadershipTransfer(RaftGroup group)
         limit.CancelAfter(group.Node.ElectionTimeoutMax * 2);
         try
         {
-            if (!await group.StateMachine.PrepareLeadershipTransferAsync(canWait: target is not null, limit.Token).ConfigureAwait(false))
+            if (!await group.StateMachine.PrepareLeadershipTransferAsync(canWait, limit.Token).ConfigureAwait(false))
                 return false;
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)

@@ -40,6 +40,7 @@ internal sealed class DiskReserve : IAsyncDisposable
     private long _heldBytes;                                                // used by the reserve's thread only
     private bool _isReported, _isStopped;
     private volatile bool _hasRoom = true;
+    private volatile VolumeSpace? _space;
 
     /// <param name="files">The node's file system.</param>
     /// <param name="directory">The node's data directory, which must exist.</param>
@@ -65,6 +66,12 @@ internal sealed class DiskReserve : IAsyncDisposable
 
     /// <summary>The space that must stay free in addition to the reserve.</summary>
     public long MarginBytes => _marginBytes;
+
+    /// <summary>The volume's space at the last measurement, about a second ago, or null before the first.</summary>
+    public VolumeSpace? Space => _space;
+
+    /// <summary>Measures the volume now. Does blocking file I/O.</summary>
+    public VolumeSpace Measure() => _space = _files.SpaceOf(_directory);
 
     /// <summary>Deletes the reserve of an earlier run when the disk is full during startup. Returns false if there was none.</summary>
     public bool TryRelease()
@@ -146,7 +153,7 @@ internal sealed class DiskReserve : IAsyncDisposable
             return s_fullLookDelay;
         }
 
-        long free = _files.GetFreeBytes(_directory);
+        long free = Measure().FreeBytes;
         if (isRoomy && free < _marginBytes)
         {
             isRoomy = false;

@@ -41,7 +41,13 @@ internal sealed class SnapshotSender(RaftGroup group)
         follower?.BeginSnapshot();
         try
         {
-            return await SendFilesAsync(peer, term, snapshot, cancellationToken).ConfigureAwait(false);
+            return await group.Options.Tasks.RunAsync("snapshot", $"to node {peer.Member.NodeId}", group.Shard.Value, async job =>
+            {
+                (Term, SnapshotResult Result) answer =
+                    await SendFilesAsync(peer, term, snapshot, job, cancellationToken).ConfigureAwait(false);
+                job.Error = answer.Result == SnapshotResult.Rejected ? $"Node {peer.Member.NodeId} rejected the snapshot." : null;
+                return answer;
+            }).ConfigureAwait(false);
         }
         finally
         {
@@ -90,11 +96,12 @@ internal sealed class SnapshotSender(RaftGroup group)
     }
 
     private async ValueTask<(Term Term, SnapshotResult Result)> SendFilesAsync(
-        RaftPeer peer, Term term, RaftSnapshot snapshot, CancellationToken cancellationToken)
+        RaftPeer peer, Term term, RaftSnapshot snapshot, BackgroundJob job, CancellationToken cancellationToken)
     {
         IReadOnlyList<(string Name, long Bytes)> files =
             await group.Node.SnapshotFiles.RunAsync(disk => SnapshotFileThread.List(disk, snapshot.Directory)).ConfigureAwait(false);
-        long bytes = files.Sum(static file => file.Bytes);
+        long bytes = files.Sum(static file => file.Bytes), sent = 0;
+        job.ShowProgress("bytes", () => (Volatile.Read(ref sent), bytes));
         Volatile.Write(ref _copyBytes, bytes);
         long transfer = Interlocked.Increment(ref _lastTransfer);
         (Term, SnapshotResult Result) answer = await AskAsync(RaftMessageKind.SnapshotBegin, WriteHead, 32).ConfigureAwait(false);
@@ -122,6 +129,7 @@ internal sealed class SnapshotSender(RaftGroup group)
                     if (answer.Result != SnapshotResult.Accepted)
                         return answer;
                     offset += count;
+                    Interlocked.Add(ref sent, count);
                 }
                 while (offset < length);
             }

@@ -62,11 +62,15 @@ internal sealed record ImportResult(long Imported, long Skipped, int LastLine);
 
 internal sealed class HealthConverter() : JsonStringEnumConverter<ClusterHealth>(JsonNamingPolicy.CamelCase);
 
+internal sealed class TaskStateConverter() : JsonStringEnumConverter<BackgroundTaskState>(JsonNamingPolicy.CamelCase);
+
 /// <summary>The JSON documents of <c>--json</c>. Scripts depend on them, so fields may be added but never renamed.</summary>
-[JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, Converters = [typeof(HealthConverter)])]
+[JsonSourceGenerationOptions(
+    PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, Converters = [typeof(HealthConverter), typeof(TaskStateConverter)])]
 [JsonSerializable(typeof(ClusterOverview))]
 [JsonSerializable(typeof(IReadOnlyList<NodeOverview>))]
 [JsonSerializable(typeof(IReadOnlyList<ShardOverview>))]
+[JsonSerializable(typeof(IReadOnlyList<BackgroundTaskStatus>))]
 [JsonSerializable(typeof(IReadOnlyList<ShardPing>))]
 [JsonSerializable(typeof(IReadOnlyList<TransactionOverview>))]
 [JsonSerializable(typeof(IReadOnlyList<Lock>))]

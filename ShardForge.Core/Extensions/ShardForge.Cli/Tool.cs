@@ -50,6 +50,7 @@ internal static class Tool
             ClusterCommands.Status(host),
             ClusterCommands.Nodes(host),
             ClusterCommands.Shards(host),
+            TaskCommands.Create(host),
             TopCommand.Create(host),
             ClusterCommands.Ping(host),
             ClusterCommands.Transactions(host),

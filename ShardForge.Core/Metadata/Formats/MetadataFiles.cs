@@ -62,7 +62,7 @@ internal sealed class MetadataFiles(MetadataOptions options, KnownClusterState k
                 await SaveAsync(state, MetadataFile.TopologyName, MetadataFile.TopologyMagic).ConfigureAwait(false);
                 _savedVersion = state.Version;
             }
-            catch (IOException error)
+            catch (Exception error) when (error is IOException or UnauthorizedAccessException or OutOfMemoryException)
             {
                 // The file is only a cache, and the next change retries.
                 MetadataLog.TopologyNotWritten(options.Logger, options.NodeId, error);

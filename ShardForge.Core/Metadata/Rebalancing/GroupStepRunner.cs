@@ -18,10 +18,11 @@ namespace ShardForge.Metadata.Rebalancing;
 /// <param name="client">Records a step's completion in the metadata group.</param>
 /// <param name="findGroup">Finds a shard's open Raft group on this node.</param>
 /// <param name="split">Splits a shard that this node leads, and returns true if the split is committed.</param>
+/// <param name="mayLead">Tells whether a node's disk lets it lead. If null, every node may lead.</param>
 /// <param name="stop">Cancelled when the node stops.</param>
 internal sealed class GroupStepRunner(
     MetadataOptions options, KnownClusterState known, MetadataClient client, Func<ShardId, IRaftGroup?> findGroup,
-    Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split, CancellationToken stop)
+    Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split, Func<string, bool>? mayLead, CancellationToken stop)
 {
     /// <summary>
     /// The timeout after which a step is restarted. The limit far exceeds the time to copy the largest shard, because each attempt copies
@@ -97,7 +98,8 @@ internal sealed class GroupStepRunner(
 
     private async Task SplitAsync(ShardSplit recorded, ShardInfo shard, CancellationToken cancellationToken)
     {
-        if (await split(recorded, shard, cancellationToken).ConfigureAwait(false))
+        if (await TrackAsync("shard split", $"into shard {recorded.Child}", shard.Shard, () => split(recorded, shard, cancellationToken))
+            .ConfigureAwait(false))
             await client.ProposeAsync(new EndSplitCommand(shard.Shard, recorded.Child), cancellationToken).ConfigureAwait(false);
     }
 
@@ -126,7 +128,9 @@ internal sealed class GroupStepRunner(
     {
         // Cancelled if a newer state has cancelled or replaced this step.
         using CancellationTokenSource outdated = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        Task<bool> changing = raft.ChangeMemberAsync(status.Term, change.Replica, change.Kind, outdated.Token).AsTask();
+        string detail = $"{(change.Kind == MemberChange.Add ? "to" : "off")} node {change.Replica.NodeId}";
+        Task<bool> changing = TrackAsync(
+            "replica move", detail, shard, () => raft.ChangeMemberAsync(status.Term, change.Replica, change.Kind, outdated.Token).AsTask());
         while (!changing.IsCompleted)
         {
             ClusterState seen = known.State;
@@ -144,6 +148,14 @@ internal sealed class GroupStepRunner(
         }
     }
 
+    private Task<bool> TrackAsync(string name, string detail, ShardId shard, Func<Task<bool>> step) =>
+        options.Tasks.RunAsync(name, detail, shard.Value, async job =>
+        {
+            bool isDone = await step().ConfigureAwait(false);
+            job.Error = isDone ? null : "The step did not complete. The shard's leader repeats it.";
+            return isDone;
+        });
+
     /// <summary>
     /// Whether to transfer leadership now: another replica is preferred and reachable, and enough time has passed that leadership does not
     /// flap.
@@ -156,7 +168,7 @@ internal sealed class GroupStepRunner(
         if (_ledSince.TryAdd(shard.Shard, now) || Stopwatch.GetElapsedTime(_ledSince[shard.Shard], now) < s_preferenceInterval)
             return false;
         _ledSince[shard.Shard] = now;
-        return shard.Group.NodeOf(shard.PreferredLeader) is { } nodeId && client.IsReachable(nodeId);
+        return shard.Group.NodeOf(shard.PreferredLeader) is { } nodeId && client.IsReachable(nodeId) && mayLead?.Invoke(nodeId) != false;
     }
 
     private async Task TransferToPreferredAsync(ShardInfo shard, IRaftGroup raft)

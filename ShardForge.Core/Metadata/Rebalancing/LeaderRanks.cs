@@ -12,10 +12,12 @@ internal sealed class LeaderRanks(string[] labels, string[] drained)
         SettingText.ParseList(state.ChangedSettings.Get(ClusterSetting.LeaderPreference, SettingText.None)),
         SettingText.ParseList(state.ChangedSettings.Get(ClusterSetting.DrainedNodes, SettingText.None)));
 
+    public bool IsDrained(string nodeId) => drained.Contains(nodeId, StringComparer.Ordinal);
+
     /// <summary>The node's rank. A lower rank is preferred.</summary>
     public int RankOf(NodeInfo node)
     {
-        if (drained.Contains(node.NodeId, StringComparer.Ordinal))
+        if (IsDrained(node.NodeId))
             return int.MaxValue;
         int rank = Array.FindIndex(labels, label => NodeLabels.Has(node.Labels, label));
         return rank < 0 ? labels.Length : rank;

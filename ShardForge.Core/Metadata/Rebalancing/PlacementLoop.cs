@@ -25,7 +25,7 @@ namespace ShardForge.Metadata.Rebalancing;
 internal sealed class PlacementLoop(MetadataOptions options, KnownClusterState known, MetadataClient client, CancellationToken stop)
 {
     /// <summary>The most steps in progress in the whole cluster, because moves compete with clients for disk and network.</summary>
-    private const int ChangesMax = 4;
+    public const int ChangesMax = 4;
 
     /// <summary>How long the target node of a new replica may be unreachable before the step is cancelled.</summary>
     private static readonly TimeSpan s_addPatience = TimeSpan.FromSeconds(15);
@@ -34,6 +34,7 @@ internal sealed class PlacementLoop(MetadataOptions options, KnownClusterState k
     private static readonly TimeSpan s_waitsInterval = TimeSpan.FromSeconds(5);
 
     private readonly Dictionary<ReplicaId, long> _unreachableSince = [];
+    private readonly Dictionary<string, long> _deadSince = new(StringComparer.Ordinal);
     private string _lastWaits = "";
     private long _waitsLookedAt = Stopwatch.GetTimestamp();
 
@@ -46,7 +47,8 @@ internal sealed class PlacementLoop(MetadataOptions options, KnownClusterState k
             {
                 ClusterState state = replica.State;
                 LogWaits(state);
-                foreach (MetadataCommand step in Cancellations(state).Concat(PlacementPlanner.Plan(state, client.IsReachable, ChangesMax)))
+                IReadOnlyList<MetadataCommand> planned = PlacementPlanner.Plan(state, client.IsReachable, ChangesMax, FindOverdue(state));
+                foreach (MetadataCommand step in Cancellations(state).Concat(planned))
                 {
                     ProposalResult result = await MetadataClient.ProposeHereAsync(replica, step, stop).ConfigureAwait(false);
                     if (result.Status == ProposalStatus.Applied)
@@ -55,9 +57,31 @@ internal sealed class PlacementLoop(MetadataOptions options, KnownClusterState k
                         break;
                 }
             }
+            else
+            {
+                _deadSince.Clear();
+            }
 
             await known.WaitForNewerStateAsync(seen.Version, s_planInterval).ConfigureAwait(false);
         }
+    }
+
+    /// <summary>Finds the nodes that have been unreachable for <c>node.replace-after</c>.</summary>
+    /// <remarks>The time counts only while this node leads the metadata group, since otherwise it may be the one that is cut off.</remarks>
+    private HashSet<string> FindOverdue(ClusterState state)
+    {
+        HashSet<string> overdue = new(StringComparer.Ordinal);
+        long now = options.TimeProvider.GetTimestamp();
+        foreach (NodeInfo node in state.Nodes)
+        {
+            if (node.IsRemoved || client.IsReachable(node.NodeId))
+                _deadSince.Remove(node.NodeId);
+            else if (!_deadSince.TryAdd(node.NodeId, now)
+                && options.TimeProvider.GetElapsedTime(_deadSince[node.NodeId], now) >= state.ReplaceAfter)
+                overdue.Add(node.NodeId);
+        }
+
+        return overdue;
     }
 
     /// <summary>Logs the steps that are waiting for unreachable nodes, whenever that list changes.</summary>

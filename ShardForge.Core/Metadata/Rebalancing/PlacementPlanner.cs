@@ -15,6 +15,9 @@ namespace ShardForge.Metadata.Rebalancing;
 /// replaced, or if no node can replace it. (4) Remove a surplus member, preferably an unreachable one. (5) Move a replica to a node that
 /// has at least two fewer. Groups with an unreachable member are planned first, so a new node replaces a dead one before it relieves living
 /// ones.</para>
+/// <para>A member is misplaced if the <see cref="PlacementRules"/> exclude its node, or the node has been dead for
+/// <c>node.replace-after</c>. It does not count in (2), and it is removed only when the group has enough members without it. So a group
+/// never gets smaller for a rule, and the only copy of a shard is never given up.</para>
 /// <para>Nodes with the same <c>zone</c> label form a failure domain, as do all nodes without one. A new replica goes to a zone with the
 /// fewest of its group, a surplus one is removed from a zone with the most, and one is moved if two zones differ by two or more. No other
 /// move makes the zones less even.</para>
@@ -28,10 +31,12 @@ internal static class PlacementPlanner
     /// <param name="state">The current cluster state.</param>
     /// <param name="isReachable">Tells whether the planning node can reach a node.</param>
     /// <param name="changesMax">The most steps in progress, including those already in the state.</param>
-    public static IReadOnlyList<MetadataCommand> Plan(ClusterState state, Func<string, bool> isReachable, int changesMax)
+    /// <param name="overdue">The nodes that have been unreachable for so long that their replicas are to be rebuilt elsewhere.</param>
+    public static IReadOnlyList<MetadataCommand> Plan(
+        ClusterState state, Func<string, bool> isReachable, int changesMax, IReadOnlySet<string>? overdue = null)
     {
         List<MetadataCommand> steps = [];
-        Loads loads = new(state, isReachable);
+        Loads loads = new(state, isReachable, overdue);
         int underWay = CountInProgress(state, isReachable);
         PlanGroup(ShardId.Metadata, state.MetadataGroup, isSplit: false);
         foreach (ShardInfo shard in state.Shards.OrderBy(shard =>
@@ -61,11 +66,13 @@ internal static class PlacementPlanner
         Next(state, shard, state.FindGroup(shard)!, new Loads(state, isReachable));
 
     /// <summary>
-    /// Returns the command that cancels a group's pending addition if the target node has left or lost its data, or null.
+    /// Returns the command that cancels a group's pending addition if the target node has left, lost its data or is excluded by the
+    /// placement rules. Otherwise returns null.
     /// </summary>
     public static CancelAddCommand? CancelHopeless(ClusterState state, ShardId shard, GroupInfo group) =>
         group.Change is { Kind: MemberChange.Add, Replica: RaftMember added }
-            && (state.FindNode(added.NodeId) is not { IsActive: true } node || added.Replica.Value < node.FirstReplica.Value)
+            && (state.FindNode(added.NodeId) is not { IsActive: true } node || added.Replica.Value < node.FirstReplica.Value
+                || (shard != ShardId.Metadata && !PlacementRules.Of(state).Allows(node.Labels)))
             ? new CancelAddCommand(shard, added.Replica)
             : null;
 
@@ -135,14 +142,14 @@ internal static class PlacementPlanner
     private static MetadataCommand? Next(ClusterState state, ShardId shard, GroupInfo group, Loads loads)
     {
         int wanted = WantedReplicas(state, shard, loads.ActiveCount);
-        List<RaftMember> staying = [], leaving = [], dead = [];
+        List<RaftMember> staying = [], misplaced = [], leaving = [], dead = [];
         foreach (RaftMember replica in group.Replicas)
         {
             NodeLoad? node = loads.Find(replica.NodeId);
             if (node is null || node.IsLost(replica.Replica))
                 dead.Add(replica);
             else if (node.IsActive)
-                staying.Add(replica);
+                (node.IsOverdue || (node.IsExcluded && shard != ShardId.Metadata) ? misplaced : staying).Add(replica);
             else if (node.IsReachable)
                 leaving.Add(replica);
             else
@@ -151,12 +158,14 @@ internal static class PlacementPlanner
 
         if (dead.Count > 0 && group.Replicas.Count > 1)
             return Remove(dead[0]);
+        if (misplaced.Count > 0 && staying.Count + misplaced.Count > wanted)
+            return Remove(loads.FirstUnreachableOf(misplaced) ?? misplaced[0]);
         NodeLoad? best = loads.BestFor(staying, shard == ShardId.Metadata);
         if (staying.Count < wanted && best is not null)
             return Add(best);
         if (leaving.Count > 0 && group.Replicas.Count > 1)
             return Remove(leaving[0]);
-        if (loads.WorstOf(staying) is not { } worst)
+        if (misplaced.Count > 0 || loads.WorstOf(staying) is not { } worst)
             return null;
         if (staying.Count > wanted)
             return Remove(loads.FirstUnreachableOf(staying) ?? worst);
@@ -230,6 +239,12 @@ internal static class PlacementPlanner
 
         public bool IsReachable => isReachable;
 
+        /// <summary>Whether the placement rules keep the replicas of shards off the node.</summary>
+        public bool IsExcluded { get; init; }
+
+        /// <summary>Whether the node has been unreachable for <c>node.replace-after</c>.</summary>
+        public bool IsOverdue { get; init; }
+
         /// <summary>The number of shard replicas on the node, including those being added.</summary>
         public int Replicas { get; set; }
 
@@ -242,13 +257,18 @@ internal static class PlacementPlanner
     {
         private readonly Dictionary<string, NodeLoad> _nodes = new(StringComparer.Ordinal);
 
-        public Loads(ClusterState state, Func<string, bool> isReachable)
+        public Loads(ClusterState state, Func<string, bool> isReachable, IReadOnlySet<string>? overdue = null)
         {
             LeaderRanks ranks = LeaderRanks.Of(state);
-            foreach (NodeInfo node in state.Nodes)
+            PlacementRules rules = PlacementRules.Of(state);
+            foreach (NodeInfo node in state.Nodes.Where(static node => !node.IsRemoved))
             {
-                if (!node.IsRemoved)
-                    _nodes.Add(node.NodeId, new NodeLoad(node, isReachable(node.NodeId), ranks.RankOf(node)));
+                bool isUp = isReachable(node.NodeId);
+                _nodes.Add(node.NodeId, new NodeLoad(node, isUp, ranks.RankOf(node))
+                {
+                    IsExcluded = !rules.Allows(node.Labels),
+                    IsOverdue = !isUp && overdue?.Contains(node.NodeId) == true,
+                });
             }
 
             foreach (ShardInfo shard in state.Shards)
@@ -274,14 +294,14 @@ internal static class PlacementPlanner
         /// Chooses the node for a new replica: the least loaded one in the zones with the fewest. The metadata group takes the lowest id
         /// instead, as at formation.
         /// </summary>
-        public NodeLoad? BestFor(List<RaftMember> replicas, bool byId)
+        public NodeLoad? BestFor(List<RaftMember> replicas, bool isMetadata)
         {
             NodeLoad? best = null;
             int fewest = 0;
-            foreach (NodeLoad node in Free(replicas))
+            foreach (NodeLoad node in Free(replicas, isMetadata))
             {
                 int inZone = CountInZone(replicas, node);
-                if (best is null || inZone < fewest || (inZone == fewest && !byId && node.Replicas < best.Replicas))
+                if (best is null || inZone < fewest || (inZone == fewest && !isMetadata && node.Replicas < best.Replicas))
                     (best, fewest) = (node, inZone);
             }
 
@@ -312,7 +332,7 @@ internal static class PlacementPlanner
         {
             NodeLoad? emptier = null;
             int gain = 1;
-            foreach (NodeLoad node in Free(replicas))
+            foreach (NodeLoad node in Free(replicas, isMetadata: false))
             {
                 foreach (RaftMember replica in replicas)
                 {
@@ -326,7 +346,8 @@ internal static class PlacementPlanner
             return emptier;
         }
 
-        private IEnumerable<NodeLoad> Free(List<RaftMember> replicas) => _nodes.Values.Where(node => node.IsActive && node.IsReachable
+        private IEnumerable<NodeLoad> Free(List<RaftMember> replicas, bool isMetadata) => _nodes.Values.Where(node =>
+            node.IsActive && node.IsReachable && (isMetadata || !node.IsExcluded)
             && !replicas.Exists(replica => string.Equals(replica.NodeId, node.NodeId, StringComparison.Ordinal)));
 
         public RaftMember? FirstUnreachableOf(List<RaftMember> replicas)

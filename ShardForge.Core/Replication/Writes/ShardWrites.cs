@@ -165,9 +165,11 @@ internal sealed class ShardWrites(
     {
         Exception? stalledBy = stall.Cause;
         if (write.OnlyDeletes)
-            return stalledBy is not null && stall.Count > StallsForDeletesMax ? Responses.DiskFull(stalledBy.Message) : null;
-        return stalledBy is not null || !Core.Group!.HasRoom ? Responses.DiskFull(stalledBy?.Message ?? "deletes still work") : null;
+            return stalledBy is not null && stall.Count > StallsForDeletesMax ? NoRoom(stalledBy.Message) : null;
+        return stalledBy is not null || !Core.Group!.HasRoom ? NoRoom(stalledBy?.Message ?? "deletes still work") : null;
     }
+
+    private ShardResponse NoRoom(string reason) => Options.IsLeadershipMoving?.Invoke() == true ? NotLeader() : Responses.DiskFull(reason);
 
     /// <summary>Unregisters a write and releases its latches. Use this only for a write that was not queued for proposal.</summary>
     public void Release(RegisteredWrite write)
@@ -201,7 +203,7 @@ internal sealed class ShardWrites(
                 write.Answer ?? Responses.Written(Timestamp.Later(write.CommitTimestamp, write.EarlierTimestamp), shape.Epoch),
             CommandOutcome.NotWritten when Core.Shape != shape => Responses.WrongShard(Core.Shape.Epoch),
             CommandOutcome.NotWritten =>
-                write.Leader.IsLost || Core.Group!.HasRoom ? NotLeader() : Responses.DiskFull("the log is full"),
+                write.Leader.IsLost || Core.Group!.HasRoom ? NotLeader() : NoRoom("the log is full"),
             _ => Responses.OutcomeUnknown(),
         };
     }

@@ -29,6 +29,9 @@ internal interface IPgCatalogSession : IDdlSession
     /// <summary>Asks every node for its PostgreSQL clients.</summary>
     Task<List<ClientReport>> ListClientsAsync(CancellationToken cancellationToken);
 
+    /// <summary>Asks every node for its background tasks.</summary>
+    Task<IReadOnlyList<BackgroundTaskStatus>> ListTasksAsync(CancellationToken cancellationToken);
+
     /// <summary>Returns whether <c>DROP DATABASE</c> has removed the database's configured name.</summary>
     ValueTask<bool> IsDatabaseDroppedAsync(StatementRun run);
 }

@@ -12,6 +12,9 @@ internal sealed class LoadedState
     /// <summary>The locks and waits of all nodes, for <c>pg_locks</c> and <c>pg_stat_activity</c>.</summary>
     public WaitForGraph? Waits { get; set; }
 
+    /// <summary>The background tasks of all nodes, for <c>shardforge_tasks</c>.</summary>
+    public IReadOnlyList<BackgroundTaskStatus>? Tasks { get; set; }
+
     public bool? IsDatabaseDropped { get; set; }
 
     /// <summary>The statistics of each table, by its id.</summary>

@@ -25,6 +25,9 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public WorkSpace? WorkSpace { get; init; }
 
+    /// <summary>Asks every node for its background tasks.</summary>
+    public required Func<CancellationToken, Task<IReadOnlyList<BackgroundTaskStatus>>> ListTasks { get; init; }
+
     public SchemaChangeService SchemaChanges { get; } = new(client, broadcast);
 
     public TemporarySchemas TemporarySchemas => field ?? LazyInitializer.EnsureInitialized(ref field, () => new TemporarySchemas(this));
@@ -40,11 +43,11 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     public LoginRoles Roles => new(this);
 
     /// <summary>Ends the leases of dead nodes, until this node stops.</summary>
-    public Task SweepLeasesAsync() => new LeaseSweep(this, _broadcast).RunAsync();
+    public Task SweepLeasesAsync() => Client.Context.Tasks.Watch(LeaseSweep.TaskName, new LeaseSweep(this, _broadcast).RunAsync());
 
     /// <summary>Finishes schema changes and rebuilds outdated indexes in the background, until the node stops.</summary>
-    public Task RunUpkeepAsync(ILogger logger) =>
-        Task.WhenAll(SchemaChanges.RunAsync(logger), new OutdatedIndexes(this, logger).RunAsync());
+    public Task RunUpkeepAsync(ILogger logger) => Task.WhenAll(
+        SchemaChanges.RunAsync(logger), Client.Context.Tasks.Watch(OutdatedIndexes.TaskName, new OutdatedIndexes(this, logger).RunAsync()));
 
     public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId) & (ClusterClients.FirstProcessId - 1);
 }

@@ -72,6 +72,9 @@ internal sealed partial class SqlSession
     Task<List<ClientReport>> IPgCatalogSession.ListClientsAsync(CancellationToken cancellationToken) =>
         Engine.Clients.RunAsync(new ClientRequest(), cancellationToken);
 
+    Task<IReadOnlyList<BackgroundTaskStatus>> IPgCatalogSession.ListTasksAsync(CancellationToken cancellationToken) =>
+        Engine.ListTasks(cancellationToken);
+
     ValueTask<bool> IPgCatalogSession.IsDatabaseDroppedAsync(StatementRun run) =>
         DatabaseRunner.IsDroppedAsync(run.Store, run.Cancellation);
 }

@@ -115,6 +115,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
 
         if (wasHindered)
             LsmLog.WritesAgain(environment.Logger, environment.Name);
+        environment.Shared.JobEnded?.Invoke(null);
         SignalRoom();
     }
 
@@ -122,6 +123,7 @@ internal sealed class LsmHealth(LsmEnvironment environment, LsmContents contents
     {
         if (error is OperationCanceledException && environment.Stop.IsCancellationRequested)
             return;
+        environment.Shared.JobEnded?.Invoke(error);
         if (Faults.IsTransient(error) && !contents.Versions.IsEditInDoubt)
             OnTransientFailure(error);
         else

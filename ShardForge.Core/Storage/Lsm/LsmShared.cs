@@ -49,6 +49,9 @@ internal sealed class LsmShared : IDisposable
     /// <summary>Called when a background job finds the disk full.</summary>
     public Action? DiskIsFull { get; init; }
 
+    /// <inheritdoc cref="StorageResources.JobEnded"/>
+    public Action<Exception?>? JobEnded { get; init; }
+
     /// <summary>The block cache hits and misses of all engines, including closed ones.</summary>
     public (long Hits, long Misses) CacheReads
     {

@@ -332,6 +332,8 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
         return _inner.GetFreeBytes(path);
     }
 
+    long? IVolumes.GetTotalBytes(string directory) => _inner.TotalBytesOf(directory);
+
     VolumeTraits IVolumes.GetTraits(string directory)
     {
         VolumeTraits inner = _inner.TraitsOf(directory);

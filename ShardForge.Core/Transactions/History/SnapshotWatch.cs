@@ -11,6 +11,10 @@ internal sealed partial class SnapshotWatch(OpenSnapshots snapshots, string node
 
     private bool _isTold;
 
+    /// <summary>What to do about idle scans.</summary>
+    public static string Remedy { get; } =
+        $"Advance their enumerators or dispose of them; after {OpenScan.IdleMax.TotalMinutes:0} minutes they end with an error.";
+
     /// <summary>Reviews the snapshots now.</summary>
     /// <returns>How long the oldest snapshot has been open, and a description of the idle scans. Each is null if there is none.</returns>
     public (TimeSpan? OldestAge, string? Problem) Look()
@@ -25,7 +29,7 @@ internal sealed partial class SnapshotWatch(OpenSnapshots snapshots, string node
         {
             (_, string? problem) = Look();
             if (problem is not null && !_isTold)
-                LogStandsStill(logger, problem);
+                LogStandsStill(logger, $"{problem} {Remedy}");
             _isTold = problem is not null;
             await Task.Delay(s_pause, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
@@ -33,8 +37,7 @@ internal sealed partial class SnapshotWatch(OpenSnapshots snapshots, string node
 
     private string? Describe(SnapshotReview review) => review.StillCount == 0 ? null
         : $"Scans on node {nodeId} whose readers stand still: {review.StillCount:N0}, for up to {review.StillLongest:d\\.hh\\:mm\\:ss}. "
-            + $"Every version since {review.StillOldest.Time:O} is kept for them. "
-            + $"Advance their enumerators or dispose of them; after {OpenScan.IdleMax.TotalMinutes:0} minutes they end with an error.";
+            + $"Every version since {review.StillOldest.Time:O} is kept for them.";
 
     [LoggerMessage(EventId = 8010, Level = LogLevel.Warning, Message = "{Problem}")]
     private static partial void LogStandsStill(ILogger logger, string problem);

@@ -86,6 +86,12 @@ internal static class ActionCommands
             await session.Output.WriteJsonAsync(action, CliJson.Default.AdminAction);
         else if (action.IsPossible)
             await session.Output.WriteLineAsync(action.Text);
+        if (!session.Output.IsJson && action.Moves.Count > 0)
+        {
+            await session.Output.WriteRowsAsync(
+                ["shard", "from", "to"], action.Moves.Select(static move => new[] { Cell.Of(move.Shard), move.From, move.To }));
+        }
+
         if (!action.IsPossible)
             await session.TellAsync($"shardforge: {action.Text}");
         return action.IsPossible ? ExitCode.Done : ExitCode.Failed;

@@ -18,6 +18,8 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// </remarks>
 internal sealed class DroppedRangeSweeper(SchemaChangeService service)
 {
+    public const string TaskName = "dropped table cleanup";
+
     private const int TableId = 22;
     private const int NotesAtOnce = 256, KeysAtOnce = 4_000;
 
@@ -40,15 +42,19 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
             await _woken.Task.WaitAsync(4 * service.Round, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             try
             {
-                if (!_woken.Task.IsCompleted && !service.LeadsCatalogShard)
-                    continue;
-                _woken = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-                await SweepAsync((await _client.TakeTimestampAsync(stopping).ConfigureAwait(false)).Milliseconds, stopping)
-                    .ConfigureAwait(false);
+                if (_woken.Task.IsCompleted || service.LeadsCatalogShard)
+                {
+                    _woken = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+                    await SweepAsync((await _client.TakeTimestampAsync(stopping).ConfigureAwait(false)).Milliseconds, stopping)
+                        .ConfigureAwait(false);
+                }
+
+                _client.Context.Tasks.NoteSuccess(TaskName);
             }
-            catch (Exception error) when (SystemTransactions.IsOutage(error))
+            catch (Exception error)
             {
                 // The notes remain for the next round, on this node or another.
+                _client.Context.Tasks.NoteFailure(TaskName, error);
             }
         }
     }

@@ -1,5 +1,4 @@
 using Microsoft.Extensions.Logging;
-using ShardForge.Sql.Rows.Transactions;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -10,6 +9,8 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// </remarks>
 internal sealed partial class JobRecovery(SchemaChangeService service, ILogger logger)
 {
+    public const string TaskName = "schema change recovery";
+
     private const int SilentRoundsMax = 6;
 
     private readonly CancellationToken _stopping = service.Client.Context.Stopping;
@@ -30,11 +31,14 @@ internal sealed partial class JobRecovery(SchemaChangeService service, ILogger l
                     if (await service.EndJobAsync(job.Id).ConfigureAwait(false))
                         LogRolledBack(logger, job.Id);
                 }
+
+                service.Client.Context.Tasks.NoteSuccess(TaskName);
             }
-            catch (Exception error) when (SystemTransactions.IsOutage(error))
+            catch (Exception error)
             {
                 // Jobs could not write their heartbeats during the outage either, so the missed heartbeats are counted from zero again.
                 _seen.Clear();
+                service.Client.Context.Tasks.NoteFailure(TaskName, error);
             }
         }
     }

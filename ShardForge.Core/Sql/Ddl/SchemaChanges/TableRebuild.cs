@@ -1,8 +1,10 @@
+using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -31,11 +33,29 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
         _work.Service.Progress[_progress.ProcessId] = _progress;
         try
         {
-            return await RebuildAsync().ConfigureAwait(false);
+            return await _work.Service.Client.Context.Tasks.RunAsync(
+                rewrite is null ? "index build"
+                    : "table rewrite", $"{context.Command} on {old.Schema}.{old.Name}", shard: null, RunJobAsync)
+                .ConfigureAwait(false);
         }
         finally
         {
             _work.Service.Progress.TryRemove(_progress.ProcessId, out _);
+        }
+    }
+
+    private async Task<Table> RunJobAsync(BackgroundJob job)
+    {
+        job.ShowProgress("rows", () => (_progress.RowsDone, _progress.Phase > RebuildPhase.Scanning ? _progress.RowsTotal : null));
+        try
+        {
+            return await RebuildAsync().ConfigureAwait(false);
+        }
+        catch (SqlException error)
+        {
+            // The message may quote the table's values, which a list of tasks must not show.
+            job.Error = $"The statement failed with SQLSTATE {error.SqlState}.";
+            throw;
         }
     }
 

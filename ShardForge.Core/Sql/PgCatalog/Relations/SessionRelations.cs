@@ -46,6 +46,7 @@ internal static class SessionRelations
             .With("wait_event_type", static (client, context) => Text(WaitOf(client, context.Server!).Type))
             .With("wait_event", static (client, context) => Text(WaitOf(client, context.Server!).Event)),
         ["pg_locks"] = LockRelations.Locks,
+        ["shardforge_tasks"] = TaskRelation.Rows,
         ["pg_cursors"] = new SystemRows<IOpenCursor>(static server => [.. server.OwnSession.OpenCursors])
         {
             ["name"] = static cursor => Text(cursor.Name),

@@ -1,7 +1,6 @@
 using ShardForge.Metadata;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Leases;
-using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Upkeep;
@@ -15,6 +14,8 @@ namespace ShardForge.Sql.Session.Upkeep;
 /// </remarks>
 internal sealed class LeaseSweep(SqlEngine engine, PeerBroadcast peers)
 {
+    public const string TaskName = "lease expiry";
+
     private readonly StoreClient _client = engine.Client;
     private readonly CancellationToken _stopping = engine.Client.Context.Stopping;
 
@@ -37,10 +38,12 @@ internal sealed class LeaseSweep(SqlEngine engine, PeerBroadcast peers)
                     await SweepAsync().ConfigureAwait(false);
                 else
                     _seen = null;
+                _client.Context.Tasks.NoteSuccess(TaskName);
             }
-            catch (Exception error) when (SystemTransactions.IsOutage(error))
+            catch (Exception error)
             {
                 _seen = null;
+                _client.Context.Tasks.NoteFailure(TaskName, error);
             }
         }
 

@@ -14,6 +14,8 @@ namespace ShardForge.Sql.Session.Upkeep;
 /// <remarks>The state is the index's version in the catalog, so a crash only means that the next leader starts again.</remarks>
 internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
 {
+    public const string TaskName = "outdated index rebuild";
+
     private readonly SchemaChangeService _service = engine.SchemaChanges;
     private readonly TransactionContext _context = engine.Client.Context;
     private readonly HashSet<long> _reported = [];
@@ -28,14 +30,17 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
             try
             {
                 await Task.Delay(_service.Round, _context.Stopping).ConfigureAwait(false);
-                if (!_service.LeadsCatalogShard)
-                    continue;
-                foreach ((Table table, TableIndex index) in FindAll(await ReadCatalogAsync().ConfigureAwait(false)))
+                (Table, TableIndex)[] outdated =
+                    _service.LeadsCatalogShard ? [.. FindAll(await ReadCatalogAsync().ConfigureAwait(false))] : [];
+                foreach ((Table table, TableIndex index) in outdated)
                     await HandleAsync(table, index).ConfigureAwait(false);
+                if (!outdated.Any(each => _pauses.ContainsKey(each.Item2.Oid)))
+                    _context.Tasks.NoteSuccess(TaskName);
             }
-            catch (Exception error) when (SystemTransactions.IsOutage(error) || error is SqlException)
+            catch (Exception error)
             {
                 // The next round tries again.
+                _context.Tasks.NoteFailure(TaskName, error);
             }
         }
     }
@@ -82,6 +87,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         {
             _pauses[index.Oid] = ((2 * rounds) + 1, (2 * rounds) + 1);
             LogNotRebuilt(logger, name, error.SqlState);
+            _context.Tasks.NoteFailure(TaskName, $"REINDEX INDEX {name} failed with SQLSTATE {error.SqlState}.");
         }
     }
 

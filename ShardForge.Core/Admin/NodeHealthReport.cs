@@ -1,0 +1,8 @@
+namespace ShardForge.Admin;
+
+/// <summary>What a node tells the other nodes about its health every second. It is sent as JSON, so fields may be added.</summary>
+/// <param name="Version">The library version.</param>
+/// <param name="CannotLead">Whether the node's disk is full or failing, so that it should lead no shard.</param>
+/// <param name="Leads">The shards that the node leads.</param>
+/// <param name="Problems">The problems that only this node can see.</param>
+internal sealed record NodeHealthReport(string Version, bool CannotLead, IReadOnlyList<int> Leads, IReadOnlyList<HealthProblem> Problems);

@@ -1,0 +1,226 @@
+using System.Net;
+using ShardForge.Consensus;
+using ShardForge.Metadata;
+using ShardForge.Metadata.History;
+using ShardForge.Metadata.Rebalancing;
+using ShardForge.Network;
+
+namespace ShardForge.Node.Monitoring;
+
+/// <summary>
+/// Builds the list of a cluster's health problems from the metadata, this node's own problems and the reports of the other nodes. Causes
+/// come before their effects: first nodes and disks, then shards.
+/// </summary>
+internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealth peers)
+{
+    // A hold is reported only after this long: a large backup takes hours, and an archive's store may be unreachable for a while.
+    private static readonly TimeSpan s_longHold = TimeSpan.FromHours(12);
+
+    /// <param name="state">The cluster state.</param>
+    /// <param name="leaderless">The groups of which this node knows no leader, including the metadata group.</param>
+    public List<HealthProblem> Find(ClusterState state, IReadOnlyList<int> leaderless)
+    {
+        List<HealthProblem> reported = CollectReported(state);
+        return
+        [
+            .. FindOfNodes(state), .. reported, .. FindLeaderless(leaderless), .. FindOfReplicas(state, reported),
+            .. FindOfPlacement(state), .. FindOfHolds(state), .. FindOfVersions(state),
+        ];
+    }
+
+    private List<HealthProblem> CollectReported(ClusterState state)
+    {
+        List<HealthProblem> problems = own.Find(state);
+        foreach (NodeInfo node in state.NodesExcept(core.NodeId))
+        {
+            // Another node's problem leaves this node able to serve, so it must not fail this node's readiness check.
+            problems.AddRange([.. (peers.Of(node.NodeId)?.Problems ?? [])
+                .Where(problem => problem.Node is not null || !problems.Exists(known => known.Kind == problem.Kind && known.Node is null))
+                .Select(static problem => problem with { Severity = ClusterHealth.Degraded })]);
+        }
+
+        // Each leader reports its own lagging followers, and it takes a stopped one for lagging.
+        HashSet<(string?, int)> stopped = StoppedReplicas(problems);
+        HealthProblem[] lagging = [.. problems.Where(static problem => problem.Kind == HealthProblemKinds.ReplicaLagging)];
+        problems.RemoveAll(static problem => problem.Kind == HealthProblemKinds.ReplicaLagging);
+        foreach (IGrouping<string, HealthProblem> node in lagging.GroupBy(static problem => problem.Node!, StringComparer.Ordinal))
+        {
+            int[] shards = [.. node.SelectMany(static problem => problem.Shards).Where(shard => !stopped.Contains((node.Key, shard)))
+                .Distinct().Order()];
+            if (shards.Length > 0 && core.IsReachable(node.Key))
+                problems.Add(ReplicaLag.Describe(node.Key, shards));
+        }
+
+        return problems;
+    }
+
+    private IEnumerable<HealthProblem> FindOfNodes(ClusterState state)
+    {
+        LeaderRanks ranks = LeaderRanks.Of(state);
+        foreach (NodeInfo node in state.Nodes.Where(static node => !node.IsRemoved))
+        {
+            string id = node.NodeId;
+            if (!core.IsReachable(id))
+            {
+                string replaced = state.ReplaceAfter is { } after && state.HasReplicasOn(id)
+                    ? $" After {after:c}, its replicas are rebuilt on other nodes if enough are left." : "";
+                yield return HealthProblem.Degraded(HealthProblemKinds.NodeGone, id, $"Node {id} is not connected{WhyNotConnected(node)}",
+                    $"Start it, or repair the network. If it is gone for good, run `shardforge node remove {id}`.{replaced}");
+            }
+            else if (peers.IsSilent(id))
+            {
+                yield return HealthProblem.Degraded(HealthProblemKinds.NodeSilent, id,
+                    $"Node {id} is connected but does not report its health, so its problems are unknown.",
+                    "Check its CPU load and its log, and restart it if it hangs.");
+            }
+
+            if (node.IsLeaving)
+            {
+                yield return HealthProblem.Degraded(HealthProblemKinds.NodeDraining, id,
+                    $"Node {id} is being removed, and its replicas are moving to other nodes.",
+                    "Keep it running until it has left the list of nodes. `shardforge tasks` shows the moves.");
+            }
+            else if (ranks.IsDrained(id))
+            {
+                yield return HealthProblem.Degraded(HealthProblemKinds.NodeDraining, id,
+                    $"Node {id} is drained: it is not ready, and leads no shard that another node can lead.",
+                    $"After the maintenance, run `shardforge node drain {id} --end`.");
+            }
+        }
+    }
+
+    /// <summary>Describes why a node is not connected, using the failures at its last known address and at its configured one.</summary>
+    private string WhyNotConnected(NodeInfo node)
+    {
+        EndPoint?[] known = [EndPointText.Parse(node.Address), core.Config.Members.GetValueOrDefault(node.NodeId)];
+        string[] failures = [.. known.OfType<EndPoint>().Distinct().Select(core.Network.FailureAt).OfType<Exception>()
+            .Select(static failure => ProblemText.Sentence(failure.Message))];
+        return failures.Length > 0 ? $": {string.Join(' ', failures)}" : ".";
+    }
+
+    private IEnumerable<HealthProblem> FindLeaderless(IReadOnlyList<int> leaderless)
+    {
+        foreach (IGrouping<bool, int> kind in leaderless.GroupBy(static shard => shard == ShardId.Metadata.Value))
+        {
+            int[] shards = [.. kind];
+            string effect = kind.Key ? "Without one, no write gets a timestamp." : "Without one, no key of a shard can be read or written.";
+            yield return HealthProblem.Unhealthy(HealthProblemKinds.NoLeader, node: null,
+                $"{ProblemText.Subject(shards, "has", "have")} no leader that node {core.NodeId} knows of. {effect}",
+                "An election takes about a second. If this lasts, bring back a majority of the replicas.") with
+            { Shards = shards };
+        }
+    }
+
+    private IEnumerable<HealthProblem> FindOfReplicas(ClusterState state, List<HealthProblem> reported)
+    {
+        HashSet<(string?, int)> stopped = StoppedReplicas(reported);
+        HashSet<string?> full = [.. reported.Where(static problem => problem.Kind == HealthProblemKinds.DiskFull)
+            .Select(static problem => problem.Node)];
+        Dictionary<string, ulong> firstReplicaOn = state.Nodes.Where(node => !node.IsRemoved && core.IsReachable(node.NodeId))
+            .ToDictionary(static node => node.NodeId, static node => node.FirstReplica.Value, StringComparer.Ordinal);
+        int wanted = Math.Min(state.ReplicationFactor, state.Nodes.Count(static node => node.IsActive)), fewest = wanted;
+        List<int> underReplicated = [], refusing = [];
+        foreach (ShardInfo shard in state.Shards)
+        {
+            int working = 0, withoutRoom = 0;
+            foreach (RaftMember replica in shard.Group.Replicas)
+            {
+                bool hasData = firstReplicaOn.TryGetValue(replica.NodeId, out ulong first) && replica.Replica.Value >= first;
+                working += hasData && !stopped.Contains((replica.NodeId, shard.Shard.Value)) ? 1 : 0;
+                withoutRoom += full.Contains(replica.NodeId) ? 1 : 0;
+            }
+
+            fewest = Math.Min(fewest, working);
+            if (working < wanted)
+                underReplicated.Add(shard.Shard.Value);
+            if (withoutRoom > (shard.Group.Replicas.Count - 1) / 2)
+                refusing.Add(shard.Shard.Value);
+        }
+
+        if (refusing.Count > 0)
+        {
+            yield return HealthProblem.Unhealthy(HealthProblemKinds.WritesRefused, node: null,
+                $"{ProblemText.Subject(refusing, "refuses", "refuse")} writes, because no majority of replicas has disk space.",
+                "Free space on the full disks. Reads and deletes still work.") with
+            { Shards = refusing };
+        }
+
+        if (underReplicated.Count > 0)
+        {
+            yield return HealthProblem.Degraded(HealthProblemKinds.TooFewReplicas, node: null,
+                $"{ProblemText.Subject(underReplicated, "has", "have")} too few working replicas: as few as {fewest} of {wanted}.",
+                "Bring back the nodes or replicas that are down, or remove them so that other nodes take their place. "
+                + "`shardforge tasks` shows the replicas that are being built.") with
+            { Shards = underReplicated };
+        }
+    }
+
+    private IEnumerable<HealthProblem> FindOfPlacement(ClusterState state)
+    {
+        foreach (string wait in PlacementWaits.Describe(state, core.IsReachable))
+        {
+            yield return HealthProblem.Degraded(HealthProblemKinds.Placement, node: null, wait,
+                "The move continues by itself when the missing nodes are back or removed.");
+        }
+
+        PlacementRules rules = PlacementRules.Of(state);
+        if (rules.WhyUnmet(state) is { } unmet)
+        {
+            yield return HealthProblem.Degraded(HealthProblemKinds.Placement, node: null, unmet,
+                "Add nodes with the right labels, relax the rules, or lower replication.factor.");
+        }
+
+        foreach (NodeInfo node in state.Nodes.Where(node => node.IsActive && !rules.Allows(node.Labels)))
+        {
+            int[] shards = [.. state.Shards.Where(shard => shard.Group.ReplicaOn(node.NodeId) is not null)
+                .Select(static shard => shard.Shard.Value)];
+            if (shards.Length == 0)
+                continue;
+            yield return HealthProblem.Degraded(HealthProblemKinds.Placement, node.NodeId,
+                $"{ProblemText.Replicas(shards, node.NodeId, "violates", "violate")} the placement rules ({rules}).",
+                "A replica moves by itself once a permitted node can take it. `shardforge tasks` shows the moves.") with
+            { Shards = shards };
+        }
+    }
+
+    private IEnumerable<HealthProblem> FindOfHolds(ClusterState state)
+    {
+        DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
+        foreach (HistoryHold hold in state.Holds)
+        {
+            if (hold.Kind == HoldKind.Notice)
+            {
+                // The stored notice ends with its own remedy.
+                int remedy = hold.Reason.LastIndexOf(" If ", StringComparison.Ordinal);
+                yield return HealthProblem.Degraded(HealthProblemKinds.RestoreUnfinished, node: null,
+                    remedy < 0 ? hold.Reason : hold.Reason[..remedy], remedy < 0 ? "Repeat the restore." : hold.Reason[(remedy + 1)..]);
+            }
+            else if (hold.Kind == HoldKind.History && hold.Expires.Time > now && now - hold.At.Time > s_longHold)
+            {
+                yield return HealthProblem.Degraded(HealthProblemKinds.HistoryHeld, node: null,
+                    $"Every value since {hold.At.Time:O} is kept for {hold.Reason} ({hold.Name}, until {hold.Expires.Time:O}). "
+                    + "The disks fill up meanwhile.",
+                    $"Let that work finish, or give it up with `shardforge holds drop {hold.Name}`.");
+            }
+        }
+    }
+
+    private IEnumerable<HealthProblem> FindOfVersions(ClusterState state)
+    {
+        string[] others = [..
+            from node in state.NodesExcept(core.NodeId)
+            let version = peers.IsOlder(node.NodeId) ? "an older version" : peers.Of(node.NodeId)?.Version
+            where version is not null && version != NodeMonitor.Version
+            select $"{node.NodeId} runs {version}"];
+        if (others.Length > 0)
+        {
+            yield return HealthProblem.Degraded(HealthProblemKinds.Version, node: null,
+                $"The nodes run different versions: {core.NodeId} runs {NodeMonitor.Version}, but {string.Join(", ", others)}.",
+                "Finish the rolling upgrade. Until then, newer features are off, and an older node does not report its problems.");
+        }
+    }
+
+    private static HashSet<(string?, int)> StoppedReplicas(List<HealthProblem> problems) =>
+        [.. problems.Where(static problem => problem.Kind == HealthProblemKinds.ReplicaStopped)
+            .SelectMany(static problem => problem.Shards, static (problem, shard) => (problem.Node, shard))];
+}

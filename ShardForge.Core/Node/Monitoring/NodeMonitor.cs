@@ -1,0 +1,188 @@
+using System.Reflection;
+using ShardForge.Admin;
+using ShardForge.Common;
+using ShardForge.Metadata;
+using ShardForge.Replication;
+using ShardForge.Routing;
+using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Storage;
+using ShardForge.Transactions.History;
+
+namespace ShardForge.Node.Monitoring;
+
+/// <summary>Wires the parts that watch a node's health, runs their rounds, and builds the node's reports for the other nodes.</summary>
+/// <remarks><code>
+/// DiskHealth, ReplicaLag, BackgroundTasks ─► NodeProblems ─► NodeHealthReport ─► PeerHealth on every other node
+/// NodeProblems, PeerHealth, the metadata  ─► ClusterProblems ─► StatusReport ─► health checks, overview, command, console
+/// DiskHealth, PeerHealth                  ─► LeadershipEvacuation
+/// </code></remarks>
+internal sealed class NodeMonitor
+{
+    public const string TaskName = "health monitoring";
+
+    private const int RoundsPerLoadSample = 5, RoundsPerCertificateLoad = 60;
+    private static readonly TimeSpan s_round = TimeSpan.FromSeconds(1);
+
+    private readonly NodeCore _core;
+    private readonly OpenReplicas _replicas;
+    private readonly DiskHealth _disk;
+    private readonly ReplicaLag _lag;
+    private readonly LoadSampler _load;
+    private readonly long _startedAt;
+
+    public NodeMonitor(NodeCore core, OpenReplicas replicas, ReplicaFaults faults, Router router, SnapshotWatch snapshots)
+    {
+        (_core, _replicas, _startedAt) = (core, replicas, core.Config.TimeProvider.GetTimestamp());
+        _disk = new DiskHealth(core, replicas, faults);
+        _lag = new ReplicaLag(core, replicas);
+        _load = new LoadSampler(replicas);
+        Own = new NodeProblems(core, faults, _disk, _lag, snapshots);
+        Peers = new PeerHealth(core, router);
+        Problems = new ClusterProblems(core, Own, Peers);
+        Evacuation = new LeadershipEvacuation(core, replicas, _disk, Peers);
+    }
+
+    /// <summary>The library's version, without the commit.</summary>
+    public static string Version { get; } =
+        (typeof(NodeMonitor).Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "")
+            .Split('+')[0];
+
+    public NodeProblems Own { get; }
+
+    public PeerHealth Peers { get; }
+
+    public ClusterProblems Problems { get; }
+
+    public LeadershipEvacuation Evacuation { get; }
+
+    /// <summary>Runs a round every second of real time, until the node stops.</summary>
+    public async Task RunAsync()
+    {
+        for (long round = 0; !_core.Stopping.IsCancellationRequested; round++)
+        {
+            await Task.Delay(s_round, _core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            try
+            {
+                _core.Stopping.ThrowIfCancellationRequested();
+                _disk.Review();
+                _lag.Review();
+                if (round % RoundsPerLoadSample == 0)
+                    _load.Sample();
+                if (round % RoundsPerCertificateLoad == 0)
+                    Own.LoadCertificate();
+                await Peers.PollAsync(_core.Metadata.State).ConfigureAwait(false);
+                _core.Tasks.NoteSuccess(TaskName);
+            }
+            catch (Exception error)
+            {
+                _core.Tasks.NoteFailure(TaskName, error);
+            }
+        }
+    }
+
+    /// <summary>Reports this node's health from memory.</summary>
+    public NodeHealthReport GetHealth() => new(
+        Version, _disk.CannotLead,
+            [.. _replicas.Groups.Where(static open => open.Value.Status.IsLeader).Select(static open => open.Key.Value)],
+        _core.Metadata.Current is { } state ? Own.Find(state) : []);
+
+    /// <summary>Lists the tasks of this node, with the compactions that its engines are running.</summary>
+    public IReadOnlyList<BackgroundTaskStatus> GetTasks() =>
+    [
+        .. from replica in _replicas.Shards
+           let engine = replica.EngineStatistics
+           where engine is { CompactionsRunning: > 0 }
+           select new BackgroundTaskStatus
+           {
+               Name = NodeCore.CompactionTaskName,
+               Node = _core.NodeId,
+               Shard = replica.Shard.Value,
+               Detail = $"{ProblemText.Size(engine.CompactionDebtBytes)} of backlog",
+           },
+        .. _core.Tasks.All,
+    ];
+
+    /// <summary>Builds the full report, for which it measures the disk and loads the certificate.</summary>
+    public NodeReport GetReport(WorkSpace statements)
+    {
+        VolumeSpace? space = _disk.Measure();
+        _disk.Review();
+        Own.LoadCertificate();
+        List<ReplicaReport> replicas = [];
+        List<StorageStatistics> engines = [];
+        foreach (ShardReplica replica in _replicas.Shards)
+        {
+            StorageStatistics engine = replica.EngineStatistics ?? new StorageStatistics();
+            (double Reads, double Writes)? load = _load.Of(replica.Replica);
+            engines.Add(engine);
+            replicas.Add(new ReplicaReport
+            {
+                Shard = replica.Shard.Value,
+                IsLeader = replica.IsServing,
+                CommitIndex = _replicas.FindGroup(replica.Shard)?.CommitIndex.Value ?? 0,
+                AppliedIndex = replica.AppliedIndex.Value,
+                Bytes = replica.SizeEstimate,
+                Reads = engine.Reads,
+                Writes = engine.Writes,
+                ReadsPerSecond = load?.Reads,
+                WritesPerSecond = load?.Writes,
+                Fault = replica.Fault?.Message,
+            });
+        }
+
+        NodeInfo[] others = [.. _core.Metadata.Current?.NodesExcept(_core.NodeId) ?? []];
+        return new NodeReport
+        {
+            Version = Version,
+            Health = GetHealth(),
+            Replicas = replicas,
+            RoundTrips = MeasureRoundTrips(others),
+            Statistics = new NodeStatistics
+            {
+                At = _core.Config.TimeProvider.GetUtcNow(),
+                UptimeSeconds = Math.Round(_core.Config.TimeProvider.GetElapsedTime(_startedAt).TotalSeconds, 3),
+                CpuCount = Environment.ProcessorCount,
+                CpuSeconds = Math.Round(Environment.CpuUsage.TotalTime.TotalSeconds, 3),
+                CpuUsage = _load.CpuUsage,
+                MemoryBytes = Environment.WorkingSet,
+                MemoryLimitBytes = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes,
+                Memory = MeasureMemory(engines, statements, others),
+                DiskBytes = space?.TotalBytes,
+                DiskFreeBytes = space?.FreeBytes,
+                DataBytes = engines.Sum(static engine => engine.DiskBytes + engine.MemtableBytes),
+                LogBytes = _core.Directory.Log.RetainedBytes,
+                Reads = engines.Sum(static engine => engine.Reads),
+                Writes = engines.Sum(static engine => engine.Writes),
+                DiskBytesWritten = engines.Sum(static engine => engine.DiskBytesWritten),
+                StallMilliseconds = Math.Round(engines.Sum(static engine => engine.WriteStallTime.TotalMilliseconds), 3),
+            },
+        };
+    }
+
+    private Dictionary<string, double> MeasureRoundTrips(NodeInfo[] others)
+    {
+        Dictionary<string, double> trips = new(StringComparer.Ordinal);
+        foreach (NodeInfo node in others)
+        {
+            if (_core.Network.IsConnected(node.NodeId) && _core.Network.GetStatistics(node.NodeId) is { RoundTrip.Ticks: > 0 } link)
+                trips[node.NodeId] = Math.Round(link.RoundTrip.TotalMilliseconds, 3);
+        }
+
+        return trips;
+    }
+
+    private MemoryPart[] MeasureMemory(List<StorageStatistics> engines, WorkSpace statements, NodeInfo[] others)
+    {
+        StorageResourceOptions limits = _core.Resources.Options;
+        return
+        [
+            Part("block cache", engines.Select(static engine => engine.BlockCacheBytes).DefaultIfEmpty().Max(), limits.BlockCacheBytes),
+            Part("write buffers", engines.Sum(static engine => engine.MemtableBytes), limits.WriteBufferBytes),
+            Part("statements", statements.Bytes, statements.BytesMax),
+            Part("log cache", _core.Directory.Log.CachedBytes, limit: null),
+            Part("link queues", others.Sum(node => _core.Network.GetStatistics(node.NodeId)?.QueuedBytes ?? 0), limit: null),
+        ];
+
+        static MemoryPart Part(string name, long bytes, long? limit) => new() { Name = name, Bytes = bytes, LimitBytes = limit };
+    }
+}

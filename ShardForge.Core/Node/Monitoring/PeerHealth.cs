@@ -1,0 +1,123 @@
+using System.Collections.Concurrent;
+using ShardForge.Admin;
+using ShardForge.Metadata;
+using ShardForge.Routing;
+
+namespace ShardForge.Node.Monitoring;
+
+/// <summary>
+/// Keeps the latest health report of every other node, so that a status shows the whole cluster without a request of its own.
+/// </summary>
+/// <remarks>The reports also name the leaders of the shards of which this node has no replica. Thread-safe.</remarks>
+internal sealed class PeerHealth(NodeCore core, Router router)
+{
+    /// <summary>The number of unanswered requests in a row after which a connected node is reported.</summary>
+    private const int MissesMax = 10;
+
+    private static readonly TimeSpan s_askLimit = TimeSpan.FromSeconds(1);
+
+    private readonly ConcurrentDictionary<string, Known> _known = new(StringComparer.Ordinal);
+    private HashSet<ShardId> _unclaimed = [];           // used by the polling loop only
+    private long _lastRound;
+
+    /// <summary>The latest report of a connected node, or null if there is none.</summary>
+    public NodeHealthReport? Of(string nodeId) => core.Network.IsConnected(nodeId) ? _known.GetValueOrDefault(nodeId)?.Report : null;
+
+    /// <summary>Whether a connected node has stopped answering.</summary>
+    public bool IsSilent(string nodeId) => _known.GetValueOrDefault(nodeId)?.Misses >= MissesMax;
+
+    /// <summary>Whether a connected node runs a build from before health reports.</summary>
+    public bool IsOlder(string nodeId) => core.Network.ConnectedHellos(nodeId) is { Count: > 0 } hellos
+        && hellos.All(static hello => hello.FeatureLevel < FeatureLevels.Locks);
+
+    /// <summary>Asks every node for its health, which it knows without I/O, and corrects the router's cache of leaders.</summary>
+    public async Task PollAsync(ClusterState state)
+    {
+        long round = Interlocked.Increment(ref _lastRound);
+        string?[] believed = [.. state.Shards.Select(shard => router.GetLeader(shard.Shard))];
+        string[] nodes = [.. ConnectedNodes(state).Where(node => !IsOlder(node))];
+        foreach (string gone in _known.Keys.Except(nodes, StringComparer.Ordinal))
+            _known.TryRemove(gone, out _);
+        Dictionary<string, NodeHealthReport> answers = new(StringComparer.Ordinal);
+        foreach ((string node, NodeHealthReport? report) in await Task.WhenAll(nodes.Select(AskAsync)).ConfigureAwait(false))
+        {
+            if (report is not null)
+                answers[node] = report;
+        }
+
+        CorrectLeaders(state, believed, answers);
+
+        async Task<(string, NodeHealthReport?)> AskAsync(string node)
+        {
+            byte[]? answer = await AdminPeers.AskAsync(core.Network, node, AdminPeers.Encode(AdminQuestion.Health), s_askLimit,
+                core.Stopping).ConfigureAwait(false);
+            NodeHealthReport? report = AdminPeers.TryRead(answer, AdminJson.Default.NodeHealthReport);
+            Learn(node, report, round);
+            return (node, report);
+        }
+    }
+
+    /// <summary>Asks every node for its full report, for which it measures its disk. Nodes that do not answer are left out.</summary>
+    public async Task<Dictionary<string, NodeReport>> CollectReportsAsync(CancellationToken cancellationToken)
+    {
+        Dictionary<string, NodeReport> reports = new(StringComparer.Ordinal);
+        if (core.Metadata.Current is not { } state)
+            return reports;
+        long round = Interlocked.Increment(ref _lastRound);
+        string[] nodes = [.. ConnectedNodes(state)];
+        byte[]?[] answers = await Task.WhenAll(nodes.Select(node => AdminPeers.AskAsync(
+            core.Network, node, AdminPeers.Encode(AdminQuestion.Report), s_askLimit, cancellationToken))).ConfigureAwait(false);
+        foreach ((string node, byte[]? answer) in nodes.Zip(answers))
+        {
+            if (AdminPeers.TryRead(answer, AdminJson.Default.NodeReport) is not { } report)
+                continue;
+            reports[node] = report;
+            if (report.Health is { } health)
+                Learn(node, health, round);
+            foreach (ReplicaReport led in report.Replicas.Where(static replica => replica.IsLeader))
+                router.Remember(new ShardId(led.Shard), node);
+        }
+
+        return reports;
+    }
+
+    private IEnumerable<string> ConnectedNodes(ClusterState state) =>
+        state.NodesExcept(core.NodeId).Select(static node => node.NodeId).Where(core.Network.IsConnected);
+
+    // Answers may arrive out of order, so the one to the later request is kept.
+    private void Learn(string node, NodeHealthReport? report, long round) => _known.AddOrUpdate(
+        node,
+        static (_, answer) => answer,
+        static (_, old, answer) =>
+            answer.Round < old.Round ? old : answer.Report is null ? old with { Misses = old.Misses + 1 } : answer,
+        new Known(report, round, report is null ? 1 : 0));
+
+    // The router learns leaders only from requests. Without this, an idle node would name a leader that has long stepped down, or none.
+    private void CorrectLeaders(ClusterState state, string?[] believed, Dictionary<string, NodeHealthReport> answers)
+    {
+        ILookup<int, string> claims = answers.SelectMany(static answer => answer.Value.Leads, static (answer, shard) => (answer.Key, shard))
+            .ToLookup(static claim => claim.shard, static claim => claim.Key);
+        HashSet<ShardId> unclaimed = [];
+        for (int i = 0; i < believed.Length; i++)
+        {
+            ShardId shard = state.Shards[i].Shard;
+            string? leader = believed[i];
+            if (claims.Contains(shard.Value))
+            {
+                if (!claims[shard.Value].Contains(leader, StringComparer.Ordinal))
+                    router.Remember(shard, claims[shard.Value].First());
+            }
+            else if (leader is not null && answers.ContainsKey(leader))
+            {
+                // One round may fall between the two halves of a leadership transfer, so it takes two.
+                unclaimed.Add(shard);
+                if (_unclaimed.Contains(shard))
+                    router.Forget(shard, leader);
+            }
+        }
+
+        _unclaimed = unclaimed;
+    }
+
+    private sealed record Known(NodeHealthReport? Report, long Round, int Misses);
+}

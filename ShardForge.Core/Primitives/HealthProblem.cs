@@ -1,0 +1,106 @@
+namespace ShardForge;
+
+/// <summary>Something that is wrong with a cluster, and what to do about it.</summary>
+public sealed record HealthProblem
+{
+    /// <summary>The kind of problem, which is one of <see cref="HealthProblemKinds"/>. Later versions may add kinds.</summary>
+    public required string Kind { get; init; }
+
+    /// <summary>
+    /// <see cref="ClusterHealth.Unhealthy"/> if some keys cannot be read or written through the reporting node, or if one of its own
+    /// replicas has stopped. Otherwise <see cref="ClusterHealth.Degraded"/>.
+    /// </summary>
+    public required ClusterHealth Severity { get; init; }
+
+    /// <summary>What is wrong, in whole sentences.</summary>
+    public required string Text { get; init; }
+
+    /// <summary>What to do about it, in whole sentences.</summary>
+    public required string Remedy { get; init; }
+
+    /// <summary>The node that has the problem, or null if the problem is not that of one node.</summary>
+    public string? Node { get; init; }
+
+    /// <summary>The shards that have the problem, or an empty list if it is not about shards. Shard 0 is the metadata group.</summary>
+    public IReadOnlyList<int> Shards
+    {
+        get => field ?? [];
+        init;
+    }
+
+    /// <summary>Returns the text followed by the remedy, as in <see cref="ClusterStatus.Problems"/>.</summary>
+    public override string ToString() => $"{Text} {Remedy}";
+
+    internal static HealthProblem Degraded(string kind, string? node, string text, string remedy) =>
+        new() { Kind = kind, Severity = ClusterHealth.Degraded, Node = node, Text = text, Remedy = remedy };
+
+    internal static HealthProblem Unhealthy(string kind, string? node, string text, string remedy) =>
+        new() { Kind = kind, Severity = ClusterHealth.Unhealthy, Node = node, Text = text, Remedy = remedy };
+}
+
+/// <summary>The values of <see cref="HealthProblem.Kind"/>.</summary>
+public static class HealthProblemKinds
+{
+    /// <summary>The node has not joined its cluster yet, or the cluster has refused it.</summary>
+    public const string NotMember = "not-member";
+
+    /// <summary>A node is not connected.</summary>
+    public const string NodeGone = "node-gone";
+
+    /// <summary>A node is connected but does not report its health, or no other node can connect to it.</summary>
+    public const string NodeSilent = "node-silent";
+
+    /// <summary>A node is drained or is being removed.</summary>
+    public const string NodeDraining = "node-draining";
+
+    /// <summary>Shards or the metadata group have no leader.</summary>
+    public const string NoLeader = "no-leader";
+
+    /// <summary>Shards have fewer working replicas than they should have.</summary>
+    public const string TooFewReplicas = "too-few-replicas";
+
+    /// <summary>Replicas are far behind their leaders.</summary>
+    public const string ReplicaLagging = "replica-lagging";
+
+    /// <summary>Replicas were stopped by an error.</summary>
+    public const string ReplicaStopped = "replica-stopped";
+
+    /// <summary>A disk has little free space.</summary>
+    public const string DiskLow = "disk-low";
+
+    /// <summary>A disk is full.</summary>
+    public const string DiskFull = "disk-full";
+
+    /// <summary>A disk returns I/O errors.</summary>
+    public const string DiskFailing = "disk-failing";
+
+    /// <summary>Shards refuse writes, because too many of their replicas are on full disks.</summary>
+    public const string WritesRefused = "writes-refused";
+
+    /// <summary>A scheduled backup has not completed in time.</summary>
+    public const string BackupOverdue = "backup-overdue";
+
+    /// <summary>The archive of changes has stopped.</summary>
+    public const string ArchiveStopped = "archive-stopped";
+
+    /// <summary>A restore has begun and has not finished.</summary>
+    public const string RestoreUnfinished = "restore-unfinished";
+
+    /// <summary>A hold or an idle scan has kept old versions for a long time.</summary>
+    public const string HistoryHeld = "history-held";
+
+    /// <summary>A placement rule is not met, or a replica cannot be moved.</summary>
+    public const string Placement = "placement";
+
+    /// <summary>A node's clock differs from the cluster's.</summary>
+    public const string Clock = "clock";
+
+    /// <summary>The nodes run different versions.</summary>
+    public const string Version = "version";
+
+    /// <summary>A node's certificate expires soon, is not valid now, or cannot be loaded.</summary>
+    public const string Certificate = "certificate";
+
+    /// <summary>A background task keeps failing, or has stopped.</summary>
+    public const string TaskFailing = "task-failing";
+}
