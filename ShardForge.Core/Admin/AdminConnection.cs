@@ -87,6 +87,10 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         TransactionOverview.Of(await GetLocksAsync(cancellationToken).ConfigureAwait(false));
 
     /// <inheritdoc/>
+    public Task<IReadOnlyList<NodeMetrics>> GetMetricsAsync(CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.Metrics }, AdminJson.Default.IReadOnlyListNodeMetrics, cancellationToken);
+
+    /// <inheritdoc/>
     public Task<IReadOnlyList<ShardPing>> PingAsync(bool commits = false, CancellationToken cancellationToken = default) =>
         AskAsync(new() { Command = AdminCommand.Ping, Commits = commits }, AdminJson.Default.IReadOnlyListShardPing, cancellationToken);
 

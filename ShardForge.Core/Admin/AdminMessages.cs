@@ -112,6 +112,7 @@ internal enum AdminCommand
     CopyFrom,
     Tasks,
     CancelTask,
+    Metrics = 42,
 }
 
 /// <summary>The result of a backup or restore.</summary>
@@ -191,6 +192,7 @@ internal sealed record AdminSqlFailure(string State, string Message, int Positio
 [JsonSerializable(typeof(IReadOnlyList<SessionLockList>))]
 [JsonSerializable(typeof(IReadOnlyList<ShardPing>))]
 [JsonSerializable(typeof(DataVerification))]
+[JsonSerializable(typeof(IReadOnlyList<NodeMetrics>))]
 [JsonSerializable(typeof(NodeReport))]
 [JsonSerializable(typeof(NodeHealthReport))]
 [JsonSerializable(typeof(IReadOnlyList<BackgroundTaskStatus>))]

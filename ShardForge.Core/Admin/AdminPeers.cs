@@ -78,6 +78,8 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
                 PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.GetHealth(), AdminJson.Default.NodeHealthReport)),
             AdminQuestion.Tasks =>
                 PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.GetTasks(), AdminJson.Default.IReadOnlyListBackgroundTaskStatus)),
+            AdminQuestion.Metrics =>
+                PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.Metrics.Read(), AdminJson.Default.NodeMetrics)),
             AdminQuestion.Locks => PeerReply.Copy(
                 JsonSerializer.SerializeToUtf8Bytes(host.GetLocks(ClusterAdmin.LocksMax), AdminJson.Default.IReadOnlyListLockOverview)),
             AdminQuestion.SessionLocks => PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(
@@ -106,4 +108,7 @@ internal enum AdminQuestion : byte
 
     /// <summary>The question is followed by a job's id, and the answer is whether the job was asked to stop.</summary>
     CancelTask = 6,
+
+    /// <summary>The answer is a <see cref="NodeMetrics"/>.</summary>
+    Metrics = 19,
 }

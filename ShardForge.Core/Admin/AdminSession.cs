@@ -156,6 +156,8 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
             AdminCommand.DrainNode => Answer(await admin.DrainNodeAsync(
                 Needed(request.Node, "node"), request.Ends, request.DryRun, cancellationToken).ConfigureAwait(false), json.AdminAction),
             AdminCommand.Sql => await RunSqlAsync(Needed(request.Text, "text"), cancellationToken).ConfigureAwait(false),
+            AdminCommand.Metrics =>
+                Answer(await admin.GetMetricsAsync(cancellationToken).ConfigureAwait(false), json.IReadOnlyListNodeMetrics),
             AdminCommand.CopyFrom => await CopyFromAsync(request, cancellationToken).ConfigureAwait(false),
             AdminCommand.Tables =>
                 Answer(await admin.GetTablesAsync(cancellationToken).ConfigureAwait(false), json.IReadOnlyListTableOverview),

@@ -62,6 +62,18 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
     public async Task<IReadOnlyList<TransactionOverview>> GetTransactionsAsync(CancellationToken cancellationToken = default) =>
         TransactionOverview.Of(await GetLocksAsync(cancellationToken).ConfigureAwait(false));
 
+    public async Task<IReadOnlyList<NodeMetrics>> GetMetricsAsync(CancellationToken cancellationToken = default)
+    {
+        List<NodeMetrics> all = [host.Metrics.Read()];
+        foreach ((_, byte[] answer) in await AskAllAsync(AdminQuestion.Metrics, host.GetStatus(), cancellationToken).ConfigureAwait(false))
+        {
+            if (AdminPeers.TryRead(answer, AdminJson.Default.NodeMetrics) is { } metrics)
+                all.Add(metrics);
+        }
+
+        return [.. all.OrderBy(static metrics => metrics.Node, StringComparer.Ordinal)];
+    }
+
     public async Task<IReadOnlyList<ShardPing>> PingAsync(bool commits = false, CancellationToken cancellationToken = default)
     {
         ClusterState state = StateOrThrow();
@@ -147,6 +159,12 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
 
     public Task<IAdminSqlSession> OpenSqlAsync(CancellationToken cancellationToken = default) =>
         Task.FromResult<IAdminSqlSession>(new LocalSqlSession(host.Sql));
+
+    public async Task<IAdminSqlSession> OpenSqlAsRoleAsync(string role, bool readOnly, CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(role);
+        return await LocalSqlSession.OpenAsync(host.Sql, role, readOnly, cancellationToken).ConfigureAwait(false);
+    }
 
     public Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default) =>
         TableOverview.ReadAllAsync(host.Sql, cancellationToken);

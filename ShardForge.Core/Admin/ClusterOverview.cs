@@ -65,6 +65,9 @@ public sealed record NodeOverview
     /// <summary>The library version that the node runs, or null if it did not answer.</summary>
     public string? Version { get; init; }
 
+    /// <summary>The revision of the newest change of a setting that the node has applied, or null if the node did not say.</summary>
+    public long? SettingsRevision { get; init; }
+
     /// <summary>The number of shards that the node leads.</summary>
     public int Leaders { get; init; }
 

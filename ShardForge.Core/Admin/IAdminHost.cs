@@ -34,6 +34,8 @@ internal interface IAdminHost
     /// <summary>Reports the state of this node's own replicas and disk.</summary>
     NodeReport GetReport();
 
+    MetricRecorder Metrics { get; }
+
     /// <summary>Locks in the shards that this node leads.</summary>
     IReadOnlyList<LockOverview> GetLocks(int countMax);
 
@@ -91,6 +93,8 @@ internal interface IAdminHost
 internal sealed record NodeReport
 {
     public required string Version { get; init; }
+
+    public long? SettingsRevision { get; init; }
 
     public required NodeStatistics Statistics { get; init; }
 

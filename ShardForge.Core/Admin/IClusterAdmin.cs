@@ -51,6 +51,12 @@ public interface IClusterAdmin
     /// <param name="cancellationToken">Cancels the wait.</param>
     Task<IReadOnlyList<TransactionOverview>> GetTransactionsAsync(CancellationToken cancellationToken = default);
 
+    /// <summary>Gets the metrics of each node that answers within a second. A node that does not is left out.</summary>
+    /// <remarks>A node begins to measure when it is first asked, and then measures until it stops.</remarks>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    Task<IReadOnlyList<NodeMetrics>> GetMetricsAsync(CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("This implementation has no metrics.");
+
     /// <summary>Pings the leader of each shard in turn, and reports the latencies.</summary>
     /// <param name="commits">True to measure a real commit (the deletion of a nonexistent key); false to measure a read.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
@@ -180,6 +186,17 @@ public interface IClusterAdmin
     /// <summary>Opens an interactive SQL session.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
     Task<IAdminSqlSession> OpenSqlAsync(CancellationToken cancellationToken = default);
+
+    /// <summary>
+    /// Opens a SQL session with the privileges of a role, as if that role had logged in. Only the node's own process can do this.
+    /// </summary>
+    /// <param name="role">The role's name. It does not need the attribute <c>login</c>.</param>
+    /// <param name="readOnly">True to allow only queries, <c>EXPLAIN</c> and <c>SHOW</c>, in read-only transactions.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    /// <exception cref="Sql.ShardForgeSqlException">There is no such role (28000).</exception>
+    /// <exception cref="NotSupportedException">This is a connection from another process.</exception>
+    Task<IAdminSqlSession> OpenSqlAsRoleAsync(string role, bool readOnly, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("Only the node's own process can open a SQL session for a role.");
 
     /// <summary>Lists the SQL tables, sorted by schema and name.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>

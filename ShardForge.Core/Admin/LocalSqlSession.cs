@@ -1,12 +1,14 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
 using ShardForge.Sql;
+using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Copying;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Admin;
@@ -19,7 +21,20 @@ internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
     private readonly SqlSession _session = new(engine);
     private List<string> _notices = [];
 
+    private bool IsReadOnly { get; init; }
+
     private bool IsInTransaction => _session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false };
+
+    /// <summary>Opens a session as if a role had logged in, so that it cannot return to the administrator's privileges.</summary>
+    public static async Task<LocalSqlSession> OpenAsync(SqlEngine engine, string role, bool isReadOnly, CancellationToken cancellationToken)
+    {
+        Role login = (await engine.Roles.ReadAsync(cancellationToken).ConfigureAwait(false)).Find(role)
+            ?? throw new ShardForgeSqlException(new SqlException(SqlState.InvalidAuthorization, $"role \"{role}\" does not exist"));
+        LocalSqlSession opened = new(engine) { IsReadOnly = isReadOnly };
+        opened._session.Settings.LogIn(login, new PostgresListenerOptions().ConnectionsMax);
+        opened._session.Settings.UseAsDefaults();
+        return opened;
+    }
 
     public async IAsyncEnumerable<SqlPart> RunAsync(string text, [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
@@ -129,7 +144,20 @@ internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
     {
         try
         {
-            return _session.Start(text, [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true, cancellationToken);
+            ScriptRun run = _session.Start(text, [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true, cancellationToken);
+            if (!IsReadOnly)
+                return run;
+
+            // Without COMMIT and SET, the whole text is one transaction that stays read-only. The setting is renewed for each text,
+            // because a query can change it with set_config.
+            if (run.Text.Statements.Any(static each => each.Statement is not (Query or Explain or ShowVariable)))
+            {
+                run.Dispose();
+                throw new SqlException(SqlState.ReadOnlyTransaction, "a read-only session can run only queries, EXPLAIN and SHOW");
+            }
+
+            _session.Settings.Set("default_transaction_read_only", ["on"], isLocal: false);
+            return run;
         }
         catch (SqlException error)
         {

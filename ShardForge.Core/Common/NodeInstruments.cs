@@ -25,7 +25,8 @@ internal sealed class NodeInstruments : IDisposable
 
     private NodeInstruments(string nodeId, string clusterName)
     {
-        Tag = new(Instruments.NodeTag, nodeId);
+        // The tag is a string of its own, so that its reference tells this node from one of the same name in another cluster.
+        Tag = new(Instruments.NodeTag, new string(nodeId));
         Calls = new CallMeter(Tag, clusterName);
     }
 

@@ -32,6 +32,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
 
     public ClusterStatus GetStatus() => node.GetStatus();
 
+    public MetricRecorder Metrics { get; } = new(node.Config.NodeId, node.Transactions.Instruments, node.Config.TimeProvider);
+
     public UnixFileMode? DirectoryMode => node.Config.DataDirectoryMode;
 
     public bool IsReachable(string nodeId) =>

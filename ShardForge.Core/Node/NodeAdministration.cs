@@ -12,6 +12,7 @@ namespace ShardForge.Node;
 internal sealed class NodeAdministration : IAsyncDisposable
 {
     private readonly AdminServer _server;
+    private readonly MetricRecorder _metrics;
     private readonly LocalPipe? _pipe;
     private readonly NodeArchives _archives;
 
@@ -22,6 +23,7 @@ internal sealed class NodeAdministration : IAsyncDisposable
         ShardForgeConfig config = node.Config;
         ILogger logger = (config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Admin");
         AdminHost host = new(node);
+        _metrics = host.Metrics;
         _archives = host.Archives;
         Admin = new ClusterAdmin(host);
         _server = new AdminServer(Admin, config.NodeId, logger);
@@ -37,6 +39,7 @@ internal sealed class NodeAdministration : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
+        _metrics.Dispose();
         if (_pipe is not null)
             await _pipe.DisposeAsync().ConfigureAwait(false);
         await _server.DisposeAsync().ConfigureAwait(false);

@@ -135,6 +135,8 @@ internal sealed class NodeMonitor
         {
             Version = Version,
             Health = GetHealth(),
+            SettingsRevision =
+                _core.Metadata.Current?.ChangedSettings.Changes.Select(static change => (long)change.Revision).LastOrDefault(),
             Replicas = replicas,
             RoundTrips = MeasureRoundTrips(others),
             Statistics = new NodeStatistics
