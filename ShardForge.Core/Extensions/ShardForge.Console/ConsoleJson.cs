@@ -1,0 +1,18 @@
+using System.Text.Json.Serialization;
+using ShardForge.Admin;
+
+namespace ShardForge.WebConsole;
+
+[JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, UseStringEnumConverter = true)]
+[JsonSerializable(typeof(ConsoleData))]
+[JsonSerializable(typeof(ConsoleUser))]
+[JsonSerializable(typeof(ConsoleStatus))]
+[JsonSerializable(typeof(MetricGraphs))]
+[JsonSerializable(typeof(TablePage))]
+[JsonSerializable(typeof(TableDefinition))]
+[JsonSerializable(typeof(KeyPage))]
+[JsonSerializable(typeof(ActionRequest))]
+[JsonSerializable(typeof(AdminAction))]
+[JsonSerializable(typeof(EditorRequest))]
+[JsonSerializable(typeof(EditorAnswer))]
+internal sealed partial class ConsoleJson : JsonSerializerContext;
