@@ -38,6 +38,8 @@ internal static class Tool
         };
         if (parsed.CommandResult.Parent is CommandResult { Command.Name: "archive" })
             configuration.ProcessTerminationTimeout = ForegroundArchive.EndLimit;
+        if (parsed.CommandResult.Command.Name is "serve" or "demo")
+            configuration.ProcessTerminationTimeout = ServeCommand.StopLimit;
         int code = await parsed.InvokeAsync(configuration);
         return await console.TryFlushAsync() ? code : ExitCode.Failed;
     }
@@ -47,6 +49,8 @@ internal static class Tool
         ToolHost host = new(console);
         RootCommand root = new("Administers a ShardForge cluster, through a node's data directory or its address.")
         {
+            ServeCommand.Create(host),
+            DemoCommand.Create(host),
             ClusterCommands.Status(host),
             ClusterCommands.Nodes(host),
             ClusterCommands.Shards(host),

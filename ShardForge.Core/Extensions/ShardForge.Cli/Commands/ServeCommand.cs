@@ -1,0 +1,88 @@
+using System.CommandLine;
+using System.Net;
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.Logging;
+using ShardForge.Cli.Serving;
+using ShardForge.WebConsole;
+
+namespace ShardForge.Cli.Commands;
+
+/// <summary>The command <c>serve</c>, which runs a node without an application until it is interrupted.</summary>
+internal static class ServeCommand
+{
+    /// <summary>How long a node may take to stop after SIGTERM or Ctrl+C, before the process ends regardless.</summary>
+    public static readonly TimeSpan StopLimit = TimeSpan.FromSeconds(60);
+
+    public static Command Create(ToolHost host)
+    {
+        ServeFlags flags = new();
+        Option<IPEndPoint?> http = Address("--http", "Serve the web console, /live and /ready here.");
+        Option<bool> allowActions = new("--allow-actions") { Description = "Let the console change the cluster." };
+        Option<bool> showData = new("--show-data") { Description = "Let the console show keys and offer its SQL editor." };
+        ToolCommand command = new("serve", "Runs a node with the PostgreSQL listener and the web console, until Ctrl+C or SIGTERM.",
+            "shardforge serve --data data --http 127.0.0.1:8080 --trust-local",
+            "shardforge serve --data n1 --node-id n1 --listen 10.0.0.1:7400 --members n1=10.0.0.1:7400,n2=10.0.0.2:7400,n3=10.0.0.3:7400",
+            "shardforge serve --settings /etc/orders/node.json")
+        {
+            http, allowActions, showData,
+        };
+        flags.AddTo(command);
+        return host.Run(command, async (session, token) =>
+        {
+            if (session.Get(host.Options.Node) is not null)
+                throw new UsageException("serve runs a node and connects to none. Name it with --node-id, and give it --listen.");
+            IConfiguration settings = flags.ReadSettings(session);
+            using ILoggerFactory loggers = NodeServer.CreateLoggers(settings, LogLevel.Warning);
+            ShardForgeConfig config = flags.ReadConfig(session, settings) with { LoggerFactory = loggers };
+            await using ShardForgeCluster node = await Task.Run(() => ShardForgeCluster.Open(config), CancellationToken.None);
+            ShardForgeConsoleOptions console = new() { AllowActions = session.Get(allowActions), ShowData = session.Get(showData) };
+            await using NodeServer? server = session.Get(http) is { } address ? await NodeServer.StartAsync(node, config, address, console)
+                : null;
+            await session.Output.WriteLineAsync($"Node {node.NodeId} keeps its data in {Path.GetFullPath(config.DataDirectory!)}.");
+            await TellAddressesAsync(session, node, server);
+            if (config.Postgres is { TrustLocal: false, AdministratorPassword: null })
+            {
+                await session.TellAsync(
+                    $"There is no administrator's password. Set ShardForge__Postgres__AdministratorPassword, or pass --trust-local.");
+            }
+
+            await session.Console.Output.FlushAsync(CancellationToken.None);
+            try
+            {
+                await node.WaitUntilReadyAsync(token);
+                await session.Output.WriteLineAsync("Ready. Ctrl+C stops the node.");
+                await session.Console.Output.FlushAsync(CancellationToken.None);
+                await Task.Delay(Timeout.Infinite, token);
+            }
+            catch (OperationCanceledException) when (token.IsCancellationRequested)
+            {
+                // A signal is the regular way to end this command.
+            }
+
+            return ExitCode.Done;
+        });
+    }
+
+    public static async Task TellAddressesAsync(Session session, ShardForgeCluster node, NodeServer? server)
+    {
+        if (node.PostgresEndPoint is IPEndPoint sql)
+            await session.Output.WriteLineAsync($"SQL:      psql postgresql://{NodeServer.Administrator}@{sql}/postgres");
+        if (server is not null)
+            await session.Output.WriteLineAsync($"Console:  {server.ConsoleAddress}");
+    }
+
+    /// <summary>Creates an option for a local address to listen on.</summary>
+    public static Option<IPEndPoint?> Address(string name, string description) => new(name)
+    {
+        Description = description,
+        HelpName = "host:port",
+        CustomParser = ArgumentParsers.As(text =>
+        {
+            string numeric = text.StartsWith("localhost:", StringComparison.Ordinal) ? $"127.0.0.1{text["localhost".Length..]}" : text;
+
+            // The parser alone would take 8080 for the address 0.0.31.144, and a missing port for port 0.
+            return IPEndPoint.TryParse(numeric, out IPEndPoint? address) && address.ToString() == numeric ? address
+                : throw new UsageException($"{name} needs an IP address and a port, such as 127.0.0.1:8080 or [::1]:8080, not '{text}'.");
+        }),
+    };
+}
