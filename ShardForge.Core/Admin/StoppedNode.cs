@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Runtime.CompilerServices;
-using ShardForge.Backup;
+using ShardForge.Admin.Recovery;
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
@@ -173,20 +173,20 @@ public sealed class StoppedNode : IAsyncDisposable
 
     /// <summary>
     /// Disaster recovery after a majority of nodes is permanently lost: copies this node's keys and table rows into another cluster. Writes
-    /// that other nodes committed without this node are lost.
+    /// that other nodes committed without this node are lost. <see cref="ClusterRecovery"/> takes several nodes, and tells what is missing.
     /// </summary>
     /// <param name="cluster">The administration API of a node in this process, in a new and empty cluster.</param>
     /// <param name="cancellationToken">Cancels the copy; entries written so far stay.</param>
     /// <returns>How many entries were written.</returns>
     public async Task<long> RecoverAsync(IClusterAdmin cluster, CancellationToken cancellationToken = default)
     {
-        if (cluster is not ClusterAdmin admin)
-            throw new ArgumentException("Give the administration of a node that runs in this process. Nothing was done.", nameof(cluster));
-        StoppedReplicaSet replicas = await OpenReplicasAsync(cancellationToken).ConfigureAwait(false);
-        IEnumerable<ScanEntry> everything = BackupRanges.Of(KeyRange.All).SelectMany(
-            range => replicas.Scan(range, reverse: false, at: null));
-        return await admin.FillAsync(everything, cancellationToken).ConfigureAwait(false);
+        ClusterRecovery recovery = await ClusterRecovery.PlanAsync([this], strict: false, cancellationToken).ConfigureAwait(false);
+        return await recovery.CopyToAsync(cluster, cancellationToken).ConfigureAwait(false);
     }
+
+    /// <summary>Opens the replicas for a recovery. Returns null if the node was never a member of a formed cluster.</summary>
+    internal async Task<Survivor?> OpenSurvivorAsync(CancellationToken cancellationToken) => _state is null ? null
+        : new Survivor(_directory, _identity.NodeId, _state, (await OpenReplicasAsync(cancellationToken).ConfigureAwait(false)).Replayed);
 
     /// <summary>Releases the directory, so that a node can start in it again.</summary>
     public async ValueTask DisposeAsync()

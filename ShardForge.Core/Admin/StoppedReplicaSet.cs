@@ -1,9 +1,12 @@
+using ShardForge.Admin.Recovery;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Members;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Splits;
 using ShardForge.Storage;
 
@@ -26,6 +29,9 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
     private readonly List<(ShardReplica Replica, StoppedReplica Overview)> _replicas = [];
     private readonly StorageResources _resources = new(new StorageResourceOptions { BlockCacheBytes = 64 * 1024 * 1024 });
 
+    /// <summary>The replicas, with what a recovery needs to know of their logs.</summary>
+    public List<ReplayedReplica> Replayed { get; } = [];
+
     public static async Task<StoppedReplicaSet> OpenAsync(
         string directory, NodeIdentity identity, ClusterState? state, TimeProvider time, CancellationToken cancellationToken)
     {
@@ -38,7 +44,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
             {
                 ReplicaDescriptor descriptor = ReplicaDescriptor.Decode(log.GetDescriptor(replica.Replica).Span);
                 if (descriptor.Shard != ShardId.Metadata && state is not null)
-                    await set.AddAsync(replica, descriptor, files, directory, identity, state.Settings, cancellationToken)
+                    await set.AddAsync(log, replica, descriptor, files, directory, identity, state, cancellationToken)
                         .ConfigureAwait(false);
             }
 
@@ -147,8 +153,8 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
     }
 
     private async Task AddAsync(
-        IReplicaLog log, ReplicaDescriptor descriptor, OverlayFileSystem files, string directory, NodeIdentity identity,
-            ClusterSettings settings, CancellationToken cancellationToken)
+        NodeLog nodeLog, IReplicaLog log, ReplicaDescriptor descriptor, OverlayFileSystem files, string directory, NodeIdentity identity,
+        ClusterState state, CancellationToken cancellationToken)
     {
         ShardReplica replica = await ShardReplica.OpenAsync(new ShardReplicaOptions
         {
@@ -160,7 +166,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
             StorageEngine = EngineOf(identity.Engine),
             Resources = _resources,
             FileSystem = files,
-            PartitionRule = settings.PartitionRule,
+            PartitionRule = state.Settings.PartitionRule,
             Slots = descriptor.Slots,
             Epoch = descriptor.Epoch,
             Timestamps = new NoOracle(),
@@ -180,7 +186,10 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
                     entries[i] = new CommittedEntry(new LogIndex(first.Value + i), entry.Term, entry.Kind, entry.Payload);
                 }
 
-                await replica.ApplyAsync(entries, cancellationToken).ConfigureAwait(false);
+                int split = Array.FindIndex(entries, entry => IsSplitWithoutChild(entry, nodeLog, identity.NodeId, state));
+                await replica.ApplyAsync(entries.AsMemory(0, split < 0 ? entries.Length : split), cancellationToken).ConfigureAwait(false);
+                if (split >= 0)
+                    break;
             }
         }
         catch
@@ -189,6 +198,12 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
             throw;
         }
 
+        (LogIndex changedAt, ReadOnlyMemory<byte> members) = log.LastConfiguration;
+        List<IReadOnlyList<RaftMember>> configurations = [RaftConfiguration.Decode(members.Span).Members];
+        if (changedAt > recovered && changedAt > log.CompactedIndex)
+            configurations.Add(RaftConfiguration.Decode(log.ConfigurationAt(changedAt.Previous).Span).Members);
+        Term term = log.TermAt(replica.AppliedIndex) ?? log.LastTerm;
+        Replayed.Add(new ReplayedReplica(replica, (term, replica.AppliedIndex), (log.LastTerm, log.LastIndex), configurations));
         SlotRange slots = replica.AppliedShape.Slots;
         _replicas.Add((replica, new StoppedReplica
         {
@@ -199,6 +214,16 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
             Bytes = replica.EngineStatistics?.DiskBytes ?? 0,
             Locks = replica.LocksSeenBefore(long.MaxValue).Count,
         }));
+    }
+
+    // The node stopped before it applied this split. Applying it here would hide half of the keys, which no child has taken over.
+    private static bool IsSplitWithoutChild(CommittedEntry entry, NodeLog log, string nodeId, ClusterState state)
+    {
+        if (!ReplicaSplits.IsSplit(entry))
+            return false;
+        ShardEntryReader reader = new(entry.Payload.Span);
+        return reader.MoveNext() && SplitSpec.Decode(reader.Payload).ReplicaOn(nodeId) is { } child && !log.WasCreated(child.Replica)
+            && !state.IsGone(child.Replica) && child.Replica.Value >= (state.FindNode(nodeId)?.FirstReplica.Value ?? 0);
     }
 
     private static IStorageEngineFactory EngineOf(string name)

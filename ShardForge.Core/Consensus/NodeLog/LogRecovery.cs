@@ -23,9 +23,11 @@ namespace ShardForge.Consensus.NodeLog;
 internal sealed class LogRecovery : IDisposable
 {
     private readonly string _directory;
+    private readonly Action<ReplicaId, ReadOnlySpan<byte>>? _commandFound;
     private readonly Dictionary<ReplicaId, RecoveredReplica> _replicas = [];
 
-    private LogRecovery(string directory) => _directory = directory;
+    private LogRecovery(string directory, Action<ReplicaId, ReadOnlySpan<byte>>? commandFound) =>
+        (_directory, _commandFound) = (directory, commandFound);
 
     /// <summary>The log's segments in order. The last is the current one.</summary>
     public List<LogSegment> Segments { get; private set; } = [];
@@ -60,9 +62,9 @@ internal sealed class LogRecovery : IDisposable
     public IEnumerable<RecoveredReplica> Replicas => _replicas.Values.Where(static replica => !replica.IsRemoved);
 
     /// <summary>Recovers the log, or returns null if the directory holds none.</summary>
-    public static LogRecovery? Read(LogSegmentStore store)
+    public static LogRecovery? Read(LogSegmentStore store, Action<ReplicaId, ReadOnlySpan<byte>>? commandFound = null)
     {
-        LogRecovery recovery = new(store.Directory);
+        LogRecovery recovery = new(store.Directory, commandFound);
         List<LogSegment> segments = store.OpenAll();
         if (segments.Count == 0)
         {
@@ -165,7 +167,7 @@ internal sealed class LogRecovery : IDisposable
     private void ApplyRecord(in LogRecordView record, RecordLocation place)
     {
         if (!_replicas.TryGetValue(record.Replica, out RecoveredReplica? replica))
-            _replicas.Add(record.Replica, replica = new RecoveredReplica(record.Replica));
+            _replicas.Add(record.Replica, replica = new RecoveredReplica(record.Replica, _commandFound));
         replica.Apply(record, place);
         if (replica.IsRemoved)
             RemovedIds[record.Replica] = replica.StateSegment!;

@@ -101,7 +101,7 @@ internal sealed class NodeLog : INodeLog
     {
         options = (options ?? new()).Validated();
         LogSegmentStore store = new(files, directory);
-        LogRecovery? recovered = LogRecovery.Read(store);
+        LogRecovery? recovered = LogRecovery.Read(store, options.CommandFound);
         if (recovered is null && options.MustExist)
             throw new CorruptionException(directory, 0, "the node log is gone.");
         if (recovered is not null && options.MustBeFresh && (recovered.Replicas.Any() || recovered.RemovedIds.Count > 0))

@@ -71,6 +71,9 @@ internal sealed record NodeLogOptions
     /// </summary>
     public bool PreparesInBackground { get; init; } = true;
 
+    /// <summary>Receives every command that the open finds in the segments, including compacted and truncated ones.</summary>
+    public Action<ReplicaId, ReadOnlySpan<byte>>? CommandFound { get; init; }
+
     /// <summary>Whether a missing log is corruption, as it is in a data directory that was used before.</summary>
     public bool MustExist { get; init; }
 

@@ -8,7 +8,7 @@ namespace ShardForge.Consensus.NodeLog;
 /// rewritten entries. Until a state record is found, the first index is unknown, and gaps may still be filled. No gap may remain at the
 /// end.
 /// </remarks>
-internal sealed class RecoveredReplica(ReplicaId replica)
+internal sealed class RecoveredReplica(ReplicaId replica, Action<ReplicaId, ReadOnlySpan<byte>>? commandFound)
 {
     private bool _isTold;                                                   // a creation or carried-state record was found
     private long? _last;
@@ -103,6 +103,8 @@ internal sealed class RecoveredReplica(ReplicaId replica)
                 if (isRead)
                     ApplyEntry(kind, index.Value, new RecoveredEntry(term, entryKind, body.Length - LogFormat.EntryHeadBytes, place, parts,
                         entryKind == RaftEntryKind.Configuration ? body[LogFormat.EntryHeadBytes..].ToArray() : null));
+                if (isRead && entryKind == RaftEntryKind.Command)
+                    commandFound?.Invoke(replica, body[LogFormat.EntryHeadBytes..]);
                 break;
             case LogRecordKind.HardState:
                 isRead = LogBody.TryReadHardState(body, out Term hardTerm, out ReplicaId votedFor);
