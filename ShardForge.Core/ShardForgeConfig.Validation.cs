@@ -1,5 +1,6 @@
 using System.Net;
 using System.Text;
+using ShardForge.Backup;
 using ShardForge.Common;
 using ShardForge.Storage;
 
@@ -41,11 +42,24 @@ public sealed partial record ShardForgeConfig
             $"is 0{Convert.ToString((int)DataDirectoryMode.GetValueOrDefault(), toBase: 8)} in octal; allowed are 0700 to 0777");
         Require(ClusterSecret is null || ClusterSecret.Trim().Length > 0, nameof(ClusterSecret),
             "is blank; give a long random text, or null for none");
+        ValidateBackupStores();
         ValidateLabels();
         ValidateLimits();
         ValidateAddresses();
         PeerTls?.WithFilesAsFunctions().Validate();
         Postgres?.Validate();
+    }
+
+    private void ValidateBackupStores()
+    {
+        Require(BackupStores is not null, nameof(BackupStores), "is null; leave it empty for a node without stores");
+        foreach ((string name, BackupStoreOptions store) in BackupStores!)
+        {
+            Require(SettingText.IsName(name) && name != SettingText.None, nameof(BackupStores),
+                $"has the name '{name}'; a name has 1 to 100 letters, digits, or one of -_. and is not '{SettingText.None}'");
+            string? error = store is null ? "is null" : store.FindError();
+            Require(error is null, nameof(BackupStores), $"has the store '{name}', which {error}");
+        }
     }
 
     private void ValidateLabels()

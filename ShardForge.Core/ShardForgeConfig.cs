@@ -1,6 +1,7 @@
 using System.Net;
 using System.Text;
 using Microsoft.Extensions.Logging;
+using ShardForge.Backup;
 using ShardForge.Sql;
 using ShardForge.Storage;
 
@@ -148,6 +149,12 @@ public sealed partial record ShardForgeConfig
     /// it. Default <see cref="StorageEngines.Lsm(LsmOptions)"/>.
     /// </summary>
     public IStorageEngineFactory StorageEngine { get; init; } = StorageEngines.Lsm();
+
+    /// <summary>
+    /// The stores that scheduled backups can use, by name. The cluster setting <c>backup.store</c> chooses one. Give every node the same
+    /// stores. Empty by default.
+    /// </summary>
+    public IReadOnlyDictionary<string, BackupStoreOptions> BackupStores { get; init; } = new Dictionary<string, BackupStoreOptions>();
 
     /// <summary>The factory for the node's loggers. With null, the default, nothing is logged.</summary>
     public ILoggerFactory? LoggerFactory { get; init; }

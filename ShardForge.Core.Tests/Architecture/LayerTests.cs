@@ -27,7 +27,7 @@ public sealed partial class LayerTests
         ["Sql"] = ["Transactions", "Routing", "Metadata"],
         ["Backup"] = ["Transactions"],
         ["Admin"] = ["Sql", "Backup", "Transactions", "Routing", "Metadata", "Replication", "Mvcc", "Consensus", "Storage", "Network"],
-        ["Settings"] = ["Storage", "Sql"],
+        ["Settings"] = ["Storage", "Sql", "Backup"],
         ["Node"] = ["Settings", "Admin"],
         ["Root"] = ["Node"],
         ["Hosting"] = ["Root"],

@@ -36,7 +36,8 @@ public sealed class SettingToolTests
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data });
         ToolRun name = await ToolRun.CallAsync("settings", "set", "history", "2h", "--data", data);
         Assert.That((name.Code, name.Error), Is.EqualTo((ExitCode.Failed,
-            "shardforge: There is no setting 'history' that can be changed while the cluster runs. There are history.hold-age, history.window, "
+            "shardforge: There is no setting 'history' that can be changed while the cluster runs. There are backup.archive, backup.chain, "
+            + "backup.full-interval, backup.interval, backup.retention, backup.store, history.hold-age, history.window, "
             + "leader.preference, move.bytes-per-second, node.drained, operation.timeout, replication.factor, shard.max-bytes. Nothing was changed.\n")));
         ToolRun value = await ToolRun.CallAsync("settings", "set", "history.window", "25:00:00", "--dry-run", "--data", data);
         Assert.That((value.Code, value.Error), Is.EqualTo((ExitCode.Failed, "shardforge: history.window: '25:00:00' is not a duration. "

@@ -23,6 +23,7 @@ public sealed partial class SettingsPageTests
     [TestCase("settings.md", typeof(StorageResourceOptions))]
     [TestCase("settings.md", typeof(PostgresListenerOptions))]
     [TestCase("settings.md", typeof(PeerTlsOptions))]
+    [TestCase("settings.md", typeof(ShardForge.Backup.BackupStoreOptions))]
     [TestCase("settings.md", typeof(ShardForgeHostingOptions))]
     [TestCase("limits.md", typeof(Limits))]
     [TestCase("storage-engines.md", typeof(LsmOptions))]

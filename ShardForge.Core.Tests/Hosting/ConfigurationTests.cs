@@ -200,6 +200,7 @@ public sealed class ConfigurationTests
         Check<Limits>(SettingsReader.Limits);
         Check<StorageResourceOptions>(SettingsReader.Resources);
         Check<PeerTlsOptions>(SettingsReader.Tls);
+        Check<ShardForge.Backup.BackupStoreOptions>(SettingsReader.BackupStore);
         Check<ShardForge.Sql.PostgresListenerOptions>(SettingsReader.Postgres);
 
         static void Check<T>(IDictionary table) =>

@@ -28,6 +28,9 @@ public sealed record BackupOptions
     /// <summary>Receives progress reports about twice a second.</summary>
     public IProgress<BackupProgress>? Progress { get; init; }
 
+    /// <summary>False for a full backup that the schedule asks for, which must not take over another cluster's chain by accident.</summary>
+    internal bool MayTakeOver { get; init; } = true;
+
     /// <summary>The size at which an SSTable is closed. Tests lower it to get many small files.</summary>
     internal long TableBytesMax { get; init; } = Runs.RunWriter.TableBytesMax;
 }

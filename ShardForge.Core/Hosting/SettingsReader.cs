@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Numerics;
 using System.Security.Cryptography.X509Certificates;
 using Microsoft.Extensions.Configuration;
+using ShardForge.Backup;
 using ShardForge.Common;
 using ShardForge.Sql;
 using ShardForge.Storage;
@@ -92,6 +93,14 @@ internal static class SettingsReader
             throw value.OnlyInCode(nameof(PostgresListenerOptions.CertificateFile)),
     };
 
+    internal static readonly Dictionary<string, Setter<BackupStoreOptions>> BackupStore = new(StringComparer.OrdinalIgnoreCase)
+    {
+        [nameof(BackupStoreOptions.Folder)] = static (store, value) => store with { Folder = value.IsNull ? null : value.Text() },
+        [nameof(BackupStoreOptions.Passphrase)] = static (store, value) => store with { Passphrase = value.IsNull ? null : value.Text() },
+        [nameof(BackupStoreOptions.Store)] = static (_, value) => throw value.OnlyInCode(),
+        [nameof(BackupStoreOptions.Encryption)] = static (_, value) => throw value.OnlyInCode(),
+    };
+
     // This table is declared last, because it refers to the others.
     internal static readonly Dictionary<string, Setter<ShardForgeConfig>> Node = new(StringComparer.OrdinalIgnoreCase)
     {
@@ -138,6 +147,11 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.OperationTimeout)] = static (config, value) => config with { OperationTimeout = value.Time() },
         [nameof(ShardForgeConfig.StorageEngine)] = static (config, value) =>
             config with { StorageEngine = value.Parse(ShardForgeConfig.ParseEngine) },
+        [nameof(ShardForgeConfig.BackupStores)] = static (config, value) => config with
+        {
+            BackupStores = value.Children().ToDictionary(
+                static store => store.Key, static store => store.Read(BackupStore, new BackupStoreOptions()), StringComparer.Ordinal),
+        },
         [nameof(ShardForgeConfig.LoggerFactory)] = static (_, value) => throw value.OnlyInCode(),
         [nameof(ShardForgeConfig.TimeProvider)] = static (_, value) => throw value.OnlyInCode(),
         [nameof(ShardForgeConfig.Limits)] = static (config, value) => config with { Limits = value.Read(Limits, config.Limits) },

@@ -1,9 +1,12 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using ShardForge.Admin;
+using ShardForge.Backup.Produce;
+using ShardForge.Backup.Schedule;
 using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Settings;
 using ShardForge.Network;
 using ShardForge.Node.Monitoring;
 using ShardForge.Replication;
@@ -101,6 +104,9 @@ internal sealed class NodeRuntime
 
     /// <summary>The cluster's settings that can change while it runs.</summary>
     public SettingRequests Settings { get; private set; } = null!;
+
+    /// <summary>The scheduled backups and their archive.</summary>
+    public BackupScheduler Scheduler { get; private set; } = null!;
 
     public Router Router { get; private set; } = null!;
 
@@ -257,6 +263,12 @@ internal sealed class NodeRuntime
             Track = Transactions.Background.Track,
         });
         Client = new StoreClient(Transactions, _replicas, nearest, Config.NodeId);
+        Scheduler = new BackupScheduler(Client, Config.NodeId,
+            Config.BackupStores.ToDictionary(
+                static store => store.Key, store => NamedStore.Of(store.Value, Config.DataDirectoryMode), StringComparer.Ordinal),
+            () => BackupSchedule.Of(metadata.Current?.ChangedSettings ?? SettingTable.Empty), () => BackupSource.Of(Client, GetStatus()),
+            _core.Loggers.CreateLogger("ShardForge.Backup"));
+        _core.Live.Changed += Scheduler.Wake;
         SqlPeers peers = new(this);
         PeerBroadcast broadcast = new(_core.Network, Config.NodeId, () => metadata.State, _core.Stopping);
         Sql = new SqlEngine(Client, Config.ClusterName, peers, broadcast)
@@ -290,6 +302,7 @@ internal sealed class NodeRuntime
             transactions.RunAsync(_core.Stopping),
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
             new NodeLabelPublisher(_core).RunAsync(),
+            _core.Tasks.Watch("backup schedule", Scheduler.RunAsync()),
             Sql.SweepLeasesAsync(),
             Sql.RunUpkeepAsync(_core.Loggers.CreateLogger("ShardForge.Sql")),
             _core.Tasks.Watch(NodeMonitor.TaskName, Monitor.RunAsync()),
@@ -394,6 +407,7 @@ internal sealed class NodeRuntime
             // Acknowledged transactions are already decided; draining their cleanup only saves other nodes from resolving their locks.
             using CancellationTokenSource limit = new(s_drainLimit);
             await Transactions.Background.DrainAsync(limit.Token).ConfigureAwait(false);
+            await _core.EndStepAsync("archive", () => new ValueTask(Scheduler.FlushArchiveAsync())).ConfigureAwait(false);
             using CancellationTokenSource leaseLimit = new(s_drainLimit);
             await Sql.Leases.GiveUpAsync(leaseLimit.Token).ConfigureAwait(false);
             await TransferLeadershipAsync().ConfigureAwait(false);

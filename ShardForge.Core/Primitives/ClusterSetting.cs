@@ -93,9 +93,42 @@ public abstract class ClusterSetting
         "Which nodes lead nothing, as before maintenance.", SettingText.NormalizeList, static text => text,
         static text => text.Length <= TextLengthMax);
 
+    /// <summary>
+    /// <c>backup.store</c>: the name of the store for scheduled backups, one of each node's
+    /// <see cref="P:ShardForge.ShardForgeConfig.BackupStores"/>. With <c>none</c>, the default, no backups are scheduled.
+    /// </summary>
+    public static ClusterSetting<string> BackupStore { get; } = new("backup.store", "the name of a store, or none",
+        "Where scheduled backups are written.", static text => text, static text => text, SettingText.IsName);
+
+    /// <summary><c>backup.chain</c>: the chain of the scheduled backups within their store. Default <c>scheduled</c>.</summary>
+    public static ClusterSetting<string> BackupChain { get; } = new("backup.chain", "letters, digits and -_.",
+        "The name of the chain of scheduled backups.", static text => text, static text => text, SettingText.IsName);
+
+    /// <summary><c>backup.interval</c>: the time from one scheduled backup to the next. Default one day.</summary>
+    public static ClusterSetting<TimeSpan> BackupInterval { get; } = new("backup.interval", "1 second to 365 days",
+        "How often a backup is made.", SettingText.ParseTime, SettingText.Show, IsBackupPeriod);
+
+    /// <summary><c>backup.full-interval</c>: the time after which a scheduled backup is a full one again. Default seven days.</summary>
+    public static ClusterSetting<TimeSpan> BackupFullInterval { get; } = new("backup.full-interval", "1 second to 365 days",
+        "How often a scheduled backup is a full one.", SettingText.ParseTime, SettingText.Show, IsBackupPeriod);
+
+    /// <summary>
+    /// <c>backup.retention</c>: how far back from the newest backup times stay restorable. With null (<c>none</c>), the default, no
+    /// backup is removed.
+    /// </summary>
+    public static ClusterSetting<TimeSpan?> BackupRetention { get; } = new("backup.retention", "up to 36,500 days, or none",
+        "For how long scheduled backups are kept.", static text => text == SettingText.None ? null : SettingText.ParseTime(text),
+        static time => time is { } kept ? SettingText.Show(kept) : SettingText.None,
+        static time => time is null || (time > TimeSpan.Zero && time <= 100 * s_year));
+
+    /// <summary><c>backup.archive</c>: whether every change is archived to the backups' chain, for point-in-time recovery.</summary>
+    public static ClusterSetting<bool> BackupArchive { get; } = new("backup.archive", "on or off",
+        "Whether changes are archived continuously.", SettingText.ParseSwitch, static isOn => isOn ? "on" : "off", static _ => true);
+
     /// <summary>All settings that this version knows, sorted by name.</summary>
     public static IReadOnlyList<ClusterSetting> All { get; } =
         [
+            BackupArchive, BackupChain, BackupFullInterval, BackupInterval, BackupRetention, BackupStore,
             HoldAge, HistoryWindow, LeaderPreference, MoveBytesPerSecond, DrainedNodes, ReplaceAfter, OperationTimeout, ForbiddenLabels,
             RequiredLabels, ReplicationFactor, MaxShardBytes,
         ];
@@ -108,6 +141,8 @@ public abstract class ClusterSetting
 
     /// <summary>A description of the setting's purpose.</summary>
     public string Description { get; }
+
+    private static bool IsBackupPeriod(TimeSpan time) => time >= TimeSpan.FromSeconds(1) && time <= s_year;
 
     /// <summary>Finds a setting by name.</summary>
     /// <param name="name">The name, in lower case.</param>

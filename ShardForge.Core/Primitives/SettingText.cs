@@ -62,6 +62,17 @@ internal static class SettingText
     public static string NormalizeList(string text) =>
         ParseList(text).Distinct(StringComparer.Ordinal).ToArray() is { Length: > 0 } parts ? string.Join(',', parts) : None;
 
+    /// <summary>Whether a text can name a backup store or chain. An address, which could contain credentials, cannot.</summary>
+    public static bool IsName(string text) => text is { Length: > 0 and <= 100 } && text[0] != '.'
+        && text.All(static letter => char.IsAsciiLetterOrDigit(letter) || letter is '-' or '_' or '.');
+
+    public static bool ParseSwitch(string text) => text switch
+    {
+        "on" or "true" => true,
+        "off" or "false" => false,
+        _ => throw new FormatException($"'{text}' is neither on nor off."),
+    };
+
     public static int ParseCount(string text) => int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out int count)
         ? count : throw new FormatException($"'{text}' is not a whole number.");
 

@@ -267,6 +267,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             TimeProvider = _options.TimeProviderOf?.Invoke(index) ?? _options.TimeProvider,
             Limits = _options.Limits,
             Postgres = _options.Postgres,
+            BackupStores = _options.BackupStores,
         });
     }
 

@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using ShardForge.Backup;
 using ShardForge.Storage;
 
 namespace ShardForge.Testing;
@@ -75,6 +76,9 @@ public sealed record ShardForgeTestClusterOptions
 
     /// <summary>Returns the labels of each node by index, at each start of the node. If null, no node has labels.</summary>
     internal Func<int, IReadOnlyDictionary<string, string>>? LabelsOf { get; init; }
+
+    /// <summary>The backup stores of every node.</summary>
+    internal Dictionary<string, BackupStoreOptions> BackupStores { get; init; } = [];
 
     /// <summary>The PostgreSQL listener of every node, on a real socket; use port 0. With null, the default, there is none.</summary>
     public Sql.PostgresListenerOptions? Postgres { get; init; }

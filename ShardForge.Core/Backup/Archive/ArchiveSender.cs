@@ -76,6 +76,9 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
 
     public string? Problem => _problem ?? _unrestorable?.Why;
 
+    /// <summary>Whether the only problem is that no backup leads up to the archived changes.</summary>
+    public bool IsWaitingForBackup => _problem is null && _unrestorable is not null;
+
     public static async Task<ArchiveSender> StartAsync(
         StoreClient client, IObjectStore store, ArchiveOptions options, string cluster, ILogger logger, CancellationToken cancellationToken)
     {
@@ -91,12 +94,15 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         return new ArchiveSender(client, store, options, cluster, logger);
     }
 
-    public async ValueTask DisposeAsync()
+    public ValueTask DisposeAsync() => new(StopAsync(s_segmentAge));
+
+    /// <summary>Sends the pending changes for at most <paramref name="limit"/>, and stops.</summary>
+    public async Task StopAsync(TimeSpan limit)
     {
         if (Interlocked.Exchange(ref _isDisposed, 1) == 0)
         {
             await _ending.CancelAsync().ConfigureAwait(false);
-            _stop.CancelAfter(s_segmentAge);
+            _stop.CancelAfter(limit);
         }
 
         await _running.ConfigureAwait(false);

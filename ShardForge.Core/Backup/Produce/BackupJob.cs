@@ -131,7 +131,8 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
     private async Task<BackupManifest> CheckChainAsync(BackupManifest manifest, CancellationToken cancellationToken)
     {
         ChainState state = await ChainState.ReadAsync(_catalog, options.Chain, cancellationToken).ConfigureAwait(false);
-        await ChainOwnership.CheckAsync(state, source.Cluster, options.Encryption, options.Full, cancellationToken).ConfigureAwait(false);
+        bool takesOver = options.Full && options.MayTakeOver;
+        await ChainOwnership.CheckAsync(state, source.Cluster, options.Encryption, takesOver, cancellationToken).ConfigureAwait(false);
         if (!manifest.IsFull && state.FaultOf(manifest with { Objects = [] }) is { } fault)
             throw new HistoryGoneException(fault.Message);
         IEnumerable<string> clusters = state.Backups.Select(static backup => backup.Cluster);

@@ -39,7 +39,8 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
     /// </summary>
     public async Task CheckAsync(CancellationToken cancellationToken)
     {
-        await ChainOwnership.CheckAsync(state, cluster, options.Encryption, options.Full, cancellationToken).ConfigureAwait(false);
+        bool takesOver = options.Full && options.MayTakeOver;
+        await ChainOwnership.CheckAsync(state, cluster, options.Encryption, takesOver, cancellationToken).ConfigureAwait(false);
         if (options.Full || Newest is null || await OpenAsync(Newest, cancellationToken).ConfigureAwait(false) is not { } opened)
             return;
         if (!BackupRanges.Covers(options.Range, opened.Details.Range))

@@ -1,0 +1,248 @@
+using System.Diagnostics.CodeAnalysis;
+using Microsoft.Extensions.Logging;
+using ShardForge.Backup.Produce;
+using ShardForge.Transactions;
+
+namespace ShardForge.Backup.Schedule;
+
+/// <summary>Makes the backups that the cluster's settings ask for, applies their retention, and keeps the archive running.</summary>
+/// <remarks>
+/// Every node that has the store runs the same loop. A node that finds a backup due takes a lease, checks again, and makes it. If it
+/// dies, the lease expires and another node resumes the backup. If it fails, it pauses, so that the others try first. Thread-safe.
+/// </remarks>
+/// <param name="client">The node's client.</param>
+/// <param name="nodeId">This node.</param>
+/// <param name="stores">The stores of this node's configuration, by name.</param>
+/// <param name="schedule">Returns the current settings.</param>
+/// <param name="source">Describes the cluster.</param>
+/// <param name="logger">Receives the results of backups.</param>
+[SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
+internal sealed partial class BackupScheduler(
+    StoreClient client, string nodeId, IReadOnlyDictionary<string, NamedStore> stores, Func<BackupSchedule> schedule,
+    Func<BackupSource> source, ILogger logger)
+{
+    private const string LeaseName = "backup-schedule";
+
+    private static readonly TimeSpan s_round = TimeSpan.FromSeconds(5), s_retryPause = TimeSpan.FromMinutes(1);
+
+    // Pruning reads the newest full backup, and deletes only what it has unlisted a day before.
+    private static readonly TimeSpan s_prunePause = TimeSpan.FromDays(1);
+
+    private readonly ScheduledArchive _archive = new(client, logger);
+    private readonly SemaphoreSlim _wake = new(0);
+    private volatile ScheduleRecord? _record;
+    private volatile FailedBackup? _failure;
+
+    private sealed record FailedBackup(BackupSchedule Schedule, DateTimeOffset At, string Message);
+
+    public BackupSchedule Schedule => schedule();
+
+    private DateTimeOffset Now => client.Context.TimeProvider.GetUtcNow();
+
+    /// <summary>Starts the next round at once, after a change of the settings.</summary>
+    public void Wake() => _wake.Release();
+
+    /// <summary>The background loop, which ends when the node stops.</summary>
+    public async Task RunAsync()
+    {
+        CancellationToken stopping = client.Context.Stopping;
+        Task backup = Task.CompletedTask;
+        while (!stopping.IsCancellationRequested)
+        {
+            TimeSpan pause = s_round;
+            try
+            {
+                BackupSchedule current = schedule();
+                ScheduleRecord? record = current.Store is null ? null : await ReadAsync(current, stopping).ConfigureAwait(false);
+                NamedStore? store = FindStore(current);
+                bool archives = store is not null && current.IsArchiving;
+                await _archive.UpdateAsync(store, archives ? record : null, archives ? source().Cluster : "", stopping)
+                    .ConfigureAwait(false);
+                if (store is not null && backup.IsCompleted && !IsPausing(current))
+                    backup = BackUpIfDueAsync(current, record!, store, stopping);
+                pause = current.Interval < pause ? current.Interval : pause;
+            }
+            catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+            {
+                // The cluster is unavailable, which its health reports. The next round tries again.
+            }
+
+            await ((Task)_wake.WaitAsync(pause, stopping)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+
+        await _archive.EndAsync(flushes: false).ConfigureAwait(false);
+        await backup.ConfigureAwait(false);
+    }
+
+    /// <summary>Archives the pending changes before a graceful stop.</summary>
+    public Task FlushArchiveAsync() => _archive.EndAsync(flushes: true);
+
+    public NamedStore? FindStore(BackupSchedule current) => current.Store is { } name ? stores.GetValueOrDefault(name) : null;
+
+    /// <summary>Says why this node cannot use the schedule's store, or returns null if it can.</summary>
+    public string? WhyNoStore(BackupSchedule current) =>
+        current.Store is null ? "No backup store is chosen: the setting backup.store is none."
+        : FindStore(current) is null ? $"Node {nodeId} has no backup store named '{current.Store}'." : null;
+
+    public async Task<ScheduleRecord> ReadAsync(BackupSchedule current, CancellationToken cancellationToken) =>
+        _record = await ScheduleRecord.ReadAsync(client, current, cancellationToken).ConfigureAwait(false);
+
+    /// <summary>Makes a backup now, after one that is in progress on any node. The schedule continues from it.</summary>
+    public async Task<BackupInfo> BackUpNowAsync(BackupSchedule current, bool isFull, CancellationToken cancellationToken)
+    {
+        HeldLease lease = await HeldLease.TryTakeAsync(client, LeaseName, patience: null, cancellationToken).ConfigureAwait(false);
+        await using (lease.ConfigureAwait(false))
+        {
+            ScheduleRecord record = await ReadAsync(current, cancellationToken).ConfigureAwait(false);
+            return await BackUpAsync(current, record, FindStore(current)!, isFull, lease, cancellationToken).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Lists what is wrong, from what this node last read. It does no I/O, so it also answers during an outage.</summary>
+    public IReadOnlyList<BackupProblem> FindProblems()
+    {
+        BackupSchedule current = schedule();
+        List<BackupProblem> problems = [];
+        if (current.Store is null)
+        {
+            if (current.IsArchiving)
+                problems.Add(new(IsOfArchive: true, "The archive is turned on, but has no store.", "Set backup.store."));
+            return problems;
+        }
+
+        if (WhyNoStore(current) is { } missing)
+        {
+            problems.Add(new(IsOfArchive: false, $"{missing} It cannot make the scheduled backups.",
+                "Add the store to the node's BackupStores and restart it, or correct the setting backup.store."));
+        }
+
+        if (_record is not { } record || !record.IsOf(current))
+            return problems;
+        if (current.IsOverdue(record, Now))
+        {
+            string last = record.LastBackup is { } at ? $"the last one is from {at:u}" : "there has been none";
+            string why = _failure is { } failure && record.FailedOn is not null ? $" On node {nodeId} it failed: {failure.Message}"
+                : record.FailedOn is { } other ? $" It failed on node {other}, whose log says why." : "";
+            problems.Add(new(IsOfArchive: false, $"A backup to '{current.Store}' is overdue: {last}.{why}",
+                "Make sure that the nodes can write to the store, and run 'shardforge backup now'."));
+        }
+
+        if (current.IsArchiving && _archive.FindProblem(record, Now) is { } stopped)
+        {
+            problems.Add(new(IsOfArchive: true, $"The archive to '{current.Store}' has stopped. {stopped}",
+                "Make sure that the nodes can write to the store. If the archive has a gap, run 'shardforge backup now'."));
+        }
+
+        return problems;
+    }
+
+    private bool IsPausing(BackupSchedule current) => _failure is { } failure && failure.Schedule == current
+        && Now - failure.At < (current.Interval < s_retryPause ? current.Interval : s_retryPause);
+
+    private async Task BackUpIfDueAsync(BackupSchedule current, ScheduleRecord record, NamedStore store, CancellationToken stopping)
+    {
+        try
+        {
+            // The cluster's clock decides, because it also dates the backups. A node's own clock could make every round find one due.
+            DateTimeOffset now = (await client.TakeTimestampAsync(stopping).ConfigureAwait(false)).Time;
+            if (now < current.NextDue(record) && record.BegunOn is null)
+                return;
+            HeldLease lease = await HeldLease.TryTakeAsync(client, LeaseName, TimeSpan.Zero, stopping).ConfigureAwait(false);
+            await using (lease.ConfigureAwait(false))
+            {
+                if (!lease.IsHeld)
+                    return;
+
+                // With the lease in hand, a backup that is marked as begun was interrupted.
+                record = await ReadAsync(current, stopping).ConfigureAwait(false);
+                if (now >= current.NextDue(record) || record.BegunOn is not null)
+                    await BackUpAsync(current, record, store, isFull: false, lease, stopping).ConfigureAwait(false);
+            }
+        }
+        catch (Exception)
+        {
+            // A failed backup has been logged and recorded. Anything else is an outage of the cluster, and the next round tries again.
+        }
+    }
+
+    private async Task<BackupInfo> BackUpAsync(
+        BackupSchedule current, ScheduleRecord record, NamedStore store, bool isFull, HeldLease lease, CancellationToken cancellationToken)
+    {
+        CancellationToken stopping = client.Context.Stopping;
+        using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, lease.Lost, stopping);
+        await RecordAsync(current, before => before with { BegunOn = nodeId }, limit.Token).ConfigureAwait(false);
+        BackupInfo made;
+        try
+        {
+            BackupOptions options = new()
+            {
+                Chain = current.Chain,
+                Encryption = store.Encryption,
+                Full = isFull || current.NeedsFull(record, Now),
+                MayTakeOver = isFull,
+            };
+            made = await new BackupJob(client, store.Objects, options, source()).RunAsync(limit.Token).ConfigureAwait(false);
+        }
+        catch (Exception error) when (!lease.Lost.IsCancellationRequested && !stopping.IsCancellationRequested)
+        {
+            // Whatever a store throws is caught, because backups that stop silently are missed only at a restore.
+            bool isCancelled = cancellationToken.IsCancellationRequested;
+            if (!isCancelled)
+            {
+                _failure = new FailedBackup(current, Now, error.Message);
+                LogFailed(logger, current.Store!, error);
+            }
+
+            await RecordAsync(
+                current, before => before with { BegunOn = null, FailedOn = isCancelled ? before.FailedOn : nodeId }, stopping)
+                .ConfigureAwait(false);
+            throw;
+        }
+
+        _failure = null;
+        LogMade(logger, made.Name, current.Store!, made.Keys);
+        DateTimeOffset at = made.Timestamp.Time;
+        await RecordAsync(current, before => before with
+        {
+            BegunOn = null,
+            FailedOn = null,
+            LastBackup = at,
+            LastFull = made.IsFull ? at : before.LastFull,
+        }, stopping).ConfigureAwait(false);
+        Wake();
+        if (current.Retention is { } retention && (made.IsFull || !(at - record.LastPruned < s_prunePause)))
+            await PruneAsync(current, store, retention, at, limit.Token).ConfigureAwait(false);
+        return made;
+    }
+
+    private async Task PruneAsync(
+        BackupSchedule current, NamedStore store, TimeSpan retention, DateTimeOffset at, CancellationToken cancellationToken)
+    {
+        try
+        {
+            BackupRetention policy = new() { KeepFor = retention, Encryption = store.Encryption };
+            await Backups.PruneAsync(store.Objects, current.Chain, policy, cancellationToken).ConfigureAwait(false);
+            await RecordAsync(current, before => before with { LastPruned = at }, cancellationToken).ConfigureAwait(false);
+        }
+        catch (Exception error) when (!cancellationToken.IsCancellationRequested)
+        {
+            LogNotPruned(logger, current.Store!, error);
+        }
+    }
+
+    private async Task RecordAsync(BackupSchedule current, Func<ScheduleRecord, ScheduleRecord> change, CancellationToken token) =>
+        _record = await ScheduleRecord.ChangeAsync(client, current, change, token).ConfigureAwait(false);
+
+    [LoggerMessage(EventId = 9010, Level = LogLevel.Information, Message = "Backup {Name} with {Keys} keys was written to store {Store}")]
+    private static partial void LogMade(ILogger logger, string name, string store, long keys);
+
+    [LoggerMessage(EventId = 9011, Level = LogLevel.Error, Message = "A backup to store {Store} failed")]
+    private static partial void LogFailed(ILogger logger, string store, Exception error);
+
+    [LoggerMessage(EventId = 9012, Level = LogLevel.Warning,
+        Message = "Old backups could not be removed from store {Store}. This is retried after the next backup")]
+    private static partial void LogNotPruned(ILogger logger, string store, Exception error);
+}
+
+/// <summary>Something that is wrong with the scheduled backups or the archive, and what to do about it.</summary>
+internal sealed record BackupProblem(bool IsOfArchive, string Text, string Remedy);
