@@ -175,6 +175,19 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
     }
 
     /// <inheritdoc/>
+    public Task<ConsistencyReport> CheckAsync(CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.Check }, AdminJson.Default.ConsistencyReport, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<BackupOverview> GetBackupsAsync(CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.Backups }, AdminJson.Default.BackupOverview, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<AdminAction> BackupNowAsync(bool full = false, bool dryRun = false, CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.BackupNow, Full = full, DryRun = dryRun }, AdminJson.Default.AdminAction,
+            cancellationToken);
+
+    /// <inheritdoc/>
     public Task<AdminAction> CompactAsync(CancellationToken cancellationToken = default) =>
         AskAsync(new() { Command = AdminCommand.Compact }, AdminJson.Default.AdminAction, cancellationToken);
 

@@ -113,6 +113,9 @@ internal enum AdminCommand
     Tasks,
     CancelTask,
     Metrics = 42,
+    Check,
+    Backups,
+    BackupNow,
 }
 
 /// <summary>The result of a backup or restore.</summary>
@@ -193,6 +196,8 @@ internal sealed record AdminSqlFailure(string State, string Message, int Positio
 [JsonSerializable(typeof(IReadOnlyList<ShardPing>))]
 [JsonSerializable(typeof(DataVerification))]
 [JsonSerializable(typeof(IReadOnlyList<NodeMetrics>))]
+[JsonSerializable(typeof(ConsistencyReport))]
+[JsonSerializable(typeof(BackupOverview))]
 [JsonSerializable(typeof(NodeReport))]
 [JsonSerializable(typeof(NodeHealthReport))]
 [JsonSerializable(typeof(IReadOnlyList<BackgroundTaskStatus>))]

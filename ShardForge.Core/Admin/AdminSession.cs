@@ -135,6 +135,10 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
             AdminCommand.RemoveNode => Answer(await admin.RemoveNodeAsync(Needed(request.Node, "node"), request.DryRun, cancellationToken)
                 .ConfigureAwait(false), json.AdminAction),
             AdminCommand.Verify => Answer(await admin.VerifyAsync(cancellationToken).ConfigureAwait(false), json.DataVerification),
+            AdminCommand.Check => Answer(await admin.CheckAsync(cancellationToken).ConfigureAwait(false), json.ConsistencyReport),
+            AdminCommand.Backups => Answer(await admin.GetBackupsAsync(cancellationToken).ConfigureAwait(false), json.BackupOverview),
+            AdminCommand.BackupNow =>
+                Answer(await admin.BackupNowAsync(request.Full, request.DryRun, cancellationToken).ConfigureAwait(false), json.AdminAction),
             AdminCommand.Backup => Answer(await BackUpAsync(request, cancellationToken).ConfigureAwait(false), json.AdminBackup),
             AdminCommand.Restore => Answer(await RestoreAsync(request, cancellationToken).ConfigureAwait(false), json.AdminBackup),
             AdminCommand.DropHold => await DropHoldAsync(request, cancellationToken).ConfigureAwait(false),

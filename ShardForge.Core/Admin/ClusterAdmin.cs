@@ -122,6 +122,15 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         };
     }
 
+    public Task<ConsistencyReport> CheckAsync(CancellationToken cancellationToken = default) =>
+        ConsistencyCheck.RunAsync(host.Sql, cancellationToken);
+
+    public Task<BackupOverview> GetBackupsAsync(CancellationToken cancellationToken = default) =>
+        ScheduledBackups.DescribeAsync(host.Scheduler, cancellationToken);
+
+    public Task<AdminAction> BackupNowAsync(bool full = false, bool dryRun = false, CancellationToken cancellationToken = default) =>
+        ScheduledBackups.BackUpNowAsync(host.Scheduler, full, dryRun, cancellationToken);
+
     public Task<BackupInfo> BackupAsync(string folder, BackupOptions options, CancellationToken cancellationToken = default) =>
         host.BackupAsync(StoreOf(folder), options, cancellationToken);
 

@@ -1,4 +1,5 @@
 using ShardForge.Backup;
+using ShardForge.Backup.Schedule;
 using ShardForge.Metadata;
 using ShardForge.Sql.Session;
 
@@ -73,6 +74,8 @@ internal interface IAdminHost
     Task<RestoreInfo> RestoreAsync(IObjectStore store, RestoreOptions options, CancellationToken cancellationToken);
 
     NodeArchives Archives { get; }
+
+    BackupScheduler Scheduler { get; }
 
     /// <summary>Bulk-loads entries, including table rows, in several transactions. Returns the number of entries.</summary>
     Task<long> FillAsync(IEnumerable<ScanEntry> entries, CancellationToken cancellationToken);

@@ -153,6 +153,33 @@ public interface IClusterAdmin
     /// <param name="cancellationToken">Cancels the compaction; completed work is kept.</param>
     Task<AdminAction> CompactAsync(CancellationToken cancellationToken = default);
 
+    /// <summary>
+    /// Compares every index with its table, and checks unique, not-null, check and foreign key constraints. All tables are read at one
+    /// snapshot and without locks, while clients write.
+    /// </summary>
+    /// <param name="cancellationToken">Cancels the check.</param>
+    Task<ConsistencyReport> CheckAsync(CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("This implementation cannot check tables.");
+
+    /// <summary>
+    /// Describes the scheduled backups (the settings <c>backup.*</c>) and the times that can be restored. Each call lists the store, which
+    /// can take seconds.
+    /// </summary>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    Task<BackupOverview> GetBackupsAsync(CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("This implementation has no scheduled backups.");
+
+    /// <summary>
+    /// Makes a backup in the store of the scheduled backups, after any that is in progress. The schedule continues from it.
+    /// </summary>
+    /// <param name="full">True for a full backup, which may also take the chain over from another cluster or key.</param>
+    /// <param name="dryRun">True to describe what would happen without changing anything.</param>
+    /// <param name="cancellationToken">Cancels the backup.</param>
+    /// <exception cref="InvalidOperationException">No store is chosen, or this node does not have it. A dry run returns the reason instead
+    /// of throwing.</exception>
+    Task<AdminAction> BackupNowAsync(bool full = false, bool dryRun = false, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("This implementation has no scheduled backups.");
+
     /// <summary>Backs up to a folder on the node's machine, like <c>ShardForgeCluster.BackupAsync</c>.</summary>
     /// <param name="folder">A full path on the node's machine.</param>
     /// <param name="options">The backup options. A remote call supports encryption by passphrase, but not by a key service.</param>

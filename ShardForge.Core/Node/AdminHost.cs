@@ -7,6 +7,7 @@ using ShardForge.Backup;
 using ShardForge.Backup.Archive;
 using ShardForge.Backup.Produce;
 using ShardForge.Backup.Restore;
+using ShardForge.Backup.Schedule;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
@@ -168,6 +169,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
     public NodeArchives Archives { get; } = new((store, options, token) => ArchiveSender.StartAsync(
         node.Client, store, options, BackupSource.Of(node.Client, node.GetStatus()).Cluster,
         (node.Config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Backup"), token));
+
+    public BackupScheduler Scheduler => node.Scheduler;
 
     public Task DropHoldAsync(string name, CancellationToken cancellationToken) =>
         name.StartsWith(RestoreRecord.NamePrefix, StringComparison.Ordinal)

@@ -64,9 +64,12 @@ internal sealed class HealthConverter() : JsonStringEnumConverter<ClusterHealth>
 
 internal sealed class TaskStateConverter() : JsonStringEnumConverter<BackgroundTaskState>(JsonNamingPolicy.CamelCase);
 
+internal sealed class ShardStateConverter() : JsonStringEnumConverter<RecoveredShardState>(JsonNamingPolicy.CamelCase);
+
 /// <summary>The JSON documents of <c>--json</c>. Scripts depend on them, so fields may be added but never renamed.</summary>
 [JsonSourceGenerationOptions(
-    PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, Converters = [typeof(HealthConverter), typeof(TaskStateConverter)])]
+    PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase,
+    Converters = [typeof(HealthConverter), typeof(TaskStateConverter), typeof(ShardStateConverter)])]
 [JsonSerializable(typeof(ClusterOverview))]
 [JsonSerializable(typeof(IReadOnlyList<NodeOverview>))]
 [JsonSerializable(typeof(IReadOnlyList<ShardOverview>))]
@@ -79,6 +82,9 @@ internal sealed class TaskStateConverter() : JsonStringEnumConverter<BackgroundT
 [JsonSerializable(typeof(AdminAction))]
 [JsonSerializable(typeof(DataVerification))]
 [JsonSerializable(typeof(DataRepair))]
+[JsonSerializable(typeof(ConsistencyReport))]
+[JsonSerializable(typeof(RecoveryReport))]
+[JsonSerializable(typeof(BackupOverview))]
 [JsonSerializable(typeof(StoppedNodeOverview))]
 [JsonSerializable(typeof(IReadOnlyList<LogEntryOverview>))]
 [JsonSerializable(typeof(ImportResult))]

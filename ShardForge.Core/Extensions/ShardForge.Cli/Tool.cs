@@ -76,6 +76,7 @@ internal static class Tool
             BackupCommands.Restore(host),
             ArchiveCommands.Create(host),
             BackupCommands.Holds(host),
+            CheckCommand.Create(host),
             DirectoryCommands.Verify(host),
             DirectoryCommands.Compact(host),
             DirectoryCommands.Repair(host),

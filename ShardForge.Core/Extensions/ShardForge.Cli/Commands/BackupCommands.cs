@@ -15,8 +15,10 @@ internal static class BackupCommands
     private const string PassphraseVariable = "SHARDFORGE_PASSPHRASE";
     private const double DaysMax = 100_000;
 
-    public static Command Backup(ToolHost host) =>
-        new("backup", "Creates, lists, verifies and prunes backups.") { Create(host), List(host), Verify(host), Prune(host) };
+    public static Command Backup(ToolHost host) => new("backup", "Creates, lists, verifies and prunes backups.")
+    {
+        ScheduleCommands.Status(host), ScheduleCommands.Now(host), Create(host), List(host), Verify(host), Prune(host),
+    };
 
     public static Command Restore(ToolHost host)
     {

@@ -4,50 +4,122 @@ using ShardForge.Admin;
 namespace ShardForge.Cli.Commands;
 
 /// <summary>
-/// The command <c>recover</c>, which creates a new cluster from one stopped node's data after the majority (quorum) is permanently lost.
+/// The command <c>recover</c>, which creates a new cluster from the surviving nodes' data after the majority (quorum) is permanently lost.
 /// </summary>
 internal static class RecoverCommand
 {
+    private const int ShardCountMax = 4_096;
+
     public static Command Create(ToolHost host)
     {
         Argument<string> target = new("target") { Description = "The data directory of the new cluster's first node: absent, or empty." };
         Option<string?> name = new("--cluster") { Description = "The cluster's name, as confirmation.", HelpName = "name" };
+        Option<string[]> also = new("--also")
+        {
+            Description = "The data directory of another surviving node. Repeat it for each.",
+            HelpName = "directory",
+        };
+        Option<bool> strict = new("--strict") { Description = "Cut at the end of the shortest log, even if that shard seems merely idle." };
         Option<bool> dryRun = ActionCommands.DryRunOption();
         ToolCommand command = new("recover",
-            "The last resort after most nodes are permanently lost: creates a new cluster from a stopped node. First try the lost nodes, "
-                + "or a backup.",
-            "shardforge recover /var/lib/orders-new --dry-run --data /var/lib/orders",
-            "shardforge recover /var/lib/orders-new --cluster orders --data /var/lib/orders")
+            "The last resort after most nodes are permanently lost: creates a new cluster from the stopped survivors. First try the lost "
+                + "nodes, or a backup. Missing data gives exit code 1.",
+            "shardforge recover /var/lib/orders-new --dry-run --data /var/lib/orders --also /mnt/n4/orders",
+            "shardforge recover /var/lib/orders-new --cluster orders --data /var/lib/orders --also /mnt/n4/orders")
         {
-            target, name, dryRun,
+            target, name, also, strict, dryRun,
         };
         return host.RunOn(command, async (session, source, token) =>
         {
-            StoppedNodeOverview node = await source.Directory.InspectAsync(token);
-            await source.WarnAsync(session, token);
-            if (node.Replicas.Sum(static replica => replica.Locks) is > 0 and var locks)
-                await session.TellAsync(
-                    $"{locks:N0} keys are locked by transactions that may have been committed: their last change is lost.");
             string path = Path.GetFullPath(session.Get(target));
             if (Directory.Exists(path) && Directory.EnumerateFileSystemEntries(path).Any())
                 throw new InvalidOperationException($"{path} is not empty. Nothing was written.");
-            if (session.Get(dryRun))
-                return ExitCode.Done;
-            if (session.Get(name) != node.Cluster)
-                throw new UsageException($"This discards data that only other nodes have. To confirm, give --cluster {node.Cluster}.");
-            await using ShardForgeCluster created = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
+            List<StoppedNode> survivors = [source.Directory];
+            try
             {
-                ClusterName = node.Cluster,
-                NodeId = node.Node,
-                DataDirectory = path,
-                ShardCount = Math.Max(1, node.Replicas.Count),
-                PartitionRule = node.PartitionRule,
-                LocalAdministration = false,
-            }, token);
-            long count = await source.Directory.RecoverAsync(created.Admin, token);
-            await session.TellAsync(
-                $"{count:N0} keys and rows are in {path}. Start node {node.Node} on it; others join with empty directories.");
-            return ExitCode.Done;
+                IEnumerable<string> others = (session.Get(also) ?? []).Select(FullPathOf);
+                foreach (string directory in others.Except([FullPathOf(session.DataDirectory!)], StringComparer.Ordinal))
+                    survivors.Add(StoppedNode.Open(directory, session.Console.Time));
+                ClusterRecovery recovery = await ClusterRecovery.PlanAsync(survivors, session.Get(strict), token);
+                await TellAsync(session, recovery.Report);
+                if (session.Get(dryRun))
+                    return recovery.Report.IsComplete ? ExitCode.Done : ExitCode.Difference;
+                StoppedNodeOverview node = await source.Directory.InspectAsync(token);
+                if (node.Nodes.Count == 0)
+                    throw new UsageException($"{session.DataDirectory} has no data. Give another survivor as --data.");
+                if (session.Get(name) != node.Cluster)
+                    throw new UsageException($"This discards data that only other nodes have. To confirm, give --cluster {node.Cluster}.");
+                return await CopyAsync(session, recovery, node, path, token);
+            }
+            finally
+            {
+                foreach (StoppedNode survivor in survivors.Skip(1))
+                    await survivor.DisposeAsync();
+            }
         });
+    }
+
+    private static string FullPathOf(string directory) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(directory));
+
+    private static async Task TellAsync(Session session, RecoveryReport report)
+    {
+        if (session.Output.IsJson)
+        {
+            await session.Output.WriteJsonAsync(report, CliJson.Default.RecoveryReport);
+        }
+        else
+        {
+            string[] columns = ["shard", "slots", "from", "state", "reached"];
+            await session.Output.WriteRowsAsync(columns, report.Shards.Select(static shard => (string?[])
+            [
+                Cell.Of(shard.Shard), ClusterCommands.Describe(shard.Slots), shard.Node, shard.State.ToString().ToLowerInvariant(),
+                Cell.Of(shard.Reached),
+            ]));
+        }
+
+        await session.TellAsync($"The recovered moment is {Cell.Of(report.At)}.");
+        foreach (string sentence in report.Warnings.Concat(report.Missing))
+            await session.TellAsync($"{sentence}");
+    }
+
+    private static async Task<int> CopyAsync(
+        Session session, ClusterRecovery recovery, StoppedNodeOverview node, string path, CancellationToken cancellationToken)
+    {
+        await using ShardForgeCluster created = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
+        {
+            ClusterName = node.Cluster,
+            NodeId = node.Node,
+            DataDirectory = path,
+            ShardCount = Math.Min(recovery.Report.Shards.Count, ShardCountMax),
+            PartitionRule = node.PartitionRule,
+            OperationTimeout = TimeSpan.FromMinutes(1),
+            LocalAdministration = false,
+        }, cancellationToken);
+        long count;
+        try
+        {
+            count = await recovery.CopyToAsync(created.Admin, cancellationToken);
+        }
+        catch
+        {
+            await session.TellAsync($"The copy did not finish, and {path} has only a part of the data. Delete it and try again.");
+            throw;
+        }
+
+        await session.TellAsync(
+            $"{count:N0} keys and rows are in {path}. Start node {node.Node} on it; others join with empty directories.");
+        if (!recovery.Report.IsConsistent)
+        {
+            await session.TellAsync($"Transactions may be there in part. Run 'shardforge check' on the new cluster to see what is broken.");
+            return ExitCode.Difference;
+        }
+
+        ConsistencyReport found = await created.Admin.CheckAsync(cancellationToken);
+        foreach (ConsistencyProblem problem in found.Problems)
+            await session.TellAsync($"{problem.Table}, {problem.Name}: {problem.Description} ({problem.Count:N0} times).");
+        string result = found.IsConsistent ? "Every transaction is whole, and all indexes and constraints hold."
+            : "The recovered tables are inconsistent. If a shard was taken for idle, try again with --strict.";
+        await session.TellAsync($"{result}");
+        return found.IsConsistent && recovery.Report.IsComplete ? ExitCode.Done : ExitCode.Difference;
     }
 }
