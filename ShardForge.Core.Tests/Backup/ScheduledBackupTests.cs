@@ -101,6 +101,8 @@ public sealed class ScheduledBackupTests
         BackupOverview failed = await UntilAsync(db, static overview => overview.Problems.Any(
             static problem => problem.Contains("The bucket is full.", StringComparison.Ordinal)), "the failure is reported");
         Assert.That(failed.Problems.Single(), Does.StartWith("A backup to 'main' is overdue: there has been none."));
+        Assert.That(db.GetStatus().Health, Is.EqualTo(ClusterHealth.Degraded));
+        Assert.That(db.GetStatus().Problems, Has.One.Contains("is overdue").And.One.Contains("shardforge backup now"));
 
         store.Writing = null;
         await db.Settings.SetAsync("backup.retention", "1ms");

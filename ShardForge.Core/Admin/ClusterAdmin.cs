@@ -123,7 +123,8 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
     }
 
     public Task<ConsistencyReport> CheckAsync(CancellationToken cancellationToken = default) =>
-        ConsistencyCheck.RunAsync(host.Sql, cancellationToken);
+        host.Sql.Client.Context.Tasks.RunCancellableAsync(
+            "consistency check", detail: null, (_, token) => ConsistencyCheck.RunAsync(host.Sql, token), cancellationToken);
 
     public Task<BackupOverview> GetBackupsAsync(CancellationToken cancellationToken = default) =>
         ScheduledBackups.DescribeAsync(host.Scheduler, cancellationToken);

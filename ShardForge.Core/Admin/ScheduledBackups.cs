@@ -23,7 +23,7 @@ internal static class ScheduledBackups
             NextDue = record is null ? null : schedule.NextDue(record),
             RunningOn = record?.BegunOn,
             ListingError = schedule.Store is null ? null : scheduler.WhyNoStore(schedule),
-            Problems = [.. scheduler.FindProblems().Select(static problem => $"{problem.Text} {problem.Remedy}")],
+            Problems = [.. scheduler.FindProblems().Select(static problem => problem.ToString())],
         };
         if (scheduler.FindStore(schedule) is not { } store)
             return overview;
@@ -36,7 +36,7 @@ internal static class ScheduledBackups
                 Backups = [.. chain.Backups.Reverse().Select(backup => Describe(chain, backup))],
                 Restorable = FindRestorable(chain),
                 Problems = [.. overview.Problems, .. chain.Readable.Corrupt.Select(static backup =>
-                    $"The backup {backup.Name} cannot be read. {backup.Error.Message} Run 'shardforge backup now --full'.")],
+                    $"The backup {backup.Name} cannot be read. {backup.Error.Message} Run `shardforge backup now --full`.")],
             };
         }
         catch (Exception error) when (!cancellationToken.IsCancellationRequested)

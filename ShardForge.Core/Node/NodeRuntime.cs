@@ -191,6 +191,7 @@ internal sealed class NodeRuntime
         StartClient(shardLink);
         _readiness = new Readiness(_core, _maps, _faults, Router);
         Monitor = new NodeMonitor(_core, _replicas, _faults, Router, _snapshotWatch);
+        Monitor.Own.Add(Scheduler.FindProblems);
         _replicas.IsLeadershipMoving = Monitor.Evacuation.IsImminent;
         if (_core.Directory.Reserve is { } reserve)
         {

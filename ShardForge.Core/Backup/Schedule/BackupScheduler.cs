@@ -99,20 +99,20 @@ internal sealed partial class BackupScheduler(
     }
 
     /// <summary>Lists what is wrong, from what this node last read. It does no I/O, so it also answers during an outage.</summary>
-    public IReadOnlyList<BackupProblem> FindProblems()
+    public IReadOnlyList<HealthProblem> FindProblems()
     {
         BackupSchedule current = schedule();
-        List<BackupProblem> problems = [];
+        List<HealthProblem> problems = [];
         if (current.Store is null)
         {
             if (current.IsArchiving)
-                problems.Add(new(IsOfArchive: true, "The archive is turned on, but has no store.", "Set backup.store."));
+                problems.Add(Stopped("The archive is turned on, but has no store.", "Set backup.store."));
             return problems;
         }
 
         if (WhyNoStore(current) is { } missing)
         {
-            problems.Add(new(IsOfArchive: false, $"{missing} It cannot make the scheduled backups.",
+            problems.Add(HealthProblem.Degraded(HealthProblemKinds.BackupOverdue, nodeId, $"{missing} It cannot make backups.",
                 "Add the store to the node's BackupStores and restart it, or correct the setting backup.store."));
         }
 
@@ -123,17 +123,21 @@ internal sealed partial class BackupScheduler(
             string last = record.LastBackup is { } at ? $"the last one is from {at:u}" : "there has been none";
             string why = _failure is { } failure && record.FailedOn is not null ? $" On node {nodeId} it failed: {failure.Message}"
                 : record.FailedOn is { } other ? $" It failed on node {other}, whose log says why." : "";
-            problems.Add(new(IsOfArchive: false, $"A backup to '{current.Store}' is overdue: {last}.{why}",
-                "Make sure that the nodes can write to the store, and run 'shardforge backup now'."));
+            problems.Add(HealthProblem.Degraded(HealthProblemKinds.BackupOverdue, node: null,
+                $"A backup to '{current.Store}' is overdue: {last}.{why}",
+                "Make sure that the nodes can write to the store, and run `shardforge backup now`."));
         }
 
         if (current.IsArchiving && _archive.FindProblem(record, Now) is { } stopped)
         {
-            problems.Add(new(IsOfArchive: true, $"The archive to '{current.Store}' has stopped. {stopped}",
-                "Make sure that the nodes can write to the store. If the archive has a gap, run 'shardforge backup now'."));
+            problems.Add(Stopped($"The archive to '{current.Store}' has stopped. {stopped}",
+                "Make sure that the nodes can write to the store. If the archive has a gap, run `shardforge backup now`."));
         }
 
         return problems;
+
+        static HealthProblem Stopped(string text, string remedy) =>
+            HealthProblem.Degraded(HealthProblemKinds.ArchiveStopped, node: null, text, remedy);
     }
 
     private bool IsPausing(BackupSchedule current) => _failure is { } failure && failure.Schedule == current
@@ -243,6 +247,3 @@ internal sealed partial class BackupScheduler(
         Message = "Old backups could not be removed from store {Store}. This is retried after the next backup")]
     private static partial void LogNotPruned(ILogger logger, string store, Exception error);
 }
-
-/// <summary>Something that is wrong with the scheduled backups or the archive, and what to do about it.</summary>
-internal sealed record BackupProblem(bool IsOfArchive, string Text, string Remedy);
