@@ -30,6 +30,7 @@ public sealed class ClusterRecoveryTests
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options);
         await RunAsync(cluster[0], "create table if not exists t (id int primary key, code int unique)");
         await RunAsync(cluster[0], "insert into t select i, i from generate_series(1, 16) i on conflict do nothing");
+        await cluster[0].SplitShardAsync(1);
         Layout layout = await SettleAsync(cluster);
         int[] both = Pairs().First(pair => layout.MissingFrom(pair).Length == 0);
         int[] few = Pairs().First(pair => layout.MissingFrom(pair).Length > 0);

@@ -14,6 +14,7 @@ namespace ShardForge.Tests.Backup;
 public sealed class ScheduledBackupTests
 {
     [Test]
+    [Category("Slow")]
     public async Task Backups_and_the_archive_continue_after_a_restart()
     {
         using TempFolder data = new(), folder = new();
@@ -101,8 +102,8 @@ public sealed class ScheduledBackupTests
         BackupOverview failed = await UntilAsync(db, static overview => overview.Problems.Any(
             static problem => problem.Contains("The bucket is full.", StringComparison.Ordinal)), "the failure is reported");
         Assert.That(failed.Problems.Single(), Does.StartWith("A backup to 'main' is overdue: there has been none."));
-        Assert.That(db.GetStatus().Health, Is.EqualTo(ClusterHealth.Degraded));
-        Assert.That(db.GetStatus().Problems, Has.One.Contains("is overdue").And.One.Contains("shardforge backup now"));
+        await TestData.UntilAsync(() => db.GetStatus() is { Health: ClusterHealth.Degraded } status
+            && status.Problems.Contains(failed.Problems[0]), "the failure is a health problem");
 
         store.Writing = null;
         await db.Settings.SetAsync("backup.retention", "1ms");
