@@ -88,7 +88,7 @@ public sealed class TaskListTests
 
         cluster.FilesOf(0).BeforeOperation = null;
         await TestData.UntilServedAsync(() => node.Admin.CompactAsync());
-        Assert.That(IsFailing(), Is.False);
+        await TestData.UntilAsync(() => !IsFailing(), Patience, "the problem is gone");
 
         bool IsFailing() => node.GetStatus().Problems.Any(static text => text.Contains("\"compaction\" on node", StringComparison.Ordinal));
     }

@@ -1,11 +1,15 @@
+using System.Data.Common;
 using System.Net;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 using ShardForge.Admin;
+using ShardForge.Backup;
 using ShardForge.Common;
 using ShardForge.Hosting;
 using ShardForge.Testing;
+using ShardForge.Tests.Backup;
+
 using static ShardForge.Tests.Cluster.HealthWaits;
 using static ShardForge.Tests.Cluster.TestData;
 
@@ -48,6 +52,48 @@ public sealed class HealthTests
         await UntilAsync(() => LedBy(cluster[1], "node-1") == 1, Patience, "the node leads again");
         await cluster[1].UntilHealthyAsync();
         Assert.That(await ScanAsync(cluster[0], KeyRange.All), Has.Count.EqualTo(written));
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task SQL_goes_on_through_every_node_while_one_has_no_byte_left_and_that_node_catches_up()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(Calm);
+        await RunSqlAsync(cluster[0], "create table t (id int primary key, n int unique, v text)");
+        await UntilReserveIsBuiltAsync(cluster, 0);
+        LeaveFree(cluster.FilesOf(0), 0);
+        await UntilAsync(() => LedBy(cluster[1], "node-2") + LedBy(cluster[1], "node-3") == 3
+            && cluster[1].GetStatus().Metadata!.LeaderNodeId is "node-2" or "node-3", Patience, "the leaders leave the full node");
+
+        // The rows are several times larger than the reserve and the rest of the log's segment together.
+        const int Rows = 120;
+        for (int i = 0; i < Rows; i++)
+            await RunSqlAsync(
+                cluster[i % 3], $"insert into t values ({i}, {i}, '{Convert.ToHexString(RandomNumberGenerator.GetBytes(100_000))}')");
+        Assert.That(await RunSqlAsync(cluster[0], "select count(*) from t"), Is.EqualTo(Rows));
+        Assert.That((await cluster[1].Admin.GetStatusAsync()).Shards.SelectMany(static shard => shard.Replicas)
+            .Where(static replica => replica.Node == "node-1").Select(static replica => replica.Lag), Has.None.Zero);
+
+        cluster.FilesOf(0).CapacityBytes = long.MaxValue;
+        await UntilAsync(() => LedBy(cluster[1], "node-1") == 1, Patience, "the node leads again");
+        await cluster[0].UntilHealthyAsync();
+        Assert.That(await RunSqlAsync(cluster[0], "select count(*) from t"), Is.EqualTo(Rows));
+    }
+
+    [Test]
+    public async Task History_that_is_held_for_half_a_day_is_reported_until_the_hold_is_dropped()
+    {
+        SkippingTime time = new();
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(Calm with { Nodes = 1, TimeProvider = time });
+        MemoryStore store = new();
+        await cluster[0].BackupAsync(store, new BackupOptions { Chain = "nightly" });
+        await (await cluster[0].StartArchiveAsync(store, new ArchiveOptions { Chain = "nightly" })).DisposeAsync();
+        time.Skip(13 * 3_600);
+
+        HealthProblem held = await cluster[0].UntilProblemAsync(HealthProblemKinds.HistoryHeld);
+        Assert.That(held.Remedy, Does.Contain("shardforge holds drop archive/nightly"));
+        await cluster[0].Admin.DropHoldAsync("archive/nightly");
+        await UntilAsync(() => cluster[0].FindProblem(HealthProblemKinds.HistoryHeld) is null, Patience, "the problem is gone");
     }
 
     [Test]
@@ -203,6 +249,14 @@ public sealed class HealthTests
         using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
         return new CertificateRequest("CN=node", key, HashAlgorithmName.SHA256)
             .CreateSelfSigned(DateTimeOffset.UtcNow.AddDays(fromDays), DateTimeOffset.UtcNow.AddDays(untilDays));
+    }
+
+    private static async Task<object?> RunSqlAsync(ShardForgeCluster node, string text)
+    {
+        await using DbConnection connection = await node.Sql.OpenConnectionAsync();
+        await using DbCommand command = connection.CreateCommand();
+        command.CommandText = text;
+        return await command.ExecuteScalarAsync();
     }
 
     private static async Task WriteAllShardsAsync(ShardForgeCluster node)

@@ -14,8 +14,11 @@ internal sealed class MisplacedReplicaTests
         Random random = new(seed);
         int nodeCount = random.Next(2, 8), factor = random.Next(1, Math.Min(3, nodeCount) + 1);
         ClusterState state = States.Formation(nodeCount, shardCount: random.Next(1, 10), factor);
-        state = state with { Nodes = [.. state.Nodes.Select(node =>
-            node with { Labels = random.Next(4) == 0 ? "disk=hdd" : "disk=ssd" })] };
+        state = state with
+        {
+            Nodes = [.. state.Nodes.Select(node =>
+            node with { Labels = random.Next(4) == 0 ? "disk=hdd" : "disk=ssd" })]
+        };
         state = PlacementForecast.With(state, ClusterSetting.ForbiddenLabels, "disk=hdd");
         HashSet<string> dead = random.Next(2) == 0 ? [] : [$"n{random.Next(nodeCount) + 1}"];
         string[] good =

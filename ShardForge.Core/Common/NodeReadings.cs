@@ -11,7 +11,7 @@ internal sealed record NodeReadings
 
     public int? NodesDisconnected { get; init; }
 
-    public int? HealthProblems { get; init; }
+    public long? HealthProblems { get; init; }
 
     public long? ReplicasMissing { get; init; }
 

@@ -160,7 +160,7 @@ internal sealed class StatusReport(
 
         // Unless the local replica follows it, the leader comes from the router's cache, which may name a node that has gone since.
         string? leader = router.GetLeader(shard);
-        return leader is null || local?.Leader is not null || core.Network.IsConnected(leader) ? leader : null;
+        return leader is null || local?.Leader is not null || core.IsReachable(leader) ? leader : null;
     }
 
     private ShardGroupStatus StatusOf(ShardId shard, SlotRange slots, GroupInfo group)

@@ -37,7 +37,7 @@ internal sealed class NodeMonitor
         _lag = new ReplicaLag(core, replicas);
         _load = new LoadSampler(replicas);
         Own = new NodeProblems(core, faults, _disk, _lag, snapshots);
-        Peers = new PeerHealth(core, router);
+        Peers = new PeerHealth(core, replicas, router);
         Problems = new ClusterProblems(core, Own, Peers);
         Evacuation = new LeadershipEvacuation(core, replicas, _disk, Peers);
     }

@@ -9,7 +9,7 @@ namespace ShardForge.Node.Monitoring;
 /// Keeps the latest health report of every other node, so that a status shows the whole cluster without a request of its own.
 /// </summary>
 /// <remarks>The reports also name the leaders of the shards of which this node has no replica. Thread-safe.</remarks>
-internal sealed class PeerHealth(NodeCore core, Router router)
+internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router router)
 {
     /// <summary>The number of unanswered requests in a row after which a connected node is reported.</summary>
     private const int MissesMax = 10;
@@ -107,7 +107,8 @@ internal sealed class PeerHealth(NodeCore core, Router router)
                 if (!claims[shard.Value].Contains(leader, StringComparer.Ordinal))
                     router.Remember(shard, claims[shard.Value].First());
             }
-            else if (leader is not null && answers.ContainsKey(leader))
+            else if (leader is not null
+                && (core.IsThisNode(leader) ? replicas.FindGroup(shard)?.Status.IsLeader != true : answers.ContainsKey(leader)))
             {
                 // One round may fall between the two halves of a leadership transfer, so it takes two.
                 unclaimed.Add(shard);
