@@ -214,7 +214,7 @@ public sealed class ClusterRecoveryTests
             SqlCalls.Limit, "all replicas have caught up");
         return new Layout([.. nodes.Select(static node => node.Node.Config.DataDirectory!)], nodes[0].GetStatus().Shards);
 
-        static bool IsSettled(IEnumerable<ShardReplica> replicas) => replicas.All(replica => replica.AppliedIndex.Value > 0
+        static bool IsSettled(IGrouping<ShardId, ShardReplica> replicas) => replicas.All(replica => replica.AppliedIndex.Value > 0
             && replica.AppliedIndex == replicas.First().AppliedIndex && replica.LocksSeenBefore(long.MaxValue).Count == 0);
     }
 
