@@ -44,10 +44,10 @@ public sealed class PlacementRuleTests
     [Test]
     public async Task A_rule_that_admits_too_few_nodes_is_refused()
     {
-        await using ShardForgeTestCluster cluster = await StartAsync(static node => $"zone={"abc"[node]}");
+        await using ShardForgeTestCluster cluster = await StartAsync(static node => $"rack={"abc"[node]}");
         foreach ((string name, string value) in new[]
         {
-            ("replica.require", "zone=a"), ("replica.require", "zone=a,zone=b,disk=ssd"), ("replica.forbid", "zone=a,zone=c"),
+            ("replica.require", "rack=a"), ("replica.require", "rack=a,rack=b,disk=ssd"), ("replica.forbid", "rack=a,rack=c"),
         })
         {
             Assert.That((await cluster[0].Admin.SetSettingAsync(name, value, dryRun: true)).IsPossible, Is.False, value);
@@ -55,10 +55,10 @@ public sealed class PlacementRuleTests
             Assert.That(error!.Message, Does.Contain("each shard needs 2 replicas. Nothing was changed."));
         }
 
-        Assert.ThrowsAsync<ConfigurationException>(() => cluster[0].Settings.SetAsync("replica.forbid", "zone"));
+        Assert.ThrowsAsync<ConfigurationException>(() => cluster[0].Settings.SetAsync("replica.forbid", "rack"));
         Assert.That(await cluster[0].Settings.GetHistoryAsync(), Is.Empty);
-        Assert.That((await cluster[0].Admin.SetSettingAsync("replica.require", "zone=a,zone=b", dryRun: true)).Moves, Has.Count.EqualTo(2));
-        Assert.That((await cluster[0].Admin.SetSettingAsync("replica.forbid", "zone=c", dryRun: true)).Moves, Has.Count.EqualTo(2));
+        Assert.That((await cluster[0].Admin.SetSettingAsync("replica.require", "rack=a,rack=b", dryRun: true)).Moves, Has.Count.EqualTo(2));
+        Assert.That((await cluster[0].Admin.SetSettingAsync("replica.forbid", "rack=c", dryRun: true)).Moves, Has.Count.EqualTo(2));
         Assert.That((await cluster[0].Admin.SetSettingAsync("replication.factor", "3", dryRun: true))
             .Moves.Select(static move => move.From),
             Is.EqualTo(new string?[3]));
@@ -84,6 +84,7 @@ public sealed class PlacementRuleTests
         await UntilServedAsync(async () => Assert.That(await cluster[1].GetStringAsync("k"), Is.EqualTo("v")));
     }
 
+    // The label must not be a zone. Labels arrive one node at a time, and the planner would start moves to even out the zones meanwhile.
     private static async Task<ShardForgeTestCluster> StartAsync(Func<int, string> labelOf)
     {
         ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(Mortal with
