@@ -8,6 +8,7 @@ using System.Runtime.CompilerServices;
 [assembly: TypeForwardedTo(typeof(ShardForge.BackgroundTaskStatus))]
 [assembly: TypeForwardedTo(typeof(ShardForge.ChangeSet))]
 [assembly: TypeForwardedTo(typeof(ShardForge.ClockOffsetException))]
+[assembly: TypeForwardedTo(typeof(ShardForge.ClusterEvent))]
 [assembly: TypeForwardedTo(typeof(ShardForge.ClusterHealth))]
 [assembly: TypeForwardedTo(typeof(ShardForge.ClusterSetting))]
 [assembly: TypeForwardedTo(typeof(ShardForge.ClusterSetting<>))]

@@ -17,7 +17,7 @@ public sealed class InstrumentTests
     [
         Instruments.FastPathUses, Instruments.TransactionRetries, Instruments.LockWait, Instruments.StallDuration, Instruments.RoundTrip,
         Instruments.DiskFree, Instruments.FeedLag, Instruments.HoldAge, Instruments.CertificateExpiresIn, Instruments.ClosedTimestampAge,
-        Instruments.BackupAge,
+        Instruments.BackupAge, Instruments.SqlErrors,
     ];
 
     [Test]

@@ -350,6 +350,37 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         AskAsync(new() { Command = AdminCommand.Tables }, AdminJson.Default.IReadOnlyListTableOverview, cancellationToken);
 
     /// <inheritdoc/>
+    public Task<ClusterListing<StatementOverview>> GetStatementsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.Statements, Limit = limit }, AdminJson.Default.ClusterListingStatementOverview,
+            cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<AdminAction> ResetStatementsAsync(CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.ResetStatements }, AdminJson.Default.AdminAction, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<ClusterListing<SlowStatement>> GetSlowStatementsAsync(CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.SlowStatements }, AdminJson.Default.ClusterListingSlowStatement, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<ClusterListing<SessionOverview>> GetSessionsAsync(CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.Sessions }, AdminJson.Default.ClusterListingSessionOverview, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<AdminAction> CancelSessionAsync(
+        int processId, bool terminates = false, bool dryRun = false, CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.CancelSession, ProcessId = processId, Ends = terminates, DryRun = dryRun },
+            AdminJson.Default.AdminAction, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<ClusterListing<ClusterEvent>> GetEventsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.Events, Limit = limit }, AdminJson.Default.ClusterListingClusterEvent, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task RecordActionAsync(string text, string? by = null, CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.RecordAction, Text = text, By = by }, AdminJson.Default.AdminValue, cancellationToken);
+
+    /// <inheritdoc/>
     public Task<IReadOnlyList<SettingValue>> GetSettingsAsync(CancellationToken cancellationToken = default) =>
         AskAsync(new() { Command = AdminCommand.Settings }, AdminJson.Default.IReadOnlyListSettingValue, cancellationToken);
 

@@ -39,11 +39,13 @@ internal sealed record AdminRequest
 
     public long? TaskId { get; init; }
 
+    public int? ProcessId { get; init; }
+
     public bool DryRun { get; init; }
 
     public bool Commits { get; init; }
 
-    /// <summary>Whether a drain request ends the drain, so that the node may lead again.</summary>
+    /// <summary>Whether a drain request ends the drain, so that the node may lead again, or a cancel request the session.</summary>
     public bool Ends { get; init; }
 
     /// <summary>A folder on the machine of the node.</summary>
@@ -102,6 +104,13 @@ internal enum AdminCommand
     SetSetting,
     Sql,
     Tables,
+    Statements,
+    ResetStatements,
+    SlowStatements,
+    Sessions,
+    CancelSession,
+    Events,
+    RecordAction,
     Locate,
     Watch,
     Compact,
@@ -211,6 +220,10 @@ internal sealed record AdminSqlFailure(string State, string Message, int Positio
 [JsonSerializable(typeof(KeyLocation))]
 [JsonSerializable(typeof(AdminChanges))]
 [JsonSerializable(typeof(IReadOnlyList<TableOverview>))]
+[JsonSerializable(typeof(ClusterListing<StatementOverview>))]
+[JsonSerializable(typeof(ClusterListing<SlowStatement>))]
+[JsonSerializable(typeof(ClusterListing<SessionOverview>))]
+[JsonSerializable(typeof(ClusterListing<ClusterEvent>))]
 [JsonSerializable(typeof(IReadOnlyList<SettingValue>))]
 [JsonSerializable(typeof(IReadOnlyList<SettingChange>))]
 internal sealed partial class AdminJson : JsonSerializerContext;

@@ -163,6 +163,20 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
             AdminCommand.Metrics =>
                 Answer(await admin.GetMetricsAsync(cancellationToken).ConfigureAwait(false), json.IReadOnlyListNodeMetrics),
             AdminCommand.CopyFrom => await CopyFromAsync(request, cancellationToken).ConfigureAwait(false),
+            AdminCommand.Statements => Answer(await admin.GetStatementsAsync(request.Limit ?? throw Missing("limit"), cancellationToken)
+                .ConfigureAwait(false), json.ClusterListingStatementOverview),
+            AdminCommand.ResetStatements =>
+                Answer(await admin.ResetStatementsAsync(cancellationToken).ConfigureAwait(false), json.AdminAction),
+            AdminCommand.SlowStatements =>
+                Answer(await admin.GetSlowStatementsAsync(cancellationToken).ConfigureAwait(false), json.ClusterListingSlowStatement),
+            AdminCommand.Sessions =>
+                Answer(await admin.GetSessionsAsync(cancellationToken).ConfigureAwait(false), json.ClusterListingSessionOverview),
+            AdminCommand.CancelSession => Answer(await admin.CancelSessionAsync(
+                request.ProcessId ?? throw Missing("processId"), request.Ends, request.DryRun, cancellationToken).ConfigureAwait(false),
+                json.AdminAction),
+            AdminCommand.Events => Answer(await admin.GetEventsAsync(request.Limit ?? throw Missing("limit"), cancellationToken)
+                .ConfigureAwait(false), json.ClusterListingClusterEvent),
+            AdminCommand.RecordAction => await RecordActionAsync(request, cancellationToken).ConfigureAwait(false),
             AdminCommand.Tables =>
                 Answer(await admin.GetTablesAsync(cancellationToken).ConfigureAwait(false), json.IReadOnlyListTableOverview),
             _ => throw new InvalidOperationException($"The command {request.Command} is not known to this node. Nothing was done."),
@@ -275,6 +289,12 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
     private async Task<AdminFrame> DropHoldAsync(AdminRequest request, CancellationToken cancellationToken)
     {
         await admin.DropHoldAsync(Needed(request.Name, "name"), cancellationToken).ConfigureAwait(false);
+        return Answer(new AdminValue(null), AdminJson.Default.AdminValue);
+    }
+
+    private async Task<AdminFrame> RecordActionAsync(AdminRequest request, CancellationToken cancellationToken)
+    {
+        await admin.RecordActionAsync(Needed(request.Text, "text"), request.By, cancellationToken).ConfigureAwait(false);
         return Answer(new AdminValue(null), AdminJson.Default.AdminValue);
     }
 

@@ -4,6 +4,7 @@ using System.Security.Cryptography;
 using ShardForge.Backup;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Rebalancing;
+using ShardForge.Transactions;
 
 namespace ShardForge.Admin;
 
@@ -178,6 +179,31 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
 
     public Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default) =>
         TableOverview.ReadAllAsync(host.Sql, cancellationToken);
+
+    public Task<ClusterListing<StatementOverview>> GetStatementsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
+        ActivityAdmin.GetStatementsAsync(host.Sql, limit, cancellationToken);
+
+    public Task<AdminAction> ResetStatementsAsync(CancellationToken cancellationToken = default) =>
+        ActivityAdmin.ResetStatementsAsync(host.Sql, cancellationToken);
+
+    public Task<ClusterListing<SlowStatement>> GetSlowStatementsAsync(CancellationToken cancellationToken = default) =>
+        ActivityAdmin.GetSlowAsync(host.Sql, cancellationToken);
+
+    public Task<ClusterListing<SessionOverview>> GetSessionsAsync(CancellationToken cancellationToken = default) =>
+        ActivityAdmin.GetSessionsAsync(host, cancellationToken);
+
+    public Task<AdminAction> CancelSessionAsync(
+        int processId, bool terminates = false, bool dryRun = false, CancellationToken cancellationToken = default) =>
+        ActivityAdmin.CancelAsync(host.Sql, processId, terminates, dryRun, cancellationToken);
+
+    public Task<ClusterListing<ClusterEvent>> GetEventsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
+        ActivityAdmin.GetEventsAsync(host.Sql, limit, cancellationToken);
+
+    public Task RecordActionAsync(string text, string? by = null, CancellationToken cancellationToken = default)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(text);
+        return host.Sql.Client.Events.RecordAsync(EventHistory.Action, text, by is null ? null : OneLine(by)).WaitAsync(cancellationToken);
+    }
 
     public Task<IReadOnlyList<SettingValue>> GetSettingsAsync(CancellationToken cancellationToken = default) =>
         host.GetSettingsAsync(cancellationToken);

@@ -225,9 +225,62 @@ public interface IClusterAdmin
     Task<IAdminSqlSession> OpenSqlAsRoleAsync(string role, bool readOnly, CancellationToken cancellationToken = default) =>
         throw new NotSupportedException("Only the node's own process can open a SQL session for a role.");
 
-    /// <summary>Lists the SQL tables, sorted by schema and name.</summary>
+    /// <summary>Lists the SQL tables with their estimated sizes, sorted by schema and name.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
     Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default);
+
+    /// <summary>Lists the SQL statements that have taken the most time over all nodes, the most expensive first.</summary>
+    /// <param name="limit">The maximum number of statements, at least 1.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    Task<ClusterListing<StatementOverview>> GetStatementsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException();
+
+    /// <summary>Discards the statement statistics of all nodes, like <c>pg_stat_statements_reset()</c>.</summary>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    Task<AdminAction> ResetStatementsAsync(CancellationToken cancellationToken = default) => throw new NotSupportedException();
+
+    /// <summary>
+    /// Lists the statements that took a second or more, or reached <c>log_min_duration_statement</c>, newest first. Each node keeps its
+    /// last 100.
+    /// </summary>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    Task<ClusterListing<SlowStatement>> GetSlowStatementsAsync(CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException();
+
+    /// <summary>Lists the SQL sessions of all nodes, and which of them block each other.</summary>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    Task<ClusterListing<SessionOverview>> GetSessionsAsync(CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException();
+
+    /// <summary>
+    /// Cancels the running statement of a session on any node, or terminates the session, like <c>pg_cancel_backend</c> and
+    /// <c>pg_terminate_backend</c>.
+    /// </summary>
+    /// <param name="processId">The session's <see cref="SessionOverview.ProcessId"/>.</param>
+    /// <param name="terminates">True to close the client's connection, which rolls back its transaction.</param>
+    /// <param name="dryRun">True to describe what would happen without changing anything.</param>
+    /// <param name="cancellationToken">Cancels the wait, not the signal.</param>
+    /// <exception cref="InvalidOperationException">The action is impossible; the message says why. Nothing was changed. A dry run returns
+    /// the reason instead of throwing.</exception>
+    Task<AdminAction> CancelSessionAsync(
+        int processId, bool terminates = false, bool dryRun = false, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException();
+
+    /// <summary>Lists the cluster's recent events, newest first: DDL, nodes, settings, backups, moves and the console's actions.</summary>
+    /// <param name="limit">The maximum number of events, at least 1.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    Task<ClusterListing<ClusterEvent>> GetEventsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException();
+
+    /// <summary>
+    /// Adds an event of the kind <c>action</c> to the history, such as what a person has done in the console, or a deployment. If the
+    /// cluster cannot store the event, this node keeps it in memory.
+    /// </summary>
+    /// <param name="text">A sentence that says what was done.</param>
+    /// <param name="by">The name of the person or program that did it, or null.</param>
+    /// <param name="cancellationToken">Cancels the wait; the event may still be recorded.</param>
+    Task RecordActionAsync(string text, string? by = null, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException();
 
     /// <summary>Lists the cluster-wide run-time settings with their effective values.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>

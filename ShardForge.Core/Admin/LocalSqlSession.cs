@@ -39,7 +39,9 @@ internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
     public async IAsyncEnumerable<SqlPart> RunAsync(string text, [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
         _session.Notices.Receiver = AddNotice;
-        IAsyncEnumerator<SqlPart> parts = RunStatementsAsync(text, cancellationToken).GetAsyncEnumerator(cancellationToken);
+        using CancellationTokenSource cancel = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        _session.Activity.Command = cancel;
+        IAsyncEnumerator<SqlPart> parts = RunStatementsAsync(text, cancel.Token).GetAsyncEnumerator(cancel.Token);
         await using ConfiguredAsyncDisposable reading = parts.ConfigureAwait(false);
         ExceptionDispatchInfo? failure = null;
         while (true)
@@ -51,6 +53,7 @@ internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
             }
             catch (ShardForgeSqlException error)
             {
+                _session.CountError(error.SqlState);
                 failure = ExceptionDispatchInfo.Capture(error);
                 break;
             }

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
@@ -6,7 +7,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Admin;
 
-/// <summary>The definition of a SQL table.</summary>
+/// <summary>The definition and the size of a SQL table.</summary>
 public sealed record TableOverview
 {
     /// <summary>The table's schema, such as <c>public</c>.</summary>
@@ -24,6 +25,15 @@ public sealed record TableOverview
     /// <summary>The conditions of the CHECK constraints, by name.</summary>
     public IReadOnlyDictionary<string, string> Checks { get; init; } = new Dictionary<string, string>();
 
+    /// <summary>The estimated size of one replica of the rows, with their old versions, or null if a shard did not answer.</summary>
+    public long? Bytes { get; init; }
+
+    /// <summary>The estimated size of one replica of the secondary indexes, or null if a shard did not answer.</summary>
+    public long? IndexBytes { get; init; }
+
+    /// <summary>The estimated number of rows, or null if a shard did not answer.</summary>
+    public long? Rows { get; init; }
+
     /// <summary>Reads all tables from the committed catalog.</summary>
     internal static async Task<IReadOnlyList<TableOverview>> ReadAllAsync(SqlEngine engine, CancellationToken cancellationToken)
     {
@@ -33,9 +43,11 @@ public sealed record TableOverview
         {
             CatalogImage catalog = await engine.Catalogs.ReadAsync(new TransactionStore(reading, engine.Client), cancellationToken)
                 .ConfigureAwait(false);
+            RelationSizes? sizes = catalog.Tables.Count == 0
+                ? null : await engine.Monitor.Cluster.GetSizesAsync(cancellationToken).ConfigureAwait(false);
             return [.. catalog.Tables.Where(static table => !table.IsSystemTable)
                 .OrderBy(static table => table.Schema, StringComparer.Ordinal)
-                .ThenBy(static table => table.Name, StringComparer.Ordinal).Select(Of)];
+                .ThenBy(static table => table.Name, StringComparer.Ordinal).Select(table => Of(table, sizes))];
         }
         finally
         {
@@ -43,15 +55,19 @@ public sealed record TableOverview
         }
     }
 
-    private static TableOverview Of(Table table) => new()
+    private static TableOverview Of(Table table, RelationSizes? sizes) => new()
     {
+        Bytes = sizes?.RowsOf(table).Bytes,
+        IndexBytes = sizes?.IndexBytesOf(table),
+        Rows = sizes?.RowsOf(table).Rows,
         Schema = table.Schema,
         Name = table.Name,
         Columns = [.. table.Columns.Where(static column => !column.IsHidden).Select(static column => new ColumnOverview(
             column.Name, TypeModifier.Format(column.Type, column.Modifier), !column.IsNotNull, DefaultOf(column)))],
         Indexes = [.. table.Indexes.Where(index => !index.Columns.Any(part => table.Columns[table.IndexOfColumn(part.ColumnId)].IsHidden))
             .Select(index => new IndexOverview(index.Name, index.IsPrimary, index.IsUnique || index.IsPrimary,
-                [.. index.Columns.Select(part => Describe(table, part))]))],
+                [.. index.Columns.Select(part => Describe(table, part))])
+            { Bytes = sizes?.BytesOf(table, index) })],
         Checks = table.Checks.ToDictionary(static check => check.Name, static check => check.Condition),
     };
 
@@ -78,4 +94,10 @@ public sealed record ColumnOverview(string Name, string Type, bool IsNullable, s
 /// <param name="IsPrimary">Whether the index is the primary key.</param>
 /// <param name="IsUnique">Whether the index is unique.</param>
 /// <param name="Columns">The column names, with <c>desc</c> after those in descending order.</param>
-public sealed record IndexOverview(string Name, bool IsPrimary, bool IsUnique, IReadOnlyList<string> Columns);
+public sealed record IndexOverview(string Name, bool IsPrimary, bool IsUnique, IReadOnlyList<string> Columns)
+{
+    /// <summary>
+    /// The estimated size of one replica, or null if a shard did not answer. It is 0 for the primary key, which is stored as the rows.
+    /// </summary>
+    public long? Bytes { get; init; }
+}

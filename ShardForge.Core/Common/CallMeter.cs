@@ -15,9 +15,11 @@ namespace ShardForge.Common;
 /// </remarks>
 internal sealed class CallMeter
 {
+    public const string StatusTag = "db.response.status_code";
+
     private const long NotMeasured = 0, NotTimed = -1;
     private const string SystemTag = "db.system.name", NamespaceTag = "db.namespace", OperationTag = "db.operation.name";
-    private const string ErrorTag = "error.type";
+    private const string ErrorTag = "error.type", QueryTag = "db.query.text", SummaryTag = "db.query.summary";
 
     /// <summary>The operation names, indexed by <see cref="DatabaseCall"/>.</summary>
     private static readonly string[] s_names =
@@ -26,7 +28,7 @@ internal sealed class CallMeter
     ];
 
     private readonly SampledGets _quickGets = new();
-    private readonly KeyValuePair<string, object?> _node;
+    private readonly KeyValuePair<string, object?> _node, _system = new(SystemTag, "shardforge"), _namespace;
     private readonly KeyValuePair<string, object?>[][] _tags = new KeyValuePair<string, object?>[s_names.Length][];    // by call
     private Instruments? _instruments;
 
@@ -34,13 +36,16 @@ internal sealed class CallMeter
     /// <param name="clusterName">The name of the node's cluster.</param>
     public CallMeter(KeyValuePair<string, object?> node, string clusterName)
     {
-        _node = node;
+        (_node, _namespace) = (node, new(NamespaceTag, clusterName));
         for (int call = 0; call < _tags.Length; call++)
-            _tags[call] = [new(SystemTag, "shardforge"), new(NamespaceTag, clusterName), new(OperationTag, s_names[call]), node];
+            _tags[call] = [_system, _namespace, new(OperationTag, s_names[call]), node];
     }
 
     /// <summary>Whether a tracing listener is attached.</summary>
     public bool IsTraced => CallTracing.Source.HasListeners();
+
+    /// <summary>Whether somebody listens to the durations or spans of SQL statements.</summary>
+    public bool WantsStatements => _instruments is { Operations.Enabled: true } || IsTraced;
 
     private bool IsOn => _instruments is { } all && (all.Operations.Enabled || all.Conflicts.Enabled || IsTraced);
 
@@ -74,6 +79,35 @@ internal sealed class CallMeter
         else
             _quickGets.Record(begun, _instruments!.Operations, _tags[(int)DatabaseCall.Get]);
         return get;
+    }
+
+    /// <summary>Starts the span of a SQL statement that began <paramref name="age"/> ago. The span becomes the current one.</summary>
+    public Activity? StartStatement(string summary, string operation, string normalizedText, bool isOfRemoteClient, TimeSpan age) =>
+        CallTracing.Source.StartActivity(isOfRemoteClient ? ActivityKind.Server : ActivityKind.Client,
+            tags: [_system, _namespace, new(OperationTag, operation), new(SummaryTag, summary), new(QueryTag, normalizedText), _node],
+            startTime: DateTimeOffset.UtcNow - age, name: summary);
+
+    /// <summary>Records a SQL statement and ends its span. <paramref name="sqlState"/> is null if the statement succeeded.</summary>
+    /// <remarks>The span gets no error message, because that may quote the user's data.</remarks>
+    public void EndStatement(string operation, TimeSpan time, Activity? span, string? sqlState)
+    {
+        TagList tags = new() { _system, _namespace, { OperationTag, operation }, _node };
+        if (sqlState is not null)
+        {
+            tags.Add(StatusTag, sqlState);
+            tags.Add(ErrorTag, sqlState);
+            span?.SetTag(StatusTag, sqlState).SetTag(ErrorTag, sqlState).SetStatus(ActivityStatusCode.Error);
+        }
+
+        _instruments?.Operations.Record(time.TotalSeconds, tags);
+        if (span is null)
+            return;
+
+        // A query ends in whichever context reads its last row, and that context must keep its own span.
+        Activity? current = Activity.Current;
+        span.Dispose();
+        if (current != span)
+            Activity.Current = current;
     }
 
     /// <summary>Records the gets that were only counted so far. Called when metrics are collected.</summary>

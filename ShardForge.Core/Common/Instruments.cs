@@ -19,6 +19,7 @@ internal sealed class Instruments
     public const string OperationDuration = "db.client.operation.duration";
     public const string TransactionConflicts = "shardforge.transaction.conflicts", TransactionRetries = "shardforge.transaction.retries";
     public const string LockWait = "shardforge.locks.wait", FastPathUses = "shardforge.sql.fast_path.uses";
+    public const string SqlErrors = "shardforge.sql.errors", SqlConnections = "shardforge.sql.connections";
     public const string LogFlushDuration = "shardforge.log.flush.duration", ProposalDuration = "shardforge.proposal.duration";
     public const string ProposalsPending = "shardforge.proposals.pending", LeaderChanges = "shardforge.leader.changes";
     public const string ReplicasLag = "shardforge.replicas.lag", ReplicasMissing = "shardforge.replicas.missing";
@@ -38,6 +39,10 @@ internal sealed class Instruments
     private static readonly Lazy<Instruments> s_ofProcess =
         new(static () => new Instruments(LoadContext.DisposeOnUnload(new Meter(MeterName))));
 
+    // OpenTelemetry's default buckets are meant for milliseconds, and would put nearly every duration in the first one.
+    private static readonly InstrumentAdvice<double> s_buckets =
+        new() { HistogramBucketBoundaries = [0.0001, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10] };
+
     private readonly Lock _gate = new();
     private readonly Meter _meter;
     private NodeInstruments[] _nodes = [];      // copy-on-write
@@ -51,6 +56,7 @@ internal sealed class Instruments
         Conflicts = Counter(TransactionConflicts, "{conflict}", "Operations that failed because of a conflict with another transaction.");
         Retries = Counter(TransactionRetries, "{retry}", "Transactions that were retried after a transient error.");
         FastPaths = Counter(FastPathUses, "{use}", "Times that a SQL statement took a fast path.");
+        Errors = Counter(SqlErrors, "{error}", "Errors that SQL clients have received, by SQLSTATE.");
         LockWaits = Duration(LockWait, "Time that a request waited for other transactions' locks at a shard's leader.");
         LogFlushes = Duration(LogFlushDuration, "Duration of one write and fsync of the node log (write-ahead log).");
         Proposals = Duration(ProposalDuration, "Time from proposing a Raft log entry until the leader applied it.");
@@ -66,6 +72,7 @@ internal sealed class Instruments
         Gauge(ReplicasMissing, Replicas, "Missing or unreachable replicas of the shards led here.", static now => now.ReplicasMissing);
         Gauge(ReplicasLag, Entries, "Committed entries that this node's slowest replica has not applied.", static now => now.ReplicasLag);
         Gauge(ProposalsPending, "{proposal}", "Writes in progress in the shards that this node leads.", static now => now.ProposalsPending);
+        Gauge(SqlConnections, "{connection}", "PostgreSQL clients that are logged in to this node.", static now => now.SqlConnections);
         Gauge(StorageSize, Bytes, "Disk space used by this node's storage engines.", static now => now.StorageBytes);
         Gauge(CompactionDebt, Bytes, "Bytes that pending compactions have to read.", static now => now.CompactionDebtBytes);
         Gauge(DiskFree, Bytes, "Free space on the data directory's volume.", static now => now.DiskFreeBytes);
@@ -89,6 +96,8 @@ internal sealed class Instruments
     public Counter<long> Retries { get; }
 
     public Counter<long> FastPaths { get; }
+
+    public Counter<long> Errors { get; }
 
     public Histogram<double> LockWaits { get; }
 
@@ -115,7 +124,8 @@ internal sealed class Instruments
             _nodes = Array.FindAll(_nodes, other => other != node);
     }
 
-    private Histogram<double> Duration(string name, string description) => _meter.CreateHistogram<double>(name, Seconds, description);
+    private Histogram<double> Duration(string name, string description) =>
+        _meter.CreateHistogram(name, Seconds, description, tags: null, s_buckets);
 
     private Counter<long> Counter(string name, string unit, string description) => _meter.CreateCounter<long>(name, unit, description);
 

@@ -16,6 +16,7 @@ internal sealed class NodeInstruments : IDisposable
     private Instruments? _instruments;          // null until the instruments have been created
 
     private ulong _backedUpTo;
+    private int _sqlConnections;
 
     // Guarded by the gate.
     private Func<NodeReadings?>? _source;
@@ -101,6 +102,12 @@ internal sealed class NodeInstruments : IDisposable
         if (_instruments is { FastPaths.Enabled: true } all)
             all.FastPaths.Add(1, Tag, new(Instruments.FastPathTag, name));
     }
+
+    public int SqlConnections => Volatile.Read(ref _sqlConnections);
+
+    public void CountSqlConnections(int change) => Interlocked.Add(ref _sqlConnections, change);
+
+    public void SqlFailed(string sqlState) => _instruments?.Errors.Add(1, Tag, new(CallMeter.StatusTag, sqlState));
 
     public void WaitedForLocks(TimeSpan wait)
     {

@@ -32,6 +32,8 @@ internal sealed record NodeReadings
 
     public double? HoldAge { get; init; }
 
+    public int? SqlConnections { get; init; }
+
     public double? FeedLag { get; init; }
 
     public double? BackupAge { get; init; }

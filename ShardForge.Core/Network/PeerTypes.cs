@@ -46,6 +46,9 @@ internal enum PeerService : ushort
 
     /// <summary>The next values of a sequence, and a node's position in its cached block.</summary>
     SequenceNumbers = 14,
+
+    /// <summary>A node's statement statistics, slow statements, table sizes and events.</summary>
+    SqlMonitor = 20,
 }
 
 /// <summary>

@@ -281,6 +281,14 @@ internal sealed class NodeRuntime
                 HasRoomFor = bytes => _core.Directory.HasRoom && _core.Directory.HasRoomFor(bytes),
             },
         };
+        Sql.Monitor.Logger = _core.Loggers.CreateLogger("ShardForge.Sql");
+        EventWatch events = new(Client.Events, Config.NodeId);
+        Action<ClusterState> follow = Sql.Monitor.Apply;
+        follow += events.OnState;
+        metadata.StateChanged += follow;
+        if (metadata.Current is { } known)
+            follow(known);
+        _core.Network.PeerStateChanged += events.OnLink;
         _core.Network.Register(PeerService.SqlClients, peers);
         _core.Network.Register(PeerService.RowLocks, _replicas.RowLockRecovery = new RowLockRecovery(Transactions, broadcast));
     }

@@ -58,6 +58,7 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
             HealthProblems = now.Problems.Count,
             ReplicasMissing = CountMissing(state),
             ReplicasLag = replicas.Groups.Select(static group => Lag(group.Value)).DefaultIfEmpty().Max(),
+            SqlConnections = core.Instruments.SqlConnections,
             ProposalsPending = replicas.Shards.Sum(static replica => (long)replica.WritesUnderWay),
             StorageBytes = storage.DiskBytes,
             CompactionDebtBytes = storage.CompactionDebtBytes,

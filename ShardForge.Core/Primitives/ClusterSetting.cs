@@ -125,12 +125,22 @@ public abstract class ClusterSetting
     public static ClusterSetting<bool> BackupArchive { get; } = new("backup.archive", "on or off",
         "Whether changes are archived continuously.", SettingText.ParseSwitch, static isOn => isOn ? "on" : "off", static _ => true);
 
+    /// <summary>
+    /// <c>sql.log-min-duration</c>: SQL statements that take at least this long are logged, in sessions that have not set
+    /// <c>log_min_duration_statement</c>.
+    /// </summary>
+    public static ClusterSetting<TimeSpan?> LogMinDuration { get; } = new("sql.log-min-duration", "0 to 1 day, or none",
+        "SQL statements that take at least this long are logged.",
+        static text => text == SettingText.None ? null : SettingText.ParseTime(text),
+        static time => time is { } some ? SettingText.Show(some) : SettingText.None,
+        static time => time is null || (time >= TimeSpan.Zero && time <= s_day));
+
     /// <summary>All settings that this version knows, sorted by name.</summary>
     public static IReadOnlyList<ClusterSetting> All { get; } =
         [
             BackupArchive, BackupChain, BackupFullInterval, BackupInterval, BackupRetention, BackupStore,
             HoldAge, HistoryWindow, LeaderPreference, MoveBytesPerSecond, DrainedNodes, ReplaceAfter, OperationTimeout, ForbiddenLabels,
-            RequiredLabels, ReplicationFactor, MaxShardBytes,
+            RequiredLabels, ReplicationFactor, MaxShardBytes, LogMinDuration,
         ];
 
     /// <summary>The setting's name, such as <c>history.window</c>.</summary>

@@ -355,6 +355,22 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>The engine's statistics, or null if it is closed.</summary>
     public StorageStatistics? EngineStatistics => _core.Engine.GetStatistics();
 
+    /// <summary>Calls a function that reads the engine, which stays open meanwhile. Returns false if the engine is closed.</summary>
+    public bool TryReadEngine(Action<IStorageEngine, ShardShape> read)
+    {
+        if (!_core.Engine.TryEnter(out EngineHandle? engine))
+            return false;
+        try
+        {
+            read(engine.Engine, AppliedShape);
+            return true;
+        }
+        finally
+        {
+            engine.Exit();
+        }
+    }
+
     /// <summary>Whether the engine's compactions drop old versions by themselves.</summary>
     public bool CollectsInCompactions => _core.Engine.CollectsInCompactions;
 

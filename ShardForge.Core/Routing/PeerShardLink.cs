@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Network;
 using ShardForge.Replication.Protocol;
 
@@ -11,6 +12,7 @@ internal sealed class PeerShardLink(IPeerNetwork network, Func<Timestamp> lastKn
     {
         if (timeout <= TimeSpan.Zero)
             throw new ShardLinkException($"no time was left to ask {nodeId}", mayHaveLeft: false);
+        RoundTripCounter.Note();
         PeerBuffer payload = new();
         ShardFrame.WriteRequest(payload, call, mayRelay, timeout, lastKnown());
         try

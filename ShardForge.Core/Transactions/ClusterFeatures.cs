@@ -17,6 +17,9 @@ internal sealed class ClusterFeatures(Func<int> known, Func<int> agreed, Func<in
     /// <summary>Whether all nodes support a level. That is enough for requests that store nothing.</summary>
     public bool AreKnown(int level) => agreed() >= level || known() >= level;
 
+    /// <summary>Whether the cluster has been raised to a level, so that data of that level can be stored without further effect.</summary>
+    public bool IsAgreed(int level) => agreed() >= level;
+
     /// <exception cref="FeatureNotReadyException">A node runs a build that does not support the level.</exception>
     public void CheckKnown(int level)
     {

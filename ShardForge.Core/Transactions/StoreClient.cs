@@ -44,9 +44,12 @@ internal sealed class StoreClient
         _local = local;
         _timestamps = new ReadTimestamps(context, nearest, nodeId);
         _scan = new StoreScan(context, _timestamps);
+        Events = new EventHistory(this, nodeId);
     }
 
     public TransactionContext Context => _context;
+
+    public EventHistory Events { get; }
 
     // ---- reads
 
@@ -164,7 +167,7 @@ internal sealed class StoreClient
     /// <exception cref="FeatureNotReadyException">A node runs a build that cannot export versions.</exception>
     /// <exception cref="HistoryGoneException">Tombstones written after <paramref name="after"/> may have been collected.</exception>
     public IAsyncEnumerable<(byte[] Key, StoredVersion Version, ReadOnlyMemory<byte> Value)> ExportAsync(
-        KeyRange range, Timestamp? after, Timestamp upTo, CancellationToken cancellationToken)
+        PlacedRange range, Timestamp? after, Timestamp upTo, CancellationToken cancellationToken)
     {
         _context.ThrowIfDisposed();
         _context.Features.CheckKnown(FeatureLevels.Namespaces);

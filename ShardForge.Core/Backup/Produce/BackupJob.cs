@@ -46,6 +46,8 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         {
             BackupInfo made = await WriteAsync(hold, cancellationToken).ConfigureAwait(false);
             client.Context.Instruments.BackedUp(hold.At);
+            string text = $"The {(made.IsFull ? "full" : "incremental")} backup {made.Name} of chain {made.Chain} was completed.";
+            await client.Events.RecordAsync(EventHistory.Backup, text).ConfigureAwait(false);
             return made;
         }
     }

@@ -69,6 +69,8 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
             note, note with { IsEnded = true }, HasSql ? (transaction, token) => sql.PublishAsync(transaction, note.Moves, token) : null,
             cancellationToken).ConfigureAwait(false);
         await _record.RemoveAsync(cancellationToken).ConfigureAwait(false);
+        await client.Events.RecordAsync(EventHistory.Backup, $"Chain {options.Chain} was restored as of timestamp {plan.Target}.")
+            .ConfigureAwait(false);
         _progress.Finish(keys, bytes);
         return new RestoreInfo(plan.Target, Math.Max(0, keys - before.Keys), Math.Max(0, bytes - before.Bytes))
         {

@@ -44,7 +44,10 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
     {
         if (cancellationToken.IsCancellationRequested)
             return ValueTask.FromCanceled<Timestamp>(cancellationToken);
-        return NextAtOnce() is { IsZero: false } timestamp ? new(timestamp) : WaitAsync(cancellationToken);
+        if (NextAtOnce() is { IsZero: false } timestamp)
+            return new(timestamp);
+        RoundTripCounter.Note();
+        return WaitAsync(cancellationToken);
     }
 
     public Timestamp NextAtOnce()

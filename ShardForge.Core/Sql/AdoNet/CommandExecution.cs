@@ -35,6 +35,7 @@ internal sealed class CommandExecution : IDisposable
     {
         _batch = batch;
         SqlSession session = _session = connection.Session;
+        session.Activity.Command = _cancel;
         _scripts = new ScriptRun[commands.Length];
         _clock = connection.Clock;
         _waitMax = TimeSpan.FromSeconds(timeoutSeconds);
@@ -170,7 +171,9 @@ internal sealed class CommandExecution : IDisposable
         _current = _scripts.Length;
         if (ErrorTranslation.Translate(error) is not { } translated)
             return null;
-        if (translated.SqlState == SqlState.Cancelled && !_isCancelledByCaller && _cancel.IsCancellationRequested)
+        _session.CountError(translated.SqlState);
+        if (translated.SqlState == SqlState.Cancelled && !_isCancelledByCaller && _cancel.IsCancellationRequested
+            && !_session.Activity.HasCancelled(_cancel))
             translated = new SqlException(translated.SqlState, "canceling statement due to statement timeout", innerException: error);
         return new ShardForgeSqlException(translated, failed);
     }

@@ -1,6 +1,7 @@
 using System.Data.Common;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql;
@@ -55,12 +56,20 @@ public sealed class ShardForgeDbTransaction : DbTransaction
             throw new InvalidOperationException("A reader of the connection is open. Close it before the commit.");
         cancellationToken.ThrowIfCancellationRequested();
         _hasEnded = true;
+        SqlSession session = _connection.Session;
+        session.Activity.Command = null;
+        StatementMeasure measure = StatementMeasure.Begin(session, session.Engine.CommitShape, []);
         try
         {
-            await _connection.Session.CommitAsync(cancellationToken).ConfigureAwait(false);
+            await session.CommitAsync(cancellationToken).ConfigureAwait(false);
+            measure.End(error: null);
         }
-        catch (Exception error) when (ErrorTranslation.Translate(error) is { } translated)
+        catch (Exception error)
         {
+            measure.End(error);
+            if (ErrorTranslation.Translate(error) is not { } translated)
+                throw;
+            session.CountError(translated.SqlState);
             throw new ShardForgeSqlException(translated);
         }
     }

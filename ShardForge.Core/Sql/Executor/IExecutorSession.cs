@@ -27,6 +27,9 @@ internal interface IExecutorSession : IRowsSession
 
     /// <summary>Returns the process ids of the sessions that the given one waits for.</summary>
     ValueTask<int[]> FindBlockersAsync(int processId, StatementRun run);
+
+    /// <summary>Calls a size function or <c>pg_stat_statements_reset</c>. The first argument is either a name or a number.</summary>
+    ValueTask<SqlValue> CallMonitoringAsync(string function, SqlValue[] arguments, bool isByName, StatementRun run);
 }
 
 /// <summary>A cursor of a session, as <c>WHERE CURRENT OF</c>, DDL and <c>pg_cursors</c> see it.</summary>

@@ -14,8 +14,9 @@ internal sealed class ShortScan(TableScanNode scan)
     private const int RowsMax = 256;
 
     /// <returns>The result rows, or null if the read would have to wait or the rows do not fit in one small batch.</returns>
-    public List<SqlValue[]>? TryRead(SnapshotReads reads, Timestamp readAt, StatementRun run, SqlValue[] seed)
+    public List<SqlValue[]>? TryRead(SnapshotReads reads, Timestamp readAt, StatementRun run, SqlValue[] seed, out int rowsRead)
     {
+        rowsRead = 0;
         if (CountWanted(run, seed) is not { } wanted)
             return null;
         using ReadBatch batch = ReadBatch.Rent();
@@ -36,6 +37,7 @@ internal sealed class ShortScan(TableScanNode scan)
 
         if (batch.Count > RowsMax || (scan.SecondaryIndex is not null && !reads.TryRead(batch, readAt)))
             return null;
+        rowsRead = batch.Count;
         return TryShow(batch, run, seed);
     }
 

@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -87,6 +88,9 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     IRowObserver? IWriteRun.Observer => References;
 
     public IExecutorSession Session => Context.Server!.SessionAs<IExecutorSession>();
+
+    /// <summary>Where the statement's scans and rows are counted, or null outside a session.</summary>
+    public UsageTally? Tally => field ??= (Context.Server?.Session as IRowsSession)?.Tally;
 
     /// <summary>
     /// Creates the state for a statement that this statement triggers, such as a referential action. Both share one foreign key queue.

@@ -8,13 +8,15 @@ internal static class ClientPrivileges
 {
     /// <summary>Hides the query, state and address of another role's client, unless the user has the privilege to see them.</summary>
     public static ClientReport Restrict(ServerView server, ClientReport client) =>
-        IsIn(server, RoleOf(server, client)) || IsIn(server, "pg_read_all_stats") || IsIn(server, "pg_monitor")
+        IsIn(server, RoleOf(server, client)) || ReadsAllStatistics(server)
             ? client
             : new ClientReport(client.ProcessId, client.User, client.Database, client.Application)
             {
                 UserOid = client.UserOid,
                 Query = "<insufficient privilege>",
             };
+
+    public static bool ReadsAllStatistics(ServerView server) => IsIn(server, "pg_read_all_stats") || IsIn(server, "pg_monitor");
 
     /// <returns>The client's login role, or null if the role was dropped.</returns>
     public static Role? RoleOf(ServerView server, ClientReport client) =>

@@ -11,9 +11,6 @@ internal interface IPgCatalogSession : IDdlSession
     /// <summary>The context of the session's latest statement.</summary>
     EvaluationContext Context { get; }
 
-    /// <summary>Whether a PostgreSQL client is connected. Otherwise the session belongs to ADO.NET code in this process.</summary>
-    bool HasClient { get; }
-
     IEnumerable<PreparedRow> PreparedStatements { get; }
 
     IEnumerable<string> ListenedChannels { get; }
@@ -26,7 +23,7 @@ internal interface IPgCatalogSession : IDdlSession
     /// <summary>Carries out <c>set_config</c>. An empty list of values resets the setting.</summary>
     void SetConfig(string name, IReadOnlyList<string> values, bool isLocal, SecurityImage security);
 
-    /// <summary>Asks every node for its PostgreSQL clients.</summary>
+    /// <summary>Asks every node for its PostgreSQL clients, and for the sessions in its process that are not idle.</summary>
     Task<List<ClientReport>> ListClientsAsync(CancellationToken cancellationToken);
 
     /// <summary>Asks every node for its background tasks.</summary>

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Monitoring;
 
 namespace ShardForge.Sql.PgCatalog;
 
@@ -14,6 +15,19 @@ internal sealed class LoadedState
 
     /// <summary>The background tasks of all nodes, for <c>shardforge_tasks</c>.</summary>
     public IReadOnlyList<BackgroundTaskStatus>? Tasks { get; set; }
+
+    public ClusterStatements? Statements { get; set; }
+
+    public List<SlowExecution>? Slow { get; set; }
+
+    public List<ClusterEvent>? Events { get; set; }
+
+    public Dictionary<UsageKey, RelationUsage>? Usage { get; set; }
+
+    /// <summary>The sizes of all tables and indexes. It stays null if a shard did not answer.</summary>
+    public RelationSizes? Sizes { get; set; }
+
+    public bool HasAskedForSizes { get; set; }
 
     public bool? IsDatabaseDropped { get; set; }
 

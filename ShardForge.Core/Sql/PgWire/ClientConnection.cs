@@ -150,6 +150,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
     private async Task SendFatalErrorAsync(ClientChannel channel, SqlException error)
     {
         using CancellationTokenSource limit = new(s_farewellLimit, context.TimeProvider);
+        context.Engine.Client.Context.Instruments.SqlFailed(error.SqlState);
         channel.Writer.WriteError(error, isFatal: true);
         await channel.Writer.FlushAsync(limit.Token).ConfigureAwait(false);
     }

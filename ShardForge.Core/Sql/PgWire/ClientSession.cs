@@ -154,6 +154,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
             throw translated;
         connection.Aborted.ThrowIfCancellationRequested();
         session.Transaction.Fail();
+        session.CountError(translated.SqlState);
         _writer.WriteError(connection.Running.Explain(translated));
         _skipsToSync = true;
     }

@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Transactions;
@@ -24,6 +25,8 @@ internal interface IRowsSession : ICatalogSession
     SessionLease Lease { get; }
 
     SessionSequences Sequences { get; }
+
+    UsageTally Tally { get; }
 
     /// <summary>Closes the connection of a PostgreSQL client. It is null for a session in this process.</summary>
     Action? Disconnect { get; }

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Network;
 
@@ -11,6 +12,8 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
     public string NodeId => nodeId;
 
     public ClusterState State => state();
+
+    public bool IsConnected(string node) => network.IsConnected(node);
 
     public void Register(PeerService service, IPeerRequestHandler handler) => network.Register(service, handler);
 
@@ -33,6 +36,7 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
     /// <returns>Null if the node did not answer in time.</returns>
     public async Task<byte[]?> AskAsync(string node, PeerService service, byte[] request)
     {
+        RoundTripCounter.Note();
         try
         {
             using PeerBuffer answer =

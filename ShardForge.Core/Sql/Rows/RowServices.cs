@@ -2,6 +2,7 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Types.Times;
 using ShardForge.Transactions;
@@ -25,6 +26,8 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
     public AdvisoryLocks AdvisoryLocks => Locks.Advisory;
 
     public ClusterLocks Locks { get; } = new(client.Context, broadcast, new AdvisoryLocks(client, broadcast));
+
+    public SqlMonitor Monitor { get; } = new(client, broadcast);
 
     public NodeLeases Leases { get; } = new(client, broadcast.NodeId);
 }

@@ -50,6 +50,8 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
     private async Task<StatementResult> AttemptAsync(ClientTransaction transaction, CancellationToken cancellationToken)
     {
         await session.Released.ConfigureAwait(false);
+        if (_store is not null)
+            session.Tally.Retries++;
         TransactionStore store = _store = new(transaction, session, _lockClock) { IsFresh = true, MaySkipLocks = _store is null };
         if (_job is not null)
         {

@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Session.Procedures;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -21,6 +22,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
 {
     private int _next;
     private ScriptRun? _executed;
+    private StatementMeasure? _reading;
     private SessionSettings.State? _settingsBefore;
 
     public PreparedText Text { get; } = text;
@@ -42,6 +44,9 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     public bool IsFirstOfBatch { get; init; } = true;
 
     public bool IsLastOfBatch { get; init; } = true;
+
+    /// <summary>Whether a client has sent the text. The statements inside a DO block are measured only as a part of the block.</summary>
+    public bool IsTopLevel { get; init; }
 
     /// <summary>Whether other statements of the session may run while this one's rows are being read, as with a suspended portal.</summary>
     public bool MaySuspend { get; set; }
@@ -126,6 +131,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     /// <remarks>An error skips the rest of the text. It rolls back an implicit transaction, and aborts an explicit one.</remarks>
     private async ValueTask<StatementResult?> GuardAsync(int? index)
     {
+        StatementMeasure? measure = IsTopLevel && index is not null
+            ? StatementMeasure.Begin(session, ShapeOf(index.Value), Parameters) : null;
         try
         {
             StatementResult? result = null;
@@ -136,10 +143,13 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
             else
                 result = await RunAsync(index.Value).ConfigureAwait(false);
             session.DeliverNotices();
-            return result;
+            _reading = measure;
+            return measure is null ? result : measure.Observe(result!);
         }
         catch (Exception error)
         {
+            measure?.End(error);
+
             // A rollback may undo SET ROLE, so the current user is captured first.
             EvaluationContext asked = session.Context.Server is { } server ? session.Context.As(server.User) : session.Context;
             Fail();
@@ -157,6 +167,11 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
             await session.Released.ConfigureAwait(false);
         }
     }
+
+    // EXECUTE counts as the statement that it runs.
+    private StatementShape ShapeOf(int index) =>
+        Text.Statements[index].Statement is Execute execute && session.Prepared.Find(execute.Name) is { IsEmpty: false } prepared
+            ? prepared.Text.ShapeOf(0) : Text.ShapeOf(index);
 
     /// <summary>Ends the text and fails the transaction. Also called for an error that occurs while rows are read.</summary>
     public void Fail()
@@ -179,6 +194,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
 
     private void EndReading()
     {
+        _reading?.End(error: null);
+        _reading = null;
         Reading?.Rollback();
         Reading = null;
         _executed?.EndReading();

@@ -58,7 +58,7 @@ internal static class SessionStatements
                 session.Settings.ResetAll();
                 return Done("RESET");
             case ResetVariable reset:
-                SettingAccess.Set(session, reset.Name!, [], isLocal: false);
+                await SettingAccess.SetAsync(session, reset.Name!, [], isLocal: false, cancellationToken).ConfigureAwait(false);
                 return Done("RESET");
             case ShowVariable show:
                 return Show(session, show);

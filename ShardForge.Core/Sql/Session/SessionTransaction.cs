@@ -15,7 +15,15 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     private int _openParts;
     private Action? _restoreSession;
 
-    public TransactionStatus Status { get; private set; }
+    public TransactionStatus Status
+    {
+        get;
+        private set
+        {
+            if (field != value)
+                field = session.Activity.Status = value;
+        }
+    }
 
     /// <summary>The underlying transaction, or null if none is open or no statement has needed it yet.</summary>
     public TransactionStore? Store { get; private set; }
@@ -54,7 +62,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
             Level = session.Settings.View.DefaultLevel;
             IsReadOnly = session.Settings.View.IsReadOnlyByDefault;
             _restoreSession = session.Remember();
-            BegunAt = client.Context.TimeProvider.GetUtcNow();
+            BegunAt = session.Activity.TransactionAt = client.Context.TimeProvider.GetUtcNow();
         }
 
         if (modes is not null)

@@ -31,6 +31,14 @@ internal static class SettingAccess
     public static async ValueTask SetAsync(
         SqlSession session, string name, IReadOnlyList<string> values, bool isLocal, CancellationToken cancellationToken)
     {
+        // The role is looked up again, because it may have ceased to be a superuser since the login.
+        if (session.Settings.Identity.CurrentUser is var user && user.Oid != Role.Administrator.Oid
+            && SessionSettings.IsForSuperusers(name.ToLowerInvariant()))
+        {
+            SecurityImage roles = await SessionRole.ReadRolesAsync(session, cancellationToken).ConfigureAwait(false);
+            SessionSettings.RequireMaySet(roles.Current(user), name);
+        }
+
         SecurityImage? security = values.Count > 0 && SessionSettings.IsIdentity(name.ToLowerInvariant())
             ? await SessionRole.ReadRolesAsync(session, cancellationToken).ConfigureAwait(false) : null;
         Set(session, name, values, isLocal, security);

@@ -4,9 +4,11 @@ using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Session.Upkeep;
+using ShardForge.Sql.Syntax;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -38,16 +40,20 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public NotificationFeed Notifications { get; } = new(client);
 
-    public ClusterClients Clients { get; } = new(client, peers);
+    public ClusterClients Clients { get; } = new(client, peers, databaseName);
 
     public LoginRoles Roles => new(this);
+
+    /// <summary>The shape under which <c>DbTransaction.Commit</c> is measured, like the statement.</summary>
+    public StatementShape CommitShape => field ??= new(SqlParser.Parse("COMMIT")[0], parameterNames: null);
 
     /// <summary>Ends the leases of dead nodes, until this node stops.</summary>
     public Task SweepLeasesAsync() => Client.Context.Tasks.Watch(LeaseSweep.TaskName, new LeaseSweep(this, _broadcast).RunAsync());
 
-    /// <summary>Finishes schema changes and rebuilds outdated indexes in the background, until the node stops.</summary>
+    /// <summary>Finishes schema changes, rebuilds outdated indexes and trims the event history, until the node stops.</summary>
     public Task RunUpkeepAsync(ILogger logger) => Task.WhenAll(
-        SchemaChanges.RunAsync(logger), Client.Context.Tasks.Watch(OutdatedIndexes.TaskName, new OutdatedIndexes(this, logger).RunAsync()));
+        SchemaChanges.RunAsync(logger), Client.Context.Tasks.Watch(OutdatedIndexes.TaskName, new OutdatedIndexes(this, logger).RunAsync()),
+        Client.Events.RunAsync());
 
     public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId) & (ClusterClients.FirstProcessId - 1);
 }

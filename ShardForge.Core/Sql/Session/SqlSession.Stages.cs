@@ -6,6 +6,7 @@ using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.PgCatalog;
+using ShardForge.Sql.PgCatalog.Functions;
 using ShardForge.Sql.PgCatalog.Relations;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Statistics;
@@ -32,8 +33,6 @@ internal sealed partial class SqlSession
     StatisticsCache IPlannerSession.Statistics => Engine.Statistics;
 
     SchemaChangeService IDdlSession.SchemaChanges => Engine.SchemaChanges;
-
-    bool IPgCatalogSession.HasClient => Client is not null;
 
     IEnumerable<string> IPgCatalogSession.ListenedChannels => Channels.Listening;
 
@@ -62,6 +61,9 @@ internal sealed partial class SqlSession
         return server.Loaded.Waits!.BlockersOf(processId);
     }
 
+    ValueTask<SqlValue> IExecutorSession.CallMonitoringAsync(string function, SqlValue[] arguments, bool isByName, StatementRun run) =>
+        MonitoringFunctions.CallAsync(function, arguments, isByName, run);
+
     void IPgCatalogSession.Notify(string channel, string payload) => Channels.Notify(channel, payload);
 
     string? IPgCatalogSession.FindSetting(string name) => SettingAccess.Find(this, name);
@@ -69,8 +71,9 @@ internal sealed partial class SqlSession
     void IPgCatalogSession.SetConfig(string name, IReadOnlyList<string> values, bool isLocal, SecurityImage security) =>
         SettingAccess.Set(this, name, values, isLocal, security);
 
-    Task<List<ClientReport>> IPgCatalogSession.ListClientsAsync(CancellationToken cancellationToken) =>
-        Engine.Clients.RunAsync(new ClientRequest(), cancellationToken);
+    async Task<List<ClientReport>> IPgCatalogSession.ListClientsAsync(CancellationToken cancellationToken) =>
+        (await Engine.Clients.ListAsync(cancellationToken).ConfigureAwait(false)).Clients
+        .FindAll(static client => client.State != "idle" || !ClusterClients.IsInProcess(client.ProcessId));
 
     Task<IReadOnlyList<BackgroundTaskStatus>> IPgCatalogSession.ListTasksAsync(CancellationToken cancellationToken) =>
         Engine.ListTasks(cancellationToken);

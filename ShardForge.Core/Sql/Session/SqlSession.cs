@@ -10,12 +10,14 @@ using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Copying;
 using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Session.FastPath;
+using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Syntax;
@@ -53,6 +55,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     private Task _endedRowLocks = Task.CompletedTask;
     private TemporaryObjects? _temporary;
     private StatementMemory? _memory;
+    private InProcessActivity? _activity;
     private SettingsView? _viewOfContext;
 
     public SqlEngine Engine { get; } = engine;
@@ -62,6 +65,11 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     /// <summary>The wire-protocol client, or null for an in-process session.</summary>
     public ConnectedClient? Client { get; set; }
+
+    /// <summary>What other sessions see of this one if it has no <see cref="Client"/>.</summary>
+    public InProcessActivity Activity => _activity ??= new InProcessActivity(ProcessId);
+
+    public UsageTally Tally => field ??= new UsageTally(Engine.Monitor.Usage);
 
     /// <summary>The name of the database, as the client gave it at startup.</summary>
     public string DatabaseName => Client?.Database ?? Engine.DatabaseName;
@@ -128,6 +136,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// <summary>The head of the session's list of cached fast-path states, or null if no statement has taken a fast path.</summary>
     public FastPathRun? NewestFastPathRun { get; set; }
 
+    /// <summary>The rows that the last successful call of a <see cref="KeyQuery"/> has read.</summary>
+    public int FastPathRowsRead { get; set; }
+
     /// <summary>The evaluation context of the last statement, which is needed to format its values as text.</summary>
     public EvaluationContext Context { get; private set; } = EvaluationContext.Default;
 
@@ -146,6 +157,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             {
                 IsFirstOfBatch = isFirstOfBatch,
                 IsLastOfBatch = isLastOfBatch,
+                IsTopLevel = true,
             };
         }
         catch (Exception error) when (error is SqlException or OperationCanceledException)
@@ -166,6 +178,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         {
             IsFirstOfBatch = isFirstOfBatch,
             IsLastOfBatch = isLastOfBatch,
+            IsTopLevel = true,
         };
     }
 
@@ -301,6 +314,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             catch (StatementOutdatedException)
                 when (attempt < RestartsMax && !store.ReadsPast && (undo is not null || store.Transaction.Writes.PutCount == putCount))
             {
+                Tally.Retries++;
                 undo?.Invoke();
                 DiscardUnsent(channels);
             }
@@ -365,8 +379,12 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         if (DatabaseRunner.CanRun(statement))
             return await new DatabaseRunner(this, store, evaluation, cancellationToken).RunAsync(statement).ConfigureAwait(false);
         if (DdlRunner.CanRun(statement))
-            return await RunDdlAsync(statement, script, new DdlContext(store, catalog, evaluation, cancellationToken))
+        {
+            StatementResult done = await RunDdlAsync(statement, script, new DdlContext(store, catalog, evaluation, cancellationToken))
                 .ConfigureAwait(false);
+            DdlEvents.Write(this, script.Text.Statements[index], catalog, store);
+            return done;
+        }
 
         StatementPlan plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
         if (plan.Estimates.AffectPlan && await plan.Estimates.RefreshAsync(store, evaluation, cancellationToken).ConfigureAwait(false))
@@ -537,6 +555,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         };
     }
 
+    /// <summary>Counts an error that is about to reach the client.</summary>
+    public void CountError(string sqlState) => Engine.Client.Context.Instruments.SqlFailed(sqlState);
+
     // ---- the end of a transaction
 
     public void DeliverNotices() => _notices?.Deliver();
@@ -608,5 +629,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         _tableLocks?.Dispose();
         _temporary?.Close();
         _memory?.Dispose();
+        if (_activity is not null)
+            Engine.Clients.Remove(_activity);
     }
 }

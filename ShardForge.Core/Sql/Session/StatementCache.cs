@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Session.FastPath;
+using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -16,6 +17,7 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     private readonly StatementPlan?[] _plans = new StatementPlan?[statements.Count];
     private readonly SqlType[][] _givenTypes = new SqlType[statements.Count][];
     private readonly string?[] _settings = new string?[statements.Count];
+    private readonly StatementShape?[] _shapes = new StatementShape?[statements.Count];
     private StrongBox<int>? _parameterCount;
 
     public IReadOnlyList<ParsedStatement> Statements { get; } =
@@ -37,6 +39,8 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
 
     /// <summary>The fast path of a text that changes one row, or null if it has none or has not been executed yet.</summary>
     public RowChange? RowChange { get; set; }
+
+    public StatementShape ShapeOf(int index) => _shapes[index] ??= new StatementShape(Statements[index], ParameterNames);
 
     /// <summary>
     /// Returns a statement's cached plan, or plans it again if the catalog, settings, parameter types or statistics have changed.

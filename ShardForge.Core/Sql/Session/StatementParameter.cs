@@ -40,6 +40,23 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
     public static bool MayReadClock(IReadOnlyList<SqlType> types) => !types.All(
         static type => type.Format is BooleanFormat or IntegerFormat or FloatFormat or NumericFormat or TextFormat or UuidFormat);
 
+    /// <summary>Returns the value as text for a log, or null for NULL. Invalid binary data is shown in hexadecimal.</summary>
+    public string? Show(EvaluationContext context) => Value.IsNull ? null
+        : IsText || (Type == SqlTypes.Unknown && !IsBinary) ? Value.Text
+        : TryFormat(context) ?? SqlTypes.Bytea.Format.Format(Value, context);
+
+    private string? TryFormat(EvaluationContext context)
+    {
+        try
+        {
+            return Type.Format.Format(ConvertTo(Type, context), context);
+        }
+        catch (SqlException)
+        {
+            return IsBinary ? null : "?";
+        }
+    }
+
     public SqlValue ConvertTo(SqlType type, EvaluationContext context) =>
         IsBinary ? type.Format.Read(Value.Bytes)
         : (Type != SqlTypes.Unknown && !IsText) || Value.IsNull ? Value : type.Format.Parse(Value.Text, context);

@@ -31,7 +31,7 @@ namespace ShardForge.Storage.Lsm;
 /// <para><b>Failure.</b> After a transient error, data that cannot be stored stays in memory. Any other error stops writes until the engine
 /// is reopened from its files (<see cref="LsmHealth"/>). Reads continue in both cases.</para>
 /// </remarks>
-internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersionGet
+internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersionGet, IRangeEstimator
 {
     public const string EngineName = "lsm", ExpiringEngineName = "lsm with time to live";
     public const uint FormatVersion = 1;
@@ -211,6 +211,8 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
     }
 
     public StorageStatistics GetStatistics() => LsmStatistics.Read(_environment, _contents, _compactions);
+
+    public RangeEstimate Estimate(KeyRange range) => LsmRangeEstimate.Of(_contents, range);
 
     public async ValueTask DisposeAsync()
     {

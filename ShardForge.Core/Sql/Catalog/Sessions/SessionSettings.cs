@@ -42,6 +42,8 @@ internal sealed class SessionSettings
         ["lc_numeric"] = "C",
         ["lc_time"] = "C",
         ["lock_timeout"] = "0",
+        ["log_min_duration_statement"] = "-1",
+        ["log_parameter_max_length"] = "0",
         ["transaction_timeout"] = "5min",
         ["deadlock_timeout"] = "1s",
 
@@ -133,6 +135,18 @@ internal sealed class SessionSettings
     };
 
     public static bool IsIdentity(string setting) => setting is "role" or "session_authorization";
+
+    /// <summary>Whether only a superuser may set a parameter, as in PostgreSQL. The name is in lower case.</summary>
+    public static bool IsForSuperusers(string setting) => setting is "deadlock_timeout" or "lc_messages" or "log_duration"
+        or "log_min_duration_statement" or "log_min_error_statement" or "log_min_messages" or "log_parameter_max_length" or "log_statement"
+        or "max_stack_depth" or "session_replication_role" or "temp_file_limit";
+
+    /// <exception cref="SqlException">42501: the role may not set or reset the parameter.</exception>
+    public static void RequireMaySet(Role role, string name)
+    {
+        if (!role.IsSuperuser && IsForSuperusers(name.ToLowerInvariant()))
+            throw AccessErrors.Denied($"permission denied to set parameter \"{name}\"");
+    }
 
     public string Get(string name) => _values.TryGetValue(name.ToLowerInvariant(), out string? value) ? value : throw Unknown(name);
 
@@ -261,6 +275,12 @@ internal sealed record SettingsView(
     /// <summary>How long a statement waits for a row, table or advisory lock. Zero means no limit.</summary>
     public TimeSpan LockTimeout { get; private init; }
 
+    /// <summary>The milliseconds from which a statement is logged, or -1 if the cluster's setting applies.</summary>
+    public long LogMinDuration { get; private init; }
+
+    /// <summary>How many characters of each parameter are logged with a slow statement, or -1 for all.</summary>
+    public int LogParameterLengthMax { get; private init; }
+
     private Tuple<CatalogImage, string[]>? _path;
 
     public SqlIsolationLevel DefaultLevel { get; private init; }
@@ -327,6 +347,8 @@ internal sealed record SettingsView(
             DefaultLevel = SettingParser.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
             LockTimeout = ParseTime(values, "lock_timeout"),
+            LogMinDuration = SettingParser.ToMilliseconds("log_min_duration_statement", values["log_min_duration_statement"]),
+            LogParameterLengthMax = (int)SettingParser.ToBytes("log_parameter_max_length", values["log_parameter_max_length"]),
             DeadlockTimeout = ParseTime(values, "deadlock_timeout"),
             SchemaChangeWait = ParseTime(values, "schema_change_wait"),
             Transactions = OptionsFor(ParseTime(values, "transaction_timeout")),

@@ -19,13 +19,18 @@ internal static partial class SettingParser
     private static readonly (string Name, double Size)[] s_sizes =
         [("TB", 1 << 30), ("GB", 1 << 20), ("MB", 1 << 10), ("kB", 1), ("B", 1.0 / 1024)];
 
+    private static readonly (string Name, double Size)[] s_bytes = [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10), ("B", 1)];
+
     public static string NameOf(SqlIsolationLevel level) => s_levels[(int)level];
 
     public static string NameOf(bool flag) => flag ? "on" : "off";
 
     public static SqlIsolationLevel LevelOf(string name) => (SqlIsolationLevel)Array.IndexOf(s_levels, name);
 
-    public static long ToMilliseconds(string key, string value) => Parse(key, value, s_times, min: 0);
+    public static long ToMilliseconds(string key, string value) =>
+        Parse(key, value, s_times, min: key == "log_min_duration_statement" ? -1 : 0);
+
+    public static long ToBytes(string key, string value) => Parse(key, value, s_bytes, min: -1);
 
     public static long ToKilobytes(string key, string value) => Parse(key, value, s_sizes, min: key == "work_mem" ? 64 : -1);
 
@@ -59,8 +64,9 @@ internal static partial class SettingParser
         "lc_messages" or "lc_monetary" or "lc_numeric" or "lc_time" => value is "C.UTF-8" or "POSIX" ? value : RequireDefault(key, value),
         "extra_float_digits" => Parse(key, value, [], min: -15, max: 3) > 0 ? value : RequireDefault(key, value),
         "statement_timeout" or "lock_timeout" or "idle_session_timeout" or "idle_in_transaction_session_timeout"
-            or "transaction_timeout" or "schema_change_wait" or "deadlock_timeout" =>
+            or "transaction_timeout" or "schema_change_wait" or "deadlock_timeout" or "log_min_duration_statement" =>
             Show(ToMilliseconds(key, value), s_times),
+        "log_parameter_max_length" => Show(ToBytes(key, value), s_bytes),
         "work_mem" or "temp_file_limit" => Show(ToKilobytes(key, value), s_sizes),
         _ => SessionSettings.DefaultOf(key) is "on" or "off" ? ToFlag(key, value) : value,
     };

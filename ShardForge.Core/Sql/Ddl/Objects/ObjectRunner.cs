@@ -61,6 +61,10 @@ internal sealed class ObjectRunner(DdlContext context)
             case CreateRoutine create:
                 await new RoutineDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 return create.IsProcedure ? "CREATE PROCEDURE" : "CREATE FUNCTION";
+            case CreateExtension create:
+                await new RoutineDefinitions(context).InstallAsync(create).ConfigureAwait(false);
+                context.Change.Finish();
+                return "CREATE EXTENSION";
             default:
                 string tag = Define(statement);
                 context.Change.Finish();
@@ -87,9 +91,6 @@ internal sealed class ObjectRunner(DdlContext context)
             case RenameEnumLabel rename:
                 new EnumDefinitions(context).Rename(rename);
                 return "ALTER TYPE";
-            case CreateExtension create:
-                new RoutineDefinitions(context).Install(create);
-                return "CREATE EXTENSION";
             case Comment comment:
                 new CommentRunner(context).Run(comment);
                 return "COMMENT";

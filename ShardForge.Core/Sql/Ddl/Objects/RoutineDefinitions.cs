@@ -1,4 +1,5 @@
 using System.Globalization;
+using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -202,7 +203,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
             each.Parameters.Where(static one => one.IsOutput).Select(static one => (one.Name, one.Type));
     }
 
-    public void Install(CreateExtension create)
+    public async ValueTask InstallAsync(CreateExtension create)
     {
         if (create.Name == "plpgsql" || context.Catalog.Defined.Extensions.Any(each => each.Name == create.Name))
         {
@@ -213,6 +214,14 @@ internal sealed class RoutineDefinitions(DdlContext context)
         if (!ExtensionFunctions.All.TryGetValue(create.Name, out (string Version, IReadOnlyList<SqlFunction> Functions) available)
             || (create.Version ?? available.Version) != available.Version)
             throw new SqlException(SqlState.FeatureNotSupported, $"extension \"{create.Name}\" is not available");
+        if (create.Name == ExtensionFunctions.Statements)
+        {
+            if (!context.Evaluation.Server!.User.IsSuperuser)
+                throw AccessErrors.Denied($"permission denied to create extension \"{create.Name}\"");
+            await context.Store.Client.Context.Features
+                .RequireAsync(FeatureLevels.Locks, context.Cancellation, "Statement statistics").ConfigureAwait(false);
+        }
+
         Authorization.CheckDatabase(context.Evaluation, Privileges.Create);
         string schema = context.SchemaOf(new ObjectName(create.Position, create.Schema, create.Name));
         context.Change.Put(new Extension(context.Change.TakeId(), schema, create.Name));

@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
@@ -88,6 +89,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
                 }
 
                 await load.InsertAsync(Table, rows, shown, run).ConfigureAwait(false);
+                run.Tally?.Of(UsageKey.Of(Table)).Inserted += rows.Count;
                 if (run.References is { } references)
                     await references.CompleteAsync(run).ConfigureAwait(false);
                 yield return shown;

@@ -61,8 +61,11 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
         && !run.Transaction.Transaction.Writes.Contains(KeyOf(row));
 
     /// <summary>Finds the row of a primary-key lookup, or returns null. Without a snapshot, this also locks the row.</summary>
-    public ValueTask<SqlValue[]?> FindOneAsync(RowLockLevel level, bool hasSnapshot, StatementRun run, SqlValue[] seed) =>
-        hasSnapshot ? ReadOneAsync(run, seed) : LockOneAsync(level, run, seed);
+    public ValueTask<SqlValue[]?> FindOneAsync(RowLockLevel level, bool hasSnapshot, StatementRun run, SqlValue[] seed)
+    {
+        ((TableScanNode)source).CountScans(run, 1);
+        return hasSnapshot ? ReadOneAsync(run, seed) : LockOneAsync(level, run, seed);
+    }
 
     private async ValueTask<SqlValue[]?> ReadOneAsync(StatementRun run, SqlValue[] seed)
     {

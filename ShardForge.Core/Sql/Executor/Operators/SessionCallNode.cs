@@ -14,6 +14,9 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(slot, SqlTypes.Unknown)];
 
+    public static bool IsMonitoring(string name) => name is "pg_relation_size" or "pg_table_size" or "pg_indexes_size"
+        or "pg_total_relation_size" or "pg_database_size" or "pg_tablespace_size" or "pg_stat_statements_reset";
+
     public override string Describe() => function;
 
     public override bool RunsRowByRow => true;
@@ -49,6 +52,12 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
             return function == "pg_blocking_pids"
                 ? SqlValue.From(SqlArray.Of(SqlTypes.Int4, Array.ConvertAll(blockers, static blocker => SqlValue.From((long)blocker))))
                 : SqlValue.From(values[1].Array.Elements.Any(each => !each.IsNull && blockers.Contains((int)each.Integer)));
+        }
+
+        if (IsMonitoring(function))
+        {
+            bool isByName = arguments is [{ Type.IsString: true }];
+            return await run.Session.CallMonitoringAsync(function, values, isByName, run).ConfigureAwait(false);
         }
 
         SessionAdvisoryLocks locks = run.Session.Locks;

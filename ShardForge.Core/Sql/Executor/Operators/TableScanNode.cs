@@ -7,6 +7,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 
@@ -45,7 +46,12 @@ internal sealed class TableScanNode : PlanNode
         _names = names;
         _range = range;
         _filter = [.. filter];
+        bool isSequential = range is { Index.IsPrimary: true, Conditions.Count: 0, Low: null, High: null };
+        Scanned = new UsageKey(table.Id, isSequential ? UsageKey.WholeTable : range.Index.Id);
     }
+
+    /// <summary>The index or table whose usage statistics count this scan.</summary>
+    public UsageKey Scanned { get; }
 
     public bool IsReverse { get; init; }
 
@@ -153,6 +159,7 @@ internal sealed class TableScanNode : PlanNode
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
+        CountScans(run, 1);
         List<byte[]> prefixes = _range.BuildPrefixes(_table.Storage, seed, run);
         if (IsReverse)
             prefixes.Reverse();
@@ -165,10 +172,13 @@ internal sealed class TableScanNode : PlanNode
     {
         if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushStagesDown)
             return base.RunThroughAsync(stage, run, seed);
+        CountScans(run, 1);
         PushdownProgram program = new(Decoder, _filter, stage, seed, run);
         return _range.BuildPrefixes(_table.Storage, seed, run).Select(prefix => RangeOf(prefix, run, seed)).OfType<PlacedRange>()
-            .ToAsyncEnumerable().SelectMany(range => PushdownScans.RunAsync(program, range));
+            .ToAsyncEnumerable().SelectMany(range => PushdownScans.RunAsync(program, range, Scanned));
     }
+
+    public void CountScans(StatementRun run, int count) => run.Tally?.Of(Scanned).Scans += count;
 
     private PlacedRange? RangeOf(ReadOnlySpan<byte> prefix, StatementRun run, SqlValue[] seed)
     {
@@ -262,6 +272,7 @@ internal sealed class TableScanNode : PlanNode
     public async ValueTask<List<SqlValue[]>> JoinEachAsync(StatementRun run, List<SqlValue[]> seeds, bool isOuter)
     {
         Invariant.Check(IsKeyLookup);
+        CountScans(run, seeds.Count);
 
         // Many outer rows look up the same keys, so fetched rows are cached for the following batches.
         Dictionary<byte[], StrongBox<byte[]?>>? known = run.FindResult<Dictionary<byte[], StrongBox<byte[]?>>>(this);
@@ -351,6 +362,7 @@ internal sealed class TableScanNode : PlanNode
     {
         run.Cancellation.ThrowIfCancellationRequested();
         run.Work += _range.Index.IsPrimary && !_range.IsExact ? 1 : CostModel.KeyRead;
+        run.Tally?.Of(Scanned).RowsRead += 1;
         if (KeySlot >= 0)
             (row[KeySlot], row[ValueSlot]) = (SqlValue.From(key.ToArray()), SqlValue.From(value));
         return TryRead(key, value, row, run) ? row : null;
@@ -420,7 +432,7 @@ internal sealed class TableScanNode : PlanNode
         if (run.Store.TryPushDown(MergedScan.RangeAfter(range.Keys, key, reverse: false), program, run.Cancellation) is not { } results)
             return null;
         run.Store.Instruments.Count(FastPaths.Pushdown);
-        return PushdownScans.InKeyOrderAsync(results);
+        return PushdownScans.InKeyOrderAsync(results, run, Scanned);
     }
 
     private RowDecoder FilterDecoder => field ??=

@@ -20,16 +20,18 @@ namespace ShardForge.Sql.Executor.Pushdown;
 ///   stored field   | id | type | slot | missing value |
 ///   stage          0: entries   1: rows   2: top | count | (expression, descending 1, NULLs first 1) … |
 ///                  3: groups | keys | (function, arguments, filter as a list) … |
-/// rows      each | is partial 1 | the values of the slots that the program fills |
+/// answer    | entries read | rows … |
+///   row            | is partial 1 | the values of the slots that the program fills |
 /// </code>
 /// A number after a field is its size in bytes. Other numbers have 4 bytes, and lists begin with their count. For types, values and
 /// expressions see <see cref="ExpressionCodec"/>. A node that does not know the version, a type or a function returns raw entries instead.
-/// The current format version is 2.
+/// The current format version is 3.
 /// </remarks>
 internal static class PushdownCodec
 {
-    // Version 1 took case mapping and time zones from the host. A node declines any other version than its own, and returns raw entries.
-    private const byte Version = 2, Entries = 0, Rows = 1, Top = 2, Groups = 3;
+    // Version 1 took case mapping and time zones from the host, and version 2 did not count the entries. A node declines any other
+    // version than its own, and returns raw entries.
+    private const byte Version = 3, Entries = 0, Rows = 1, Top = 2, Groups = 3;
     private const int WidthMax = 65_536;
 
     // The program is sent with each page request. Beyond this size, as with a long IN list, fetching the raw entries is cheaper.
@@ -209,7 +211,12 @@ internal static class PushdownCodec
 
         public override List<SqlValue[]> Finish() => [];
 
-        public byte[] ToArray() => _bytes.WrittenSpan.ToArray();
+        public byte[] ToArray(int entriesRead)
+        {
+            ArrayBufferWriter<byte> count = new(sizeof(int));
+            new ShardWriter(count).Int32(entriesRead);
+            return [.. count.WrittenSpan, .. _bytes.WrittenSpan];
+        }
     }
 
     /// <summary>
@@ -220,7 +227,7 @@ internal static class PushdownCodec
         SqlType?[] types = ResultTypesOf(program, stage);
         SqlValue[] plain = [.. program.Seed], partial = [.. program.Seed];
         Array.Resize(ref partial, types.Length);
-        for (int at = 0; at < bytes.Length;)
+        for (int at = sizeof(int); at < bytes.Length;)
         {
             ShardReader reader = new(bytes.AsSpan(at));
             SqlValue[] row = reader.Boolean() ? partial : plain;

@@ -1,3 +1,4 @@
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
@@ -45,6 +46,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         IEnumerable<SqlValue[]> rows = PushdownCodec.DecodeRows(this, Serialized.Stage, result.ToArray());
         return new Page(this)
         {
+            RemoteCount = new ShardReader(result).Int32(),
             Received = Serialized.Stage is CollectStage ? Stage!.Apply(rows, Run)
                 : [[.. rows.Select(static row => row.AsSpan().ToArray())]],
         };
@@ -104,6 +106,9 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
 
         /// <summary>The number of entries that were read into the page on this node.</summary>
         public int Count { get; private set; }
+
+        /// <summary>The number of entries that another node has read for the page.</summary>
+        public int RemoteCount { get; init; }
 
         public bool IsFull => _sink.IsFull;
 
@@ -169,7 +174,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
                 return null;
             foreach (SqlValue[] row in _page.Finish().SelectMany(static rows => rows))
                 _answer.Add(row);
-            return _answer.ToArray();
+            return _answer.ToArray(_page.Count);
         }
     }
 }

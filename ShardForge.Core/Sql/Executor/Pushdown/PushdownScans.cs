@@ -1,6 +1,7 @@
 using ShardForge.Replication.Reads;
 using ShardForge.Routing;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Pushdown;
@@ -17,7 +18,7 @@ internal static class PushdownScans
     private static readonly ScanOptions s_first = new() { Limit = FirstRows }, s_all = new();
 
     /// <summary>Scans a range, and returns the output of the program's stage.</summary>
-    public static async IAsyncEnumerable<List<SqlValue[]>> RunAsync(PushdownProgram program, PlacedRange range)
+    public static async IAsyncEnumerable<List<SqlValue[]>> RunAsync(PushdownProgram program, PlacedRange range, UsageKey scanned)
     {
         StatementRun run = program.Run;
         IRowStore store = program.Stage is { Reduces: true } ? run.Store.ForAllOf(range) : run.Store;
@@ -31,6 +32,7 @@ internal static class PushdownScans
         {
             await run.YieldIfDue(1);
             run.Work++;
+            run.Tally?.Of(scanned).RowsRead += 1;
             page.Add(key, value);
             if (mayCompute && ++count == FirstRows)
                 rest = store.TryPushDown(MergedScan.RangeAfter(range.Keys, key, reverse: false), program.WithConstants(), run.Cancellation);
@@ -50,6 +52,7 @@ internal static class PushdownScans
         await foreach (PushdownProgram.Page result in rest.Cast<PushdownProgram.Page>().ConfigureAwait(false))
         {
             run.Work += result.Count;
+            run.Tally?.Of(scanned).RowsRead += result.Count + result.RemoteCount;
             foreach (List<SqlValue[]> rows in result.Finish())
             {
                 await run.YieldIfDue(rows.Count);
@@ -59,13 +62,18 @@ internal static class PushdownScans
     }
 
     /// <summary>Merges the entries that pass a filter-only program back into key order.</summary>
-    public static async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> InKeyOrderAsync(IAsyncEnumerable<IScanResult> results)
+    public static async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> InKeyOrderAsync(
+        IAsyncEnumerable<IScanResult> results, StatementRun run, UsageKey scanned)
     {
         PriorityQueue<byte[], byte[]> waiting = new(ByteOrder.Instance);
         await foreach (PushdownProgram.Page page in results.Cast<PushdownProgram.Page>().ConfigureAwait(false))
         {
+            int before = waiting.Count;
             foreach (SqlValue[] entry in page.Finish().SelectMany(static rows => rows))
                 waiting.Enqueue(entry[1].Bytes, entry[0].Bytes);
+
+            // The scan counts the entries that have passed the filter when it decodes them.
+            run.Tally?.Of(scanned).RowsRead += page.Count + page.RemoteCount - (waiting.Count - before);
             while (waiting.TryPeek(out _, out byte[]? key) && (page.Rest is not { } rest || key.AsSpan().SequenceCompareTo(rest.Span) < 0))
                 yield return new(key, waiting.Dequeue());
         }

@@ -11,11 +11,8 @@ internal static class NullFunctions
         // Connection addresses, which an in-process session does not have.
         "inet_client_addr() inet", "inet_client_port() int4", "inet_server_addr() inet", "inet_server_port() int4",
 
-        // Sizes and files, which are not tracked per table because tables share the files of their shards.
-        "pg_relation_size(regclass) int8", "pg_relation_size(regclass, text) int8", "pg_table_size(regclass) int8",
-        "pg_total_relation_size(regclass) int8", "pg_indexes_size(regclass) int8", "pg_database_size(name) int8",
-        "pg_database_size(oid) int8", "pg_tablespace_size(name) int8", "pg_tablespace_size(oid) int8", "pg_tablespace_location(oid) text",
-        "pg_relation_filenode(regclass) oid", "pg_relation_filepath(regclass) text",
+        // Files, which tables share with all other tables of their shards.
+        "pg_tablespace_location(oid) text", "pg_relation_filenode(regclass) oid", "pg_relation_filepath(regclass) text",
 
         // Definitions of objects that cannot be created here.
         "pg_get_ruledef(oid) text", "pg_get_ruledef(oid, bool) text", "pg_get_triggerdef(oid) text",

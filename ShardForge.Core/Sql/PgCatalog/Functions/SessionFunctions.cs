@@ -50,6 +50,7 @@ internal static class SessionFunctions
             string name = arguments[0].Text ?? throw new SqlException(SqlState.NullNotAllowed, "SET requires parameter name");
             if (context.RunsAsOwner && SessionSettings.IsIdentity(name.ToLowerInvariant()))
                 throw AccessErrors.Denied($"cannot set parameter \"{name}\" within security-definer function");
+            SessionSettings.RequireMaySet(server.User, name);
             if (arguments[2].Boolean && IsOfRoutine(name, context))
                 throw SqlException.NotSupported("A local change of search_path in a routine that has a SET clause for it");
             server.OwnSession.SetConfig(

@@ -29,6 +29,17 @@ internal static class WaitingFunctions
         Add(catalog, "pg_blocking_pids(int4) int4[]");
         Add(catalog, "pg_isolation_test_session_is_blocked(int4, int4[]) bool");
         Add(catalog, "pg_sleep(float8) void");
+        foreach (string size in (string[])["relation", "table", "indexes", "total_relation"])
+            Add(catalog, $"pg_{size}_size(regclass) int8");
+        Add(catalog, "pg_relation_size(regclass, text) int8");
+        foreach (string key in (string[])["name", "oid"])
+        {
+            Add(catalog, $"pg_database_size({key}) int8");
+            Add(catalog, $"pg_tablespace_size({key}) int8");
+        }
+
+        foreach (string filter in (string[])["", "oid", "oid, oid", "oid, oid, int8"])
+            Add(catalog, $"pg_stat_statements_reset({filter}) void");
     }
 
     private static void Add(FunctionCatalog catalog, string signature) =>

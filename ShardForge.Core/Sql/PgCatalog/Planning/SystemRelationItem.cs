@@ -28,7 +28,7 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
         string name = source.Name.Name;
         SystemRelation? relation = null;
         if (source.Name.Schema is { } schema)
-            SystemRelation.TryGet(schema, name, out relation);
+            SystemRelation.TryGet(IsOfExtension(plan, schema, name) ? SystemRelation.PgCatalog : schema, name, out relation);
         else if (!SystemRelation.TryGet(SystemRelation.PgCatalog, name, out relation) && IsInPath(plan))
             SystemRelation.TryGet(SystemRelation.InformationSchema, name, out relation);
         if (relation is null)
@@ -43,6 +43,11 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
         return new SystemRelationItem(relation,
             new ScopeTable(source.Alias?.Name ?? name, columns) { Schema = source.Alias is null ? relation.Schema : null });
     }
+
+    // The views of pg_stat_statements are built in, but tools look for them in the schema in which the extension was created.
+    private static bool IsOfExtension(PlanContext plan, string schema, string name) =>
+        name is "pg_stat_statements" or "pg_stat_statements_info"
+        && plan.Catalog.Defined.Extensions.Any(each => each.Name == "pg_stat_statements" && each.Schema == schema);
 
     private static bool IsInPath(PlanContext plan) => plan.Evaluation.SearchPath.Contains(SystemRelation.InformationSchema);
 

@@ -25,8 +25,12 @@ internal sealed class SystemScanNode(
         ServerView server = source.Context.Server!;
         if (relation.Rows.Load is { } load)
             await load(server, source).ConfigureAwait(false);
-        if (relation.Columns.Where((column, i) => column.Name is "reltuples" or "relpages" && names.Columns[i].UsedSlot >= 0).Any())
+
+        // These columns are expensive, so their data is loaded only for a query that uses them.
+        if (Uses("reltuples", "relpages", "last_analyze"))
             await StatisticsRelations.LoadAsync(server, source).ConfigureAwait(false);
+        if (Uses("n_live_tup", "n_dead_tup"))
+            await ActivityRelations.LoadSizesAsync(server, source).ConfigureAwait(false);
         SystemTable table = server.GetTable(relation);
         (int Column, int Slot)[] used = [.. names.Columns.Select(static (column, i) => (i, column.UsedSlot)).Where(
             static each => each.UsedSlot >= 0)];
@@ -52,6 +56,9 @@ internal sealed class SystemScanNode(
         if (rows.Count > 0)
             yield return rows;
     }
+
+    private bool Uses(params string[] columns) =>
+        relation.Columns.Where((column, i) => names.Columns[i].UsedSlot >= 0 && columns.Contains(column.Name)).Any();
 
     /// <summary>
     /// Privileges are checked against the current catalog, but relations such as <c>pg_roles</c> are read at the snapshot, like any table.

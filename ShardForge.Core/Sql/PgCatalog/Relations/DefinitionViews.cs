@@ -67,23 +67,10 @@ internal static class DefinitionViews
                 ["ispopulated"] = static view => Flag(view.View!.IsPopulated),
                 ["definition"] = static view => Text(view.View!.Text),
             }.With("matviewowner", OwnerOf),
-        ["pg_stat_all_tables"] = Statistics(static _ => true),
-        ["pg_stat_user_tables"] = Statistics(static table => !CatalogObjects.IsSystem(table.Schema)),
-        ["pg_stat_sys_tables"] = Statistics(static table => CatalogObjects.IsSystem(table.Schema)),
     };
 
     private static SqlValue OwnerOf(RelationEntry relation, EvaluationContext context) =>
         Text(context.Server!.Catalog.Security.Find(relation.Role)?.Name);
-
-    /// <summary>Returns the rows of a table statistics view. Every table is listed, but no activity is counted.</summary>
-    private static SystemRows<RelationEntry> Statistics(Func<RelationEntry, bool> isWanted) =>
-        new(server => server.Objects.Relations.Where(relation => relation.Kind == 'r' && isWanted(relation)))
-        {
-            IsCached = true,
-            ["relid"] = static table => Number(table.Oid),
-            ["schemaname"] = static table => Text(table.Schema.Name),
-            ["relname"] = static table => Text(table.Name),
-        };
 
     private static async ValueTask LoadLastValuesAsync(ServerView server, StatementRun run)
     {

@@ -14,15 +14,15 @@ internal static class ServerRelations
 
     // The one database is listed under two names if the session connected with another name than the configured one. This is the oid of the
     // row for the name that the session did not use.
-    private const uint OtherNameOid = 4;
+    public const uint OtherNameOid = 4;
 
-    private const uint DefaultTablespace = 1_663;
+    public const uint DefaultTablespace = 1_663, GlobalTablespace = 1_664;
 
     private sealed record Tablespace(uint Oid, string Name);
 
     private sealed record Setting(string Name, string Value, string Default);
 
-    private static readonly Tablespace[] s_tablespaces = [new(DefaultTablespace, "pg_default"), new(1_664, "pg_global")];
+    private static readonly Tablespace[] s_tablespaces = [new(DefaultTablespace, "pg_default"), new(GlobalTablespace, "pg_global")];
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
@@ -74,7 +74,7 @@ internal static class ServerRelations
             ["setting"] = static setting => Text(setting.Value),
             ["category"] = static _ => Text("Client Connection Defaults"),
             ["short_desc"] = static _ => Text(""),
-            ["context"] = static _ => Text("user"),
+            ["context"] = static setting => Text(SessionSettings.IsForSuperusers(setting.Name) ? "superuser" : "user"),
             ["vartype"] = static _ => Text("string"),
             ["source"] = static setting => Text(setting.Value == setting.Default ? "default" : "session"),
             ["boot_val"] = static setting => Text(setting.Default),

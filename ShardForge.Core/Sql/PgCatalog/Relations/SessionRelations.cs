@@ -80,18 +80,7 @@ internal static class SessionRelations
         if (server.Loaded.Clients is not null)
             return;
         await LockRelations.LoadAsync(server, run).ConfigureAwait(false);
-        IPgCatalogSession own = server.OwnSession;
-        server.Loaded.Clients = await own.ListClientsAsync(run.Cancellation).ConfigureAwait(false);
-        if (own.HasClient)
-            return;
-        string application = own.Settings.Get("application_name");
-        server.Loaded.Clients!.Add(new ClientReport(own.ProcessId, own.Settings.Login.Name, own.DatabaseName, application)
-        {
-            UserOid = own.Settings.Login.Oid,
-            State = "active",
-            TransactionAt = run.Context.TransactionStart,
-            QueryAt = run.Context.StatementStart,
-        });
+        server.Loaded.Clients = await server.OwnSession.ListClientsAsync(run.Cancellation).ConfigureAwait(false);
     }
 
     private static SqlValue Optional(long? number) => number is null ? SqlValue.Null : Number(number.Value);

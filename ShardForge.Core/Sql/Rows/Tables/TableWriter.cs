@@ -1,6 +1,7 @@
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -38,6 +39,8 @@ internal sealed class TableWriter
 
     private TableStorage Storage => _table.Storage;
 
+    private RelationUsage? Usage => _store.Session?.Tally.Of(UsageKey.Of(_table));
+
     /// <exception cref="SqlException">23505: a row violates a unique constraint.</exception>
     public async ValueTask InsertAsync(List<NewRow> rows)
     {
@@ -63,6 +66,7 @@ internal sealed class TableWriter
     /// <summary>Writes a row whose keys are locked and free.</summary>
     public void Insert(NewRow row)
     {
+        Usage?.Inserted += 1;
         _run.Observer?.NoteInsert(_table, row.Values);
         if (_leavesTraces)
             RowTraces.Enter(_store.Transaction, row.Key);
@@ -84,6 +88,7 @@ internal sealed class TableWriter
 
         foreach ((byte[] key, SqlValue[] row) in rows)
         {
+            Usage?.Deleted += 1;
             _run.Observer?.NoteDelete(_table, row, _store);
             if (_leavesTraces)
                 _store.Rows.Traces = _store.Rows.Traces.Leave(_store.Transaction, key, to: null);
@@ -117,6 +122,7 @@ internal sealed class TableWriter
 
     private void Update(byte[] key, ChangedRow row)
     {
+        Usage?.Updated += 1;
         _run.Observer?.NoteUpdate(_table, row.Old, row.New, _store);
         if (!UniqueKeys.IsSame(key, row.Key))
         {

@@ -1,8 +1,10 @@
 using System.Net;
 using System.Security.Cryptography;
+using ShardForge.Common;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.PgCatalog;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Session.Clients;
@@ -11,7 +13,7 @@ namespace ShardForge.Sql.Session.Clients;
 /// <remarks>The session writes it and any thread reads it without a lock, so a report may mix an old and a new state.</remarks>
 internal sealed class ConnectedClient(SqlSession session, string database, IPEndPoint? address, Action<ClientSignal> signal)
 {
-    private const int QueryLengthMax = 1_023;
+    public const int QueryLengthMax = 1_023;
 
     private readonly SessionTransaction _transaction = session.Transaction;
     private readonly long _connectedAt = Now(session);
@@ -32,7 +34,7 @@ internal sealed class ConnectedClient(SqlSession session, string database, IPEnd
 
     public void BeginQuery(string text)
     {
-        _query = text.Length <= QueryLengthMax ? text : text[..(QueryLengthMax - (char.IsLowSurrogate(text[QueryLengthMax]) ? 1 : 0))];
+        _query = ShortText.Cut(text, QueryLengthMax);
         _stateAt = _queryAt = Now(session);
         _isActive = true;
     }
@@ -58,15 +60,17 @@ internal sealed class ConnectedClient(SqlSession session, string database, IPEnd
                 : _isActive ? _queryAt : null,
             QueryAt = _queryAt == 0 ? null : _queryAt,
             StateAt = _stateAt,
-            Query = _query,
-            State = _isActive ? "active" : status switch
-            {
-                TransactionStatus.Open => "idle in transaction",
-                TransactionStatus.Failed => "idle in transaction (aborted)",
-                _ => "idle",
-            },
+            Query = StatementText.WithoutPasswords(_query, QueryLengthMax),
+            State = Describe(_isActive, status),
         };
     }
+
+    public static string Describe(bool isActive, TransactionStatus status) => isActive ? "active" : status switch
+    {
+        TransactionStatus.Open => "idle in transaction",
+        TransactionStatus.Failed => "idle in transaction (aborted)",
+        _ => "idle",
+    };
 
     private static long Now(SqlSession session) => Timestamps.ToMicroseconds(session.Engine.Client.Context.TimeProvider.GetUtcNow());
 }

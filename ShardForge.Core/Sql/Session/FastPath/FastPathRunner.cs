@@ -1,5 +1,7 @@
 using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.FastPath;
@@ -37,9 +39,27 @@ internal static class FastPathRunner
     /// </summary>
     /// <remarks><paramref name="room"/> is a list that may be reused for the rows: see <see cref="KeyQuery.TryRunNow"/>.</remarks>
     public static (ResultColumn[] Columns, List<SqlValue[]> Rows)? TryRunNow(
-        SqlSession session, PreparedText text, IBorrowedParameters lender, List<SqlValue[]> room) =>
-        text.KeyQuery is { } query && lender.TryBorrow() is { } parameters && TryQuery(session, query, parameters, room) is { } rows
-            ? (query.Columns, rows) : null;
+        SqlSession session, PreparedText text, IBorrowedParameters lender, List<SqlValue[]> room)
+    {
+        if (text.KeyQuery is not { } query || lender.TryBorrow() is not { } parameters)
+            return null;
+        StatementShape shape = text.ShapeOf(0);
+        StatementEntry.Counter counter = StatementMeasure.FindCounter(session, shape, query.Scanned);
+        long begun = counter.Exists ? 0 : session.Engine.Client.Context.TimeProvider.GetTimestamp();
+        if (TryQuery(session, query, parameters, room) is not { } rows)
+            return null;
+        if (counter.Exists)
+        {
+            counter.Add(rows.Count, session.FastPathRowsRead);
+        }
+        else
+        {
+            query.Count(session);
+            StatementMeasure.Record(session, shape, parameters, begun, query.Scanned, rows.Count);
+        }
+
+        return (query.Columns, rows);
+    }
 
     /// <summary>Runs a query in the open transaction by its fast path, which may have to ask other nodes.</summary>
     public static ValueTask<StatementResult?> TryQueryAsync(SqlSession session, ScriptRun script) =>

@@ -2,6 +2,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
@@ -45,6 +46,8 @@ internal sealed class KeyQuery
 
     public ResultColumn[] Columns { get; }
 
+    public UsageKey Scanned => _scan.Scanned;
+
     public bool IsOf(StatementPlan plan) => ReferenceEquals(plan, _plan);
 
     /// <summary>Runs the query on the caller's thread, or returns null if it would have to wait or needs the general path.</summary>
@@ -64,7 +67,7 @@ internal sealed class KeyQuery
             return !session.Engine.Catalogs.Version.SeemsElsewhere && TryBegin(session, parameters) is ({ } run, { } row, { } key)
                 && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value))
                 && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
-                ? Finish(context, run, row, key, value, room) : null;
+                ? Finish(session, run, row, key, value, room) : null;
         }
         catch (Exception error) when (FastPathRun.GivesUpAt(error))
         {
@@ -80,7 +83,7 @@ internal sealed class KeyQuery
         cancellationToken.ThrowIfCancellationRequested();
         List<SqlValue[]> room = [];
         if (TryRunNow(session, parameters, store, room) is { } rows)
-            return ResultOf(rows);
+            return ResultOf(session, rows);
         if (!_isOneRow)
             return null;
         TransactionContext context = session.Engine.Client.Context;
@@ -100,7 +103,7 @@ internal sealed class KeyQuery
             }
 
             return catalogs.IsVersionOf(await version.WaitAsync(cancellationToken).ConfigureAwait(false), _plan.Catalog)
-                ? ResultOf(Finish(context, run, row, key, value, room)) : null;
+                ? ResultOf(session, Finish(session, run, row, key, value, room)) : null;
         }
         catch (Exception error) when (FastPathRun.GivesUpAt(error) && !cancellationToken.IsCancellationRequested)
         {
@@ -122,8 +125,9 @@ internal sealed class KeyQuery
         CatalogReader catalogs = session.Engine.Catalogs;
         if (context.Timestamps.NextAtOnce() is not { IsZero: false } now || !catalogs.IsCurrent(_plan.Catalog, context, now))
             return null;
-        if (_range.TryRead(context.Reads, now, run, seed) is { } rows)
+        if (_range.TryRead(context.Reads, now, run, seed, out int rowsRead) is { } rows)
         {
+            session.FastPathRowsRead = rowsRead;
             context.Instruments.Count(FastPaths.ShortScan);
             return rows;
         }
@@ -141,15 +145,27 @@ internal sealed class KeyQuery
     }
 
     private List<SqlValue[]> Finish(
-        TransactionContext context, StatementRun run, SqlValue[] row, byte[] key, byte[]? value, List<SqlValue[]> room)
+        SqlSession session, StatementRun run, SqlValue[] row, byte[] key, byte[]? value, List<SqlValue[]> room)
     {
         room.Clear();
         if (value is not null && _scan.Project(key, value, row, run) is { } shown)
             room.Add(shown);
-        context.Instruments.Count(FastPaths.PointRead);
+        session.FastPathRowsRead = value is null ? 0 : 1;
+        session.Engine.Client.Context.Instruments.Count(FastPaths.PointRead);
         return room;
     }
 
-    private StatementResult ResultOf(List<SqlValue[]> rows) =>
-        new() { Tag = _plan.Tag, Columns = Columns, HasRows = true, Rows = rows.ToBatches() };
+    /// <summary>Adds the call that has just succeeded to the session's tally.</summary>
+    public void Count(SqlSession session)
+    {
+        RelationUsage usage = session.Tally.Of(Scanned);
+        usage.Scans++;
+        usage.RowsRead += session.FastPathRowsRead;
+    }
+
+    private StatementResult ResultOf(SqlSession session, List<SqlValue[]> rows)
+    {
+        Count(session);
+        return new StatementResult { Tag = _plan.Tag, Columns = Columns, HasRows = true, Rows = rows.ToBatches() };
+    }
 }

@@ -24,12 +24,16 @@ internal sealed class StatementParser(Grammar grammar)
 
             if (_tokens.Current.Kind == TokenKind.End)
                 return statements;
-            int start = _tokens.Current.Start;
+            (int start, int first) = (_tokens.Current.Start, _tokens.Index);
             _asOf = null;
             Statement statement = Parse();
             if (_asOf is not null && statement is not (Query or BeginTransaction or SetTransaction { OfSession: false }))
                 throw SqlException.NotSupported("AS OF SYSTEM TIME outside of SELECT, BEGIN and SET TRANSACTION", statement.Position);
-            statements.Add(new ParsedStatement(statement, _tokens.Text[start.._tokens.EndOfPrevious]) { AsOf = _asOf });
+            statements.Add(new ParsedStatement(statement, _tokens.Text[start.._tokens.EndOfPrevious])
+            {
+                AsOf = _asOf,
+                Fingerprint = StatementText.Fingerprint(_tokens.TakenSince(first)),
+            });
             if (_tokens.Current.Kind != TokenKind.End && !_tokens.Is(";"))
                 throw _tokens.Unexpected();
         }

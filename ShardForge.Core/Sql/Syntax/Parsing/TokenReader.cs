@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Runtime.InteropServices;
 using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Syntax.Parsing;
@@ -30,6 +31,11 @@ internal sealed class TokenReader
 
     /// <summary>Releases the token list for reuse. The reader must not be used afterwards.</summary>
     public void Close() => Lexer.Return(_tokens);
+
+    /// <summary>The number of tokens that have been taken.</summary>
+    public int Index => _index;
+
+    public ReadOnlySpan<Token> TakenSince(int index) => CollectionsMarshal.AsSpan(_tokens)[index.._index];
 
     public Token Peek(int distance = 1) => _tokens[Math.Min(_index + distance, _tokens.Count - 1)];
 

@@ -8,6 +8,8 @@ namespace ShardForge.Sql.Types.Functions;
 /// <summary>The functions that CREATE EXTENSION installs: all of uuid-ossp, and the hash and random functions of pgcrypto.</summary>
 internal static class ExtensionFunctions
 {
+    public const string Statements = "pg_stat_statements";
+
     private const int RandomBytesMax = 1_024;
 
     // Version 1 counts steps of 100 ns from the first day of the Gregorian calendar (RFC 9562, section 5.1).
@@ -18,6 +20,9 @@ internal static class ExtensionFunctions
         {
             ["uuid-ossp"] = ("1.1", [.. UuidFunctions()]),
             ["pgcrypto"] = ("1.3", [.. CryptoFunctions()]),
+
+            // Its views and its function are built in, so installing it adds only the name.
+            [Statements] = ("1.10", []),
         };
 
     private static SqlFunction Define(string signature, FunctionBody body, Volatility volatility = Volatility.Immutable) =>

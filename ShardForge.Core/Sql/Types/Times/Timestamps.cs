@@ -1,8 +1,11 @@
 namespace ShardForge.Sql.Types.Times;
 
-/// <summary>Converts the time of .NET to the value of a <c>timestamptz</c>.</summary>
+/// <summary>Converts between the time of .NET and the value of a <c>timestamptz</c>.</summary>
 internal static class Timestamps
 {
-    public static long ToMicroseconds(DateTimeOffset time) =>
-        (time.UtcTicks - new DateTime(2000, 1, 1, 0, 0, 0, DateTimeKind.Utc).Ticks) / TimeSpan.TicksPerMicrosecond;
+    private static readonly DateTimeOffset s_epoch = new(2000, 1, 1, 0, 0, 0, TimeSpan.Zero);
+
+    public static long ToMicroseconds(DateTimeOffset time) => (time.UtcTicks - s_epoch.UtcTicks) / TimeSpan.TicksPerMicrosecond;
+
+    public static DateTimeOffset ToTime(long microseconds) => s_epoch.AddTicks(microseconds * TimeSpan.TicksPerMicrosecond);
 }

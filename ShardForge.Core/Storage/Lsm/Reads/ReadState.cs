@@ -40,6 +40,8 @@ internal sealed class ReadState : IRetired
 
     public LsmVersion Version => _version;
 
+    public IReadOnlyList<Memtable> Memtables => _memtables;
+
     public long MemtableBytes
     {
         get

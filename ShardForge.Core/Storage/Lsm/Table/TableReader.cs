@@ -45,6 +45,9 @@ internal sealed unsafe class TableReader : IDisposable
     /// <summary>The number of data blocks.</summary>
     public int BlockCount => _index!.BlockCount;
 
+    /// <summary>Returns where a data block starts in the file. For <see cref="BlockCount"/>, that is the end of the data.</summary>
+    public long OffsetOf(int block) => block < BlockCount ? _index!.Handle(block).Offset : _dataEndOffset;
+
     /// <summary>Opens an SSTable. Takes ownership of <paramref name="file"/>, even on failure.</summary>
     /// <param name="file">The SSTable's file.</param>
     /// <param name="fileBytes">The file's length.</param>

@@ -1,0 +1,81 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.PgCatalog.Relations;
+using ShardForge.Sql.Rows.Monitoring;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.PgCatalog.Functions;
+
+/// <summary>Runs <c>pg_relation_size</c> and its relatives, and <c>pg_stat_statements_reset</c>. They ask the other nodes.</summary>
+internal static class MonitoringFunctions
+{
+    /// <summary><paramref name="isByName"/> says whether the first argument is a name instead of an OID. No argument is NULL.</summary>
+    public static async ValueTask<SqlValue> CallAsync(string function, SqlValue[] arguments, bool isByName, StatementRun run)
+    {
+        ServerView server = ServerFunctions.ServerOf(run.Context);
+        if (function == "pg_stat_statements_reset")
+        {
+            await ResetAsync(server, Array.ConvertAll(arguments, static each => each.Integer), run.Cancellation).ConfigureAwait(false);
+            return Cell.Text("");
+        }
+
+        Func<RelationSizes, long>? measure = function switch
+        {
+            "pg_database_size" => OfDatabase(server, arguments[0], isByName),
+            "pg_tablespace_size" => OfTablespace(server, arguments[0], isByName),
+            _ => server.Objects.TryGetRelation(ServerFunctions.OidOf(arguments[0]), out RelationEntry? relation)
+                ? OfRelation(function, relation, arguments is [_, var fork] ? fork.Text : "main") : null,
+        };
+        return measure is not null && await ActivityRelations.LoadSizesAsync(server, run).ConfigureAwait(false) is { } sizes
+            ? Cell.Number(measure(sizes)) : SqlValue.Null;
+    }
+
+    private static async Task ResetAsync(ServerView server, long[] filter, CancellationToken cancellationToken)
+    {
+        if (!server.User.IsSuperuser)
+            throw AccessErrors.Denied("permission denied for function pg_stat_statements_reset");
+        if (filter.ElementAtOrDefault(1) is not (0 or Oids.Database))
+            return;
+        (uint user, long queryId) = ((uint)filter.ElementAtOrDefault(0), filter.ElementAtOrDefault(2));
+        ActivityRelations.Take(server,
+            await ActivityRelations.MonitorOf(server).ResetStatementsAsync(user, queryId, cancellationToken).ConfigureAwait(false));
+    }
+
+    private static Func<RelationSizes, long> OfRelation(string function, RelationEntry relation, string fork)
+    {
+        if (fork is not ("main" or "fsm" or "vm" or "init"))
+            throw new SqlException(SqlState.InvalidParameterValue, "invalid fork name");
+        if (fork != "main" || relation.Kind is not ('r' or 'm' or 'i') || (relation.Owner ?? relation).Table is not { } table)
+            return static _ => 0;
+        return (function, relation.Index) switch
+        {
+            ("pg_indexes_size", null) => sizes => sizes.IndexBytesOf(table),
+            ("pg_indexes_size", _) => static _ => 0,
+            (_, { } index) => sizes => sizes.BytesOf(table, index),
+            ("pg_total_relation_size", _) => sizes => sizes.RowsOf(table).Bytes + sizes.IndexBytesOf(table),
+            _ => sizes => sizes.RowsOf(table).Bytes,
+        };
+    }
+
+    private static Func<RelationSizes, long>? OfDatabase(ServerView server, SqlValue database, bool isByName)
+    {
+        if (isByName && database.Text != server.Session.DatabaseName && database.Text != server.OwnSession.Engine.DatabaseName)
+            throw new SqlException(SqlState.UndefinedDatabase, $"database \"{database.Text}\" does not exist");
+        return isByName || database.Integer is Oids.Database or ServerRelations.OtherNameOid ? sizes => Total(server, sizes) : null;
+    }
+
+    private static Func<RelationSizes, long>? OfTablespace(ServerView server, SqlValue space, bool isByName) =>
+        (isByName ? space.Text : null, isByName ? 0 : space.Integer) switch
+        {
+            ("pg_default", _) or (_, ServerRelations.DefaultTablespace) => sizes => Total(server, sizes),
+            ("pg_global", _) or (_, ServerRelations.GlobalTablespace) => static _ => 0,
+            (null, _) => null,
+            _ => throw new SqlException(SqlState.UndefinedObject, $"tablespace \"{space.Text}\" does not exist"),
+        };
+
+    private static long Total(ServerView server, RelationSizes sizes) =>
+        server.Catalog.Tables.Sum(table => sizes.RowsOf(table).Bytes + sizes.IndexBytesOf(table));
+}

@@ -1,0 +1,132 @@
+using System.Text.Json;
+using ShardForge.Metadata;
+using ShardForge.Metadata.Settings;
+using ShardForge.Network;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Rows.Monitoring;
+
+/// <summary>The statements of all nodes, how often some were evicted, and the earliest time from which a node has counted.</summary>
+internal sealed record ClusterStatements(List<StatementTotals> Totals, long Evictions, DateTimeOffset ResetAt);
+
+/// <summary>Asks the <see cref="SqlMonitor"/> of every node, and combines the answers. Thread-safe.</summary>
+internal sealed class ClusterMonitor(SqlMonitor local, StoreClient client, PeerBroadcast peers)
+{
+    // The events that the nodes have in memory are shown even while the stored ones cannot be read.
+    private static readonly TimeSpan s_storedEventsLimit = TimeSpan.FromSeconds(3);
+
+    public Task<Collected<ClusterStatements>> GetStatementsAsync(CancellationToken cancellationToken) =>
+        CollectAsync(new MonitorRequest(MonitorQuestion.Statements), static answers => new ClusterStatements(
+            [.. answers.SelectMany(static answer => answer.Statements!).GroupBy(static each => (each.UserOid, each.QueryId))
+                .Select(StatementTotals.Sum).OrderByDescending(static each => each.Time)],
+            answers.Sum(static answer => answer.Evictions), answers.Min(static answer => answer.ResetAt)), cancellationToken);
+
+    /// <returns>The number of nodes that were reset.</returns>
+    public Task<Collected<int>> ResetStatementsAsync(uint user, long queryId, CancellationToken cancellationToken) =>
+        CollectAsync(new MonitorRequest(MonitorQuestion.ResetStatements, user, queryId), static answers => answers.Count,
+            cancellationToken);
+
+    /// <summary>Returns the slow statements, newest first.</summary>
+    public Task<Collected<List<SlowExecution>>> GetSlowAsync(CancellationToken cancellationToken) =>
+        CollectAsync(new MonitorRequest(MonitorQuestion.SlowStatements),
+            static answers => answers.SelectMany(static answer => answer.Slow!).OrderBy(static each => each.At).Reverse().ToList(),
+            cancellationToken);
+
+    public Task<Collected<Dictionary<UsageKey, RelationUsage>>> GetUsageAsync(CancellationToken cancellationToken) =>
+        CollectAsync(new MonitorRequest(MonitorQuestion.Usage), static answers =>
+        {
+            Dictionary<UsageKey, RelationUsage> sums = [];
+            foreach (RelationUsage usage in answers.SelectMany(static answer => answer.Usage!))
+            {
+                if (!sums.TryAdd(usage.Key, usage))
+                    sums[usage.Key].Add(usage);
+            }
+
+            return sums;
+        }, cancellationToken);
+
+    /// <summary>Has one replica of each shard measured. All nodes choose the same replicas, so that they share their surveys.</summary>
+    /// <returns>Null if some shard could not be measured.</returns>
+    public async Task<RelationSizes?> GetSizesAsync(CancellationToken cancellationToken)
+    {
+        ClusterState state = peers.State;
+        HashSet<string> able = [peers.NodeId, .. state.NodesExcept(peers.NodeId).Where(CanAnswer).Select(static node => node.NodeId)];
+        ILookup<string?, int> shards = state.Shards.ToLookup(
+            shard => shard.Group.Replicas.OrderBy(replica => replica.Replica != shard.PreferredLeader)
+                .Select(static replica => replica.NodeId).FirstOrDefault(able.Contains),
+            static shard => shard.Shard.Value);
+        if (shards.Contains(null))
+            return null;
+        MonitorAnswer?[] answers = await Task.WhenAll(shards.Select(
+            part => AskAsync(part.Key!, new MonitorRequest(MonitorQuestion.Sizes, Shards: [.. part]), cancellationToken)))
+            .ConfigureAwait(false);
+        return Array.Exists(answers, static answer => answer is null) ? null
+            : new RelationSizes(answers.SelectMany(static answer => answer!.Sizes!));
+    }
+
+    /// <summary>Returns the stored events, those that the nodes have noted, and the changes of settings, newest first.</summary>
+    public async Task<Collected<List<ClusterEvent>>> GetEventsAsync(CancellationToken cancellationToken)
+    {
+        Task<Collected<List<NotedEvent>>> noting = CollectAsync(new MonitorRequest(MonitorQuestion.Events),
+            static answers => answers.SelectMany(static answer => answer.Events!).ToList(), cancellationToken);
+        List<NotedEvent>? stored = await TryReadStoredEventsAsync(cancellationToken).ConfigureAwait(false);
+        (List<NotedEvent> noted, List<string> warnings) = await noting.ConfigureAwait(false);
+        if (stored is null)
+            warnings.Add("The shard that stores the events did not answer, so DDL, backups and actions are missing.");
+        IEnumerable<ClusterEvent> events = noted.Concat(stored ?? []).OrderBy(static each => each.Event.At)
+            .DistinctBy(static each => each.Key).Select(static each => each.Event);
+        return new([.. events.Concat(SettingValues.History(peers.State, name: null).Reverse().Select(ToEvent))
+            .OrderBy(static each => each.At).Reverse()], warnings);
+    }
+
+    // A change is stored with its node, or with "node: person".
+    private static ClusterEvent ToEvent(SettingChange change) => new()
+    {
+        At = change.At,
+        Kind = EventHistory.Setting,
+        Text = $"{change.Name} was changed from {change.OldValue ?? "its default"} to {change.NewValue ?? "its default"}.",
+        Node = change.By.Split(": ", 2)[0],
+        User = change.By.Split(": ", 2).ElementAtOrDefault(1),
+    };
+
+    private async Task<List<NotedEvent>?> TryReadStoredEventsAsync(CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        limit.CancelAfter(s_storedEventsLimit);
+        try
+        {
+            return await client.Events.ReadStoredAsync(limit.Token).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is ShardForgeException or OperationCanceledException)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            return null;
+        }
+    }
+
+    private async Task<Collected<T>> CollectAsync<T>(
+        MonitorRequest request, Func<List<MonitorAnswer>, T> combine, CancellationToken cancellationToken)
+    {
+        NodeInfo[] others = [.. peers.State.NodesExcept(peers.NodeId)];
+        Task<MonitorAnswer?>[] asked = Array.ConvertAll(others,
+            node => CanAnswer(node) ? AskAsync(node.NodeId, request, cancellationToken) : Task.FromResult<MonitorAnswer?>(null));
+        MonitorAnswer own = (await local.AnswerAsync(request, cancellationToken).ConfigureAwait(false))!;
+        MonitorAnswer?[] answers = await Task.WhenAll(asked).ConfigureAwait(false);
+        return new(combine([own, .. answers.OfType<MonitorAnswer>()]),
+            [.. others.Where((_, i) => answers[i] is null).Select(static node => node.SupportedFeatureLevel < FeatureLevels.Locks
+                ? $"Node {node.NodeId} runs an older version, which keeps no statistics." : DescribeSilent(node.NodeId))]);
+    }
+
+    public static string DescribeSilent(string node) => $"Node {node} did not answer, so its part is missing.";
+
+    private bool CanAnswer(NodeInfo node) => node.SupportedFeatureLevel >= FeatureLevels.Locks && peers.IsConnected(node.NodeId);
+
+    private async Task<MonitorAnswer?> AskAsync(string node, MonitorRequest request, CancellationToken cancellationToken)
+    {
+        if (node == peers.NodeId)
+            return await local.AnswerAsync(request, cancellationToken).ConfigureAwait(false);
+        byte[] question = JsonSerializer.SerializeToUtf8Bytes(request, MonitorJson.Default.MonitorRequest);
+        return await peers.AskAsync(node, PeerService.SqlMonitor, question).WaitAsync(cancellationToken).ConfigureAwait(false)
+            is [_, ..] answer ? JsonSerializer.Deserialize(answer, MonitorJson.Default.MonitorAnswer) : null;
+    }
+}

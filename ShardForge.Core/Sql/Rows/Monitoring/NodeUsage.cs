@@ -1,0 +1,56 @@
+using System.Collections.Concurrent;
+using ShardForge.Sql.Types.Times;
+
+namespace ShardForge.Sql.Rows.Monitoring;
+
+/// <summary>How much the statements of this node have used each table and index since the node started. Thread-safe.</summary>
+internal sealed class NodeUsage(TimeProvider time)
+{
+    // Dropped tables are not reported to this class. Beyond this number, the half that was scanned least recently is forgotten.
+    private const int RelationsMax = 65_536;
+
+    private readonly ConcurrentDictionary<UsageKey, RelationUsage> _totals = new();
+    private readonly Lock _gate = new();
+    private int _count;
+
+    public void Add(RelationUsage usage)
+    {
+        if (usage.Scans > 0)
+            usage.LastScanAt = Timestamps.ToMicroseconds(time.GetUtcNow());
+        if (!_totals.TryGetValue(usage.Key, out RelationUsage? total))
+            total = Create(usage.Key);
+        lock (total)
+            total.Add(usage);
+    }
+
+    public List<RelationUsage> Read()
+    {
+        List<RelationUsage> all = [];
+        foreach ((UsageKey key, RelationUsage total) in _totals)
+        {
+            all.Add(new RelationUsage { Key = key });
+            lock (total)
+                all[^1].Add(total);
+        }
+
+        return all;
+    }
+
+    private RelationUsage Create(UsageKey key)
+    {
+        lock (_gate)
+        {
+            if (_totals.TryGetValue(key, out RelationUsage? total))
+                return total;
+            if (_count == RelationsMax)
+            {
+                foreach (RelationUsage old in Read().OrderBy(static each => each.LastScanAt).Take(RelationsMax / 2))
+                    _totals.TryRemove(old.Key, out _);
+                _count = RelationsMax / 2;
+            }
+
+            _count++;
+            return _totals[key] = new RelationUsage { Key = key };
+        }
+    }
+}

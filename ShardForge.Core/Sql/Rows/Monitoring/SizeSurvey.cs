@@ -1,0 +1,146 @@
+using ShardForge.Mvcc;
+using ShardForge.Replication;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Types;
+using ShardForge.Storage;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Rows.Monitoring;
+
+/// <summary>The estimated size of one index of a table, which are named by their storage ids. Dead rows are old versions.</summary>
+internal readonly record struct IndexSize(long Table, long Index, long Bytes, long Rows, long DeadRows)
+{
+    public IndexSize Plus(IndexSize other) =>
+        other with { Bytes = Bytes + other.Bytes, Rows = Rows + other.Rows, DeadRows = DeadRows + other.DeadRows };
+}
+
+/// <summary>Estimates the sizes of all tables and indexes in some replicas of this node. Thread-safe.</summary>
+/// <remarks>
+/// One pass over each replica finds the indexes that have entries there, so empty tables cost nothing. The first 256 entries of an index
+/// are counted. If there are more, the LSM engine estimates the rest, and the counted entries give the share of live rows. Other engines
+/// are read to the end.
+/// <para>The result of a long survey is reused for 50 times as long as the survey took, which limits surveys to 2 % of one CPU.</para>
+/// </remarks>
+internal sealed class SizeSurvey(TransactionContext context)
+{
+    private const int SampleEntries = 256, CheapEntriesMax = 20_000, ReuseTimes = 50;
+
+    // This is less than the time for which another node waits for the answer.
+    private static readonly TimeSpan s_refreshWait = TimeSpan.FromSeconds(1);
+    private static readonly StorageScanOptions s_uncached = new() { BypassesCache = true };
+
+    private readonly Lock _gate = new();
+    private (int[] Shards, Task<List<IndexSize>?> Sizes)? _running;
+    private LongSurvey? _kept;
+
+    /// <returns>The sizes, or null if one of the shards has no readable replica here.</returns>
+    public async Task<List<IndexSize>?> GetAsync(int[] shards, CancellationToken cancellationToken)
+    {
+        Task<List<IndexSize>?> survey;
+        LongSurvey? kept = Volatile.Read(ref _kept) is { } last && last.Shards.AsSpan().SequenceEqual(shards) ? last : null;
+        if (kept is not null && context.TimeProvider.GetElapsedTime(kept.EndedAt) < kept.Duration * ReuseTimes)
+            return kept.Sizes;
+        lock (_gate)
+        {
+            if (_running is not { Sizes.IsCompleted: false } running || !running.Shards.AsSpan().SequenceEqual(shards))
+                _running = (shards, Task.Run(() => Run(shards), CancellationToken.None));
+            survey = _running.Value.Sizes;
+        }
+
+        if (kept is not null)
+            await ((Task)survey).WaitAsync(s_refreshWait, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return kept is null || survey.IsCompleted ? await survey.WaitAsync(cancellationToken).ConfigureAwait(false) : kept.Sizes;
+    }
+
+    private List<IndexSize>? Run(int[] shards)
+    {
+        Pass pass = new(context.Stopping);
+        long begun = context.TimeProvider.GetTimestamp();
+        try
+        {
+            if (!Array.TrueForAll(shards, id => context.FindLocalReplica?.Invoke(new ShardId(id))?.TryReadEngine(pass.Measure) == true))
+                return null;
+        }
+        catch (Exception error) when (error is ShardForgeException or IOException or ObjectDisposedException or OperationCanceledException)
+        {
+            return null;
+        }
+
+        List<IndexSize> sizes = [.. pass.Sizes.Values];
+        Volatile.Write(ref _kept, pass.EntriesRead <= CheapEntriesMax ? null
+            : new LongSurvey(shards, sizes, context.TimeProvider.GetTimestamp(), context.TimeProvider.GetElapsedTime(begun)));
+        return sizes;
+    }
+
+    private sealed record LongSurvey(int[] Shards, List<IndexSize> Sizes, long EndedAt, TimeSpan Duration);
+
+    private sealed class Pass(CancellationToken stopping)
+    {
+        private byte[] _userKey = [];
+
+        public Dictionary<(long Table, long Index), IndexSize> Sizes { get; } = [];
+
+        public long EntriesRead { get; private set; }
+
+        public void Measure(IStorageEngine engine, ShardShape shape)
+        {
+            KeyRange all = MvccKey.VersionRange(NamespaceKey.Prefix(KeyNamespace.Tables, []));
+            KeyRange system = MvccKey.VersionRange(SystemTables.RangeOf(0, Oids.FirstUserId - 1).Keys);
+
+            // A table that was bulk-loaded or rewritten has a negative storage id, so users' tables lie on both sides of the system tables.
+            foreach (KeyRange part in (KeyRange[])[KeyRange.Between(all.Start, system.Start), KeyRange.Between(system.End, all.End)])
+            {
+                using IStorageIterator entries = engine.Scan(part, s_uncached);
+                for (bool hasMore = entries.MoveNext(); hasMore;)
+                    hasMore = MeasureIndex(entries, engine as IRangeEstimator, shape);
+            }
+        }
+
+        /// <summary>Measures the index of the current entry, and moves to the first entry after it.</summary>
+        private bool MeasureIndex(IStorageIterator entries, IRangeEstimator? estimator, ShardShape shape)
+        {
+            ReadOnlySpan<byte> first = UserKeyOf(entries.Key), rest = first[NamespaceKey.HeadBytes..];
+            (long table, long index) = (KeyEncoding.ReadInteger(ref rest), KeyEncoding.ReadInteger(ref rest));
+            KeyRange range = MvccKey.PrefixRange(KeySpace.Version, first[..^rest.Length]);
+            long count = 0, own = 0, live = 0, bytes = 0;
+            byte[] previous = [];
+            bool hasMore = true;
+            for (; hasMore && range.Contains(entries.Key) && (estimator is null || count < SampleEntries); hasMore = entries.MoveNext())
+            {
+                stopping.ThrowIfCancellationRequested();
+                count++;
+
+                // After a split, the engine still has the keys of the other half for a while.
+                ReadOnlySpan<byte> key = UserKeyOf(entries.Key);
+                if (!shape.Contains(key))
+                    continue;
+                (own, bytes) = (own + 1, bytes + entries.Key.Length + entries.Value.Length);
+                if (key.SequenceEqual(previous))
+                    continue;
+                previous = key.ToArray();
+                live += VersionHeader.IsTombstone(entries.Value) ? 0 : 1;
+            }
+
+            EntriesRead += count;
+            if (hasMore && range.Contains(entries.Key))
+            {
+                RangeEstimate whole = estimator!.Estimate(range);
+                (bytes, live, own) = (whole.Bytes * own / count, whole.Entries * live / count, whole.Entries * own / count);
+                EntriesRead += whole.EntriesRead;
+                hasMore = entries.Seek(range.End.Span);
+            }
+
+            Sizes[(table, index)] = Sizes.GetValueOrDefault((table, index)).Plus(new IndexSize(table, index, bytes, live, own - live));
+            return hasMore;
+        }
+
+        private ReadOnlySpan<byte> UserKeyOf(ReadOnlySpan<byte> engineKey)
+        {
+            if (_userKey.Length < engineKey.Length)
+                _userKey = new byte[2 * engineKey.Length];
+            return MvccKey.TryReadVersion(engineKey, _userKey, out int length, out _)
+                ? _userKey.AsSpan(0, length) : throw KeyEncoding.Corrupt();
+        }
+    }
+}

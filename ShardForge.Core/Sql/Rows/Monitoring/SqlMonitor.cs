@@ -1,0 +1,126 @@
+using System.Text.Json;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Logging.Abstractions;
+using ShardForge.Metadata;
+using ShardForge.Network;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Rows.Monitoring;
+
+/// <summary>Holds what this node has measured of its SQL statements, and gives it to the nodes that ask. Thread-safe.</summary>
+/// <remarks><code>
+/// StatementMeasure ─► StatementTable, NodeUsage, slow statements ─┐
+/// storage engines ──► SizeSurvey ─────────────────────────────────┴► SqlMonitor of each node ─► ClusterMonitor ─► views, IClusterAdmin
+/// </code></remarks>
+internal sealed partial class SqlMonitor : IPeerRequestHandler
+{
+    /// <summary>A statement that takes this long is kept among the slow ones, even if it is not logged.</summary>
+    public const double SlowMilliseconds = 1_000;
+
+    private const int SlowMax = 100;
+
+    private readonly StoreClient _client;
+    private readonly SizeSurvey _sizes;
+    private readonly Queue<SlowExecution> _slow = new();
+    private readonly Lock _gate = new();
+    private ulong _stateVersion;
+
+    public SqlMonitor(StoreClient client, PeerBroadcast peers)
+    {
+        (_client, NodeId) = (client, peers.NodeId);
+        _sizes = new SizeSurvey(client.Context);
+        Usage = new NodeUsage(client.Context.TimeProvider);
+        Statements = new StatementTable(Usage, client.Context.TimeProvider);
+        Cluster = new ClusterMonitor(this, client, peers);
+        peers.Register(PeerService.SqlMonitor, this);
+    }
+
+    public string NodeId { get; }
+
+    public NodeUsage Usage { get; }
+
+    public StatementTable Statements { get; }
+
+    public ClusterMonitor Cluster { get; }
+
+    public ILogger Logger { get; set; } = NullLogger.Instance;
+
+    /// <summary>Whether the cluster has other nodes. Without them, there are no round trips to count.</summary>
+    public bool HasPeers { get; private set; }
+
+    /// <summary>The cluster's setting <c>sql.log-min-duration</c> in milliseconds, or -1 if it is off.</summary>
+    public long LogMinDuration { get; private set; } = -1;
+
+    /// <summary>Takes over a cluster state. States may arrive out of order; older ones are ignored.</summary>
+    public void Apply(ClusterState state)
+    {
+        lock (_gate)
+        {
+            if (state.Version <= _stateVersion)
+                return;
+            (_stateVersion, HasPeers) = (state.Version, state.Nodes.Count > 1);
+            LogMinDuration = (long?)state.ChangedSettings.Get(ClusterSetting.LogMinDuration, null)?.TotalMilliseconds ?? -1;
+        }
+    }
+
+    public void AddSlow(SlowExecution slow, bool isLogged)
+    {
+        lock (_gate)
+        {
+            if (_slow.Count == SlowMax)
+                _slow.Dequeue();
+            _slow.Enqueue(slow);
+        }
+
+        if (isLogged)
+        {
+            LogSlow(Logger, NodeId, Math.Round(slow.Milliseconds, 3), slow.User, slow.ProcessId, slow.SqlState ?? "00000", slow.Query,
+                slow.Parameters is null ? "" : $"; parameters: {slow.Parameters}");
+        }
+    }
+
+    public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
+    {
+        // Only members are answered, because the answers contain statements.
+        if (request.Peer.Purpose != HandshakePurpose.Link)
+            return PeerReply.Empty;
+        MonitorRequest asked = JsonSerializer.Deserialize(request.Payload.Span, MonitorJson.Default.MonitorRequest)!;
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        return await AnswerAsync(asked, cancellationToken).ConfigureAwait(false) is { } answer
+            ? PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(answer, MonitorJson.Default.MonitorAnswer)) : PeerReply.Empty;
+    }
+
+    /// <returns>Null if this node cannot answer.</returns>
+    public async Task<MonitorAnswer?> AnswerAsync(MonitorRequest request, CancellationToken cancellationToken)
+    {
+        switch (request.Question)
+        {
+            case MonitorQuestion.Statements:
+                (long evictions, DateTimeOffset resetAt) = Statements.Info;
+                return new MonitorAnswer { Statements = Statements.Read(), Evictions = evictions, ResetAt = resetAt };
+            case MonitorQuestion.ResetStatements:
+                Statements.Reset(request.UserOid, request.QueryId);
+                return new MonitorAnswer();
+            case MonitorQuestion.SlowStatements:
+                lock (_gate)
+                    return new MonitorAnswer { Slow = [.. _slow] };
+            case MonitorQuestion.Usage:
+                // Reading the statements adds their untimed calls to the usage.
+                Statements.Read();
+                return new MonitorAnswer { Usage = Usage.Read() };
+            case MonitorQuestion.Sizes:
+                return await _sizes.GetAsync(request.Shards ?? [], cancellationToken).ConfigureAwait(false) is { } sizes
+                    ? new MonitorAnswer { Sizes = sizes } : null;
+            case MonitorQuestion.Events:
+                return new MonitorAnswer { Events = _client.Events.GetNoted() };
+            default:
+                return null;
+        }
+    }
+
+    [LoggerMessage(EventId = 10201, Level = LogLevel.Information,
+        Message = "Node {Node}: duration: {Milliseconds} ms, role {Role}, process {ProcessId}, SQLSTATE {State}, "
+            + "statement: {Statement}{Parameters}")]
+    private static partial void LogSlow(
+        ILogger logger, string node, double milliseconds, string role, int processId, string state, string statement, string parameters);
+}

@@ -1,0 +1,94 @@
+using ShardForge.Sql.Catalog;
+
+namespace ShardForge.Sql.Rows.Monitoring;
+
+/// <summary>Identifies an index, or with <see cref="WholeTable"/> the sequential scans and the writes of a table.</summary>
+internal readonly record struct UsageKey(long Table, int Index)
+{
+    public const int WholeTable = 0;
+
+    public static UsageKey Of(Table table) => new(table.Id, WholeTable);
+}
+
+/// <summary>How much a table or an index was used, for <c>pg_stat_user_tables</c> and <c>pg_stat_user_indexes</c>.</summary>
+internal sealed class RelationUsage
+{
+    public UsageKey Key { get; init; }
+
+    public long Scans { get; set; }
+
+    public long RowsRead { get; set; }
+
+    public long Inserted { get; set; }
+
+    public long Updated { get; set; }
+
+    public long Deleted { get; set; }
+
+    /// <summary>When the last scan was counted, in microseconds since 2000-01-01 UTC, or 0 if there was none.</summary>
+    public long LastScanAt { get; set; }
+
+    public void Add(RelationUsage other)
+    {
+        Scans += other.Scans;
+        RowsRead += other.RowsRead;
+        Inserted += other.Inserted;
+        Updated += other.Updated;
+        Deleted += other.Deleted;
+        LastScanAt = Math.Max(LastScanAt, other.LastScanAt);
+    }
+}
+
+/// <summary>
+/// What a session's running statement has done so far. Counting a row touches no memory that other sessions use. Not thread-safe.
+/// </summary>
+internal sealed class UsageTally(NodeUsage node)
+{
+    // A statement that uses more relations than this hands them over early, so that the search below stays short.
+    private const int RelationsMax = 32;
+
+    private readonly List<RelationUsage> _used = [];
+    private RelationUsage? _last;
+    private long _rowsRead;
+
+    public int Retries { get; set; }
+
+    /// <summary>Returns the counters of a relation. They are valid until the next call.</summary>
+    public RelationUsage Of(UsageKey key) => _last is { } last && last.Key == key ? last : _last = Find(key);
+
+    /// <summary>Adds the counts to the node's totals, and starts again from zero.</summary>
+    /// <returns>The rows that were read, and the retries.</returns>
+    public (long RowsRead, int Retries) Flush()
+    {
+        HandOver();
+        (long, int) counts = (_rowsRead, Retries);
+        (_rowsRead, Retries) = (0, 0);
+        return counts;
+    }
+
+    private RelationUsage Find(UsageKey key)
+    {
+        foreach (RelationUsage usage in _used)
+        {
+            if (usage.Key == key)
+                return usage;
+        }
+
+        if (_used.Count == RelationsMax)
+            HandOver();
+        _used.Add(new RelationUsage { Key = key });
+        return _used[^1];
+    }
+
+    private void HandOver()
+    {
+        foreach (RelationUsage usage in _used)
+        {
+            _rowsRead += usage.RowsRead;
+            node.Add(usage);
+        }
+
+        _used.Clear();
+        _last = null;
+    }
+}

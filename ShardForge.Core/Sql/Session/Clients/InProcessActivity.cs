@@ -1,0 +1,77 @@
+using System.Collections.Immutable;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.PgCatalog;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Times;
+
+namespace ShardForge.Sql.Session.Clients;
+
+/// <summary>The state of a session in the node's process that other sessions see, and the means to cancel its statement.</summary>
+/// <remarks>
+/// The session writes it and any thread reads it without a lock, so a report may mix an old and a new state. It holds no reference to the
+/// session, so that a connection which is never disposed can still be collected.
+/// </remarks>
+internal sealed class InProcessActivity(int processId)
+{
+    private ImmutableSortedDictionary<string, string>? _settings;
+    private string _query = "";
+    private long _begun;
+    private bool _isActive;
+    private CancellationTokenSource? _cancelled;
+
+    public int ProcessId => processId;
+
+    /// <summary>Whether the node's <see cref="ClusterClients"/> knows the session.</summary>
+    public bool IsListed { get; set; }
+
+    public TransactionStatus Status { get; set; }
+
+    public DateTimeOffset TransactionAt { get; set; }
+
+    /// <summary>The source of the token with which the current command runs.</summary>
+    public CancellationTokenSource? Command { get; set; }
+
+    public long LastBegun => _begun;
+
+    public void Begin(ClusterClients clients, string query, long begun, SessionSettings settings)
+    {
+        (_query, _begun, _settings, _isActive) = (query, begun, settings.Values, true);
+        if (!IsListed)
+            clients.Add(this);
+    }
+
+    public void End() => _isActive = false;
+
+    /// <summary>Cancels the running statement, if there is one.</summary>
+    public void Cancel()
+    {
+        if (!_isActive || Command is not { } command)
+            return;
+        _cancelled = command;
+        try
+        {
+            _ = command.CancelAsync();
+        }
+        catch (ObjectDisposedException)
+        {
+            // The command has just ended.
+        }
+    }
+
+    public bool HasCancelled(CancellationTokenSource command) => _cancelled == command;
+
+    public ClientReport Report(string database, TimeProvider time)
+    {
+        long begun = Timestamps.ToMicroseconds(time.GetUtcNow() - time.GetElapsedTime(_begun));
+        return new ClientReport(processId, Role.Administrator.Name, database, _settings!["application_name"])
+        {
+            UserOid = Role.Administrator.Oid,
+            TransactionAt = Status == TransactionStatus.Open ? Timestamps.ToMicroseconds(TransactionAt) : _isActive ? begun : null,
+            QueryAt = begun,
+            Query = StatementText.WithoutPasswords(_query, ConnectedClient.QueryLengthMax),
+            State = ConnectedClient.Describe(_isActive, Status),
+        };
+    }
+}

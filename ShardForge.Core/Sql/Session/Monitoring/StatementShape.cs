@@ -1,0 +1,52 @@
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Rows.Monitoring;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Session.Monitoring;
+
+/// <summary>What monitoring derives from a statement's text. It is cached with the parsed text, and computed on demand.</summary>
+/// <remarks>Thread-safe: two threads may compute the same value twice.</remarks>
+internal sealed class StatementShape(ParsedStatement parsed, IReadOnlyDictionary<string, int>? parameterNames)
+{
+    private StatementEntry? _entry;
+
+    public string Text => parsed.Text;
+
+    /// <summary>The parser has computed the fingerprint, except for the statement inside PREPARE.</summary>
+    public long QueryId => parsed.Fingerprint != 0 ? parsed.Fingerprint : Normal.Fingerprint;
+
+    /// <summary>The SQL command, such as <c>SELECT</c> or <c>CREATE</c>.</summary>
+    public string Operation => field ??= parsed.Statement switch
+    {
+        Query => "SELECT",
+        Insert => "INSERT",
+        Update => "UPDATE",
+        Delete => "DELETE",
+        Merge => "MERGE",
+        _ => string.Concat(parsed.Text.TakeWhile(char.IsAsciiLetter)).ToUpperInvariant(),
+    };
+
+    /// <summary>The command and its first table, such as <c>SELECT users</c>.</summary>
+    public string Summary => field ??= parsed.Statement is Query or Insert or Update or Delete or Merge && Normal.Table is { } table
+        ? $"{Operation} {table}" : Operation;
+
+    public string NormalizedText => Normal.Text;
+
+    private Normalized Normal => field ??= Normalize();
+
+    /// <summary>Returns the role's entry if this text has used it last, or else null.</summary>
+    public StatementEntry? FindEntry(Role user) => _entry is { IsRemoved: false } entry && entry.UserOid == user.Oid ? entry : null;
+
+    public StatementEntry GetEntry(StatementTable table, Role user) =>
+        FindEntry(user) ?? (_entry = table.Find(user, QueryId) ?? table.Add(user, QueryId, NormalizedText));
+
+    private Normalized Normalize()
+    {
+        (string text, long fingerprint, string? table) = StatementText.Normalize(
+            parsed.Text, parameterNames?.Keys.ToHashSet(StringComparer.OrdinalIgnoreCase), StatementTable.TextLengthMax);
+        return new Normalized(text, fingerprint, table);
+    }
+
+    private sealed record Normalized(string Text, long Fingerprint, string? Table);
+}
