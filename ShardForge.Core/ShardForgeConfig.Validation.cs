@@ -11,7 +11,7 @@ public sealed partial record ShardForgeConfig
 {
     internal const int NameBytesMax = 128, ShardCountMax = 4_096, MembersMax = 1_000;
     private const int LabelsMax = 16, LabelLengthMax = 63;
-    private const long MaxShardBytesMin = 64 * 1024, MoveBytesPerSecondMin = 64 * 1024;
+    private const long MaxShardBytesMin = 64 * 1024, MoveBytesPerSecondMin = 64 * 1024, MemoryBytesMin = 64 * 1024 * 1024;
     private static readonly TimeSpan s_operationTimeoutMax = TimeSpan.FromDays(1), s_historyWindowMax = TimeSpan.FromDays(365);
 
     /// <summary>Throws if a setting is invalid regardless of what the data directory contains.</summary>
@@ -33,6 +33,8 @@ public sealed partial record ShardForgeConfig
             $"is {MaxShardBytes:N0}; it has to be at least {MaxShardBytesMin:N0}, or null");
         Require(MoveBytesPerSecond is null or >= MoveBytesPerSecondMin, nameof(MoveBytesPerSecond),
             $"is {MoveBytesPerSecond:N0}; it has to be at least {MoveBytesPerSecondMin:N0}, or null");
+        Require(MemoryBytes is null or >= MemoryBytesMin, nameof(MemoryBytes),
+            $"is {MemoryBytes:N0}; it has to be at least {MemoryBytesMin:N0}, or null");
         Require(ReplicationFactor is null or >= 1, nameof(ReplicationFactor), $"is {ReplicationFactor}; it has to be at least 1");
         Require(OperationTimeout > TimeSpan.Zero && OperationTimeout <= s_operationTimeoutMax, nameof(OperationTimeout),
             $"is {OperationTimeout}; it has to be above zero and at most {s_operationTimeoutMax}");

@@ -162,6 +162,14 @@ public sealed partial record ShardForgeConfig
     /// <summary>The clock, which a test can replace. Leader leases are always measured with the machine's own clock.</summary>
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
+    /// <summary>
+    /// The memory budget in bytes, at least 64 MiB, which the node divides among its caches, write buffers, statements, transactions and
+    /// queues. The runtime and garbage come on top, so give it about half of a container. With null, the default, the budget is half of the
+    /// memory that the process may use, and there is none if that is 6 GiB or more. See <c>docs/memory.md</c>.
+    /// </summary>
+    /// <remarks>A limit that is set in <see cref="Limits"/> or <see cref="StorageResources"/> stays, and must fit this budget.</remarks>
+    public long? MemoryBytes { get; init; }
+
     /// <summary>The size limits of keys, values, transactions and queues.</summary>
     // A new instance instead of the shared Limits.Default, because a configuration binder writes into the object that it finds.
     public Limits Limits { get; init; } = new();

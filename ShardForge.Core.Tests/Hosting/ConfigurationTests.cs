@@ -24,7 +24,7 @@ public sealed class ConfigurationTests
           "ListenEndPoint": "10.0.0.1:7400",
           "Members": { "n1": "10.0.0.1:7400", "n2": "[fd00::2]:7400", "n3": "n3.example:7400" },
           "AdvertisedEndPoint": "n1.example:7400",
-          "ShardCount": 16, "MaxShardBytes": null, "MoveBytesPerSecond": 1048576, "ReplicationFactor": 3,
+          "ShardCount": 16, "MaxShardBytes": null, "MoveBytesPerSecond": 1048576, "ReplicationFactor": 3, "MemoryBytes": 268435456,
           "PartitionRule": "UpTo(/)", "HistoryWindow": "01:00:00", "OperationTimeout": "00:00:02", "StorageEngine": "Sqlite",
           "Limits": { "KeyBytesMax": 100, "ValueBytesMax": 101, "TransactionBytesMax": 102, "ScanPageBytesMax": 103, "FeedBufferBytesMax": 104, "ProposalBytesMax": 105,
                       "ShardLocksMax": 106, "TransactionLocksMax": 107, "PeerRequestsMax": 108, "PeerQueueBytesMax": 109,
@@ -75,6 +75,7 @@ public sealed class ConfigurationTests
             Assert.That(
                 (read.ShardCount, read.MaxShardBytes, read.MoveBytesPerSecond, read.ReplicationFactor),
                 Is.EqualTo((16, (long?)null, 1048576L, 3)));
+            Assert.That(read.MemoryBytes, Is.EqualTo(256L << 20));
             Assert.That(read.PartitionRule, Is.EqualTo(PartitionRule.UpTo((byte)'/')));
             Assert.That((read.HistoryWindow, read.OperationTimeout), Is.EqualTo((TimeSpan.FromHours(1), TimeSpan.FromSeconds(2))));
             Assert.That(read.StorageEngine.Name, Is.EqualTo(StorageEngines.Sqlite().Name));

@@ -116,6 +116,9 @@ public sealed record NodeStatistics
     /// <summary>The memory that the process may use in bytes, by the GC's limit, or null for a node of an older version.</summary>
     public long? MemoryLimitBytes { get; init; }
 
+    /// <summary>The node's memory budget in bytes, which the parts in <see cref="Memory"/> share, or null if it has none.</summary>
+    public long? MemoryBudgetBytes { get; init; }
+
     /// <summary>The memory that the node's caches and buffers hold.</summary>
     public IReadOnlyList<MemoryPart> Memory
     {

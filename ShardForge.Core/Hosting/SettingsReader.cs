@@ -139,6 +139,8 @@ internal static class SettingsReader
             config with { MaxShardBytes = value.IsNull ? null : value.Number<long>() },
         [nameof(ShardForgeConfig.MoveBytesPerSecond)] = static (config, value) =>
             config with { MoveBytesPerSecond = value.IsNull ? null : value.Number<long>() },
+        [nameof(ShardForgeConfig.MemoryBytes)] = static (config, value) =>
+            config with { MemoryBytes = value.IsNull ? null : value.Number<long>() },
         [nameof(ShardForgeConfig.ReplicationFactor)] = static (config, value) =>
             config with { ReplicationFactor = value.IsNull ? null : value.Number<int>() },
         [nameof(ShardForgeConfig.PartitionRule)] = static (config, value) =>

@@ -51,7 +51,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
 
     public bool TryCancelTask(long id) => node.Transactions.Tasks.TryCancel(id);
 
-    public NodeReport GetReport() => node.Monitor.GetReport(node.Sql.WorkSpace!);
+    public NodeReport GetReport() => node.Monitor.GetReport(node.Sql);
 
     public IReadOnlyList<LockOverview> GetLocks(int countMax)
     {

@@ -39,7 +39,8 @@ internal sealed class NodeCore
 
     public NodeCore(ShardForgeConfig config, NodeEnvironment environment)
     {
-        Config = config;
+        Memory = MemoryBudget.Of(config, environment.ProcessMemoryBytes ?? GC.GetGCMemoryInfo().TotalAvailableMemoryBytes);
+        Config = Memory.Config;
         Live = new LiveSettings(config);
         _environment = environment;
         Loggers = config.LoggerFactory ?? NullLoggerFactory.Instance;
@@ -49,7 +50,10 @@ internal sealed class NodeCore
         Tasks = new BackgroundTasks(config.TimeProvider, config.NodeId);
     }
 
+    /// <summary>The settings, with the limits that follow from <see cref="Memory"/>.</summary>
     public ShardForgeConfig Config { get; }
+
+    public MemoryBudget Memory { get; }
 
     /// <summary>The settings that can change at run time.</summary>
     public LiveSettings Live { get; }
@@ -119,7 +123,12 @@ internal sealed class NodeCore
         });
         Own = new AdvertisedAddress(Config.Members.GetValueOrDefault(Config.NodeId) ?? Config.AdvertisedEndPoint ?? Network.ListenEndPoint);
         Directory = await OpenDirectoryAsync().ConfigureAwait(false);
-        Resources = new StorageResources(Config.StorageResources) { DiskIsFull = OnDiskFull, JobEnded = OnStorageJobEnded };
+        Resources = new StorageResources(Config.StorageResources)
+        {
+            DiskIsFull = OnDiskFull,
+            JobEnded = OnStorageJobEnded,
+            SpareBytesMax = Memory.SpareBufferBytes,
+        };
         Tasks.NoteSuccess(CompactionTaskName);
         Raft = new RaftNode(new PeerRaftLink(Network), new RaftNodeOptions
         {
@@ -186,6 +195,7 @@ internal sealed class NodeCore
             defaults with
             {
                 SegmentBytes = segmentBytes,
+                CacheBytesMax = Math.Min(defaults.CacheBytesMax, Memory.LogCacheBytes),
                 FirstSegmentBytes = Math.Min(defaults.FirstSegmentBytes, segmentBytes),
                 RetainedBytesPerReplica = Config.DataDirectory is null ? 0 : RetainedLogBytesPerReplica,
                 DiskReserveBytes = Config.DataDirectory is null ? 0 : _environment.DiskReserveBytes,

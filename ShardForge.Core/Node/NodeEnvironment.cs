@@ -39,6 +39,9 @@ internal sealed record NodeEnvironment
     /// <summary>The disk space in bytes that is reserved for recovering from a full disk, or 0 for none.</summary>
     public long DiskReserveBytes { get; init; } = 32 * 1024 * 1024;
 
+    /// <summary>The memory in bytes that the process may use, or null to ask the garbage collector.</summary>
+    public long? ProcessMemoryBytes { get; init; }
+
     /// <summary>The idle time after which a peer connection is considered dead and closed, or null for the default.</summary>
     public TimeSpan? SilenceAlarm { get; init; }
 }

@@ -236,6 +236,8 @@ internal sealed class NodeRuntime
             Instruments = _core.Instruments,
             Tasks = _core.Tasks,
             Limits = Config.Limits,
+            Memory = new MemoryAccount(_core.Memory.TransactionBytes),
+            IndexBuildMemory = new MemoryAccount(_core.Memory.IndexBuildBytes),
             TimeProvider = Config.TimeProvider,
             Timestamps = metadata.Timestamps,
             StartBackground = () => StartDeadline(CancellationToken.None),
@@ -275,6 +277,7 @@ internal sealed class NodeRuntime
         Sql = new SqlEngine(Client, Config.ClusterName, peers, broadcast)
         {
             ListTasks = token => Admin.GetTasksAsync(token),
+            Statements = new StatementCache(_core.Memory.PlanBytes),
             WorkSpace = new(_core.Directory.Files, _core.Directory.TemporaryDirectory, Config.Limits.AllStatementsBytesMax)
             {
                 IsInMemory = Config.DataDirectory is null,

@@ -6,8 +6,17 @@ namespace ShardForge;
 /// The configurable limits on sizes, queues and locks. An oversized request is rejected with <see cref="LimitExceededException"/>, and a
 /// request that finds a queue full with <see cref="OverloadedException"/>.
 /// </summary>
+/// <remarks>A memory budget (<c>ShardForgeConfig.MemoryBytes</c>) lowers the defaults for statements and queues, but no limit that is set.
+/// </remarks>
 public sealed record Limits
 {
+    private readonly SizeSetting _transaction = new(64 * 1024 * 1024);
+    private readonly SizeSetting _proposal = new(128L * 1024 * 1024);
+    private readonly SizeSetting _peerQueue = new(256L * 1024 * 1024);
+    private readonly SizeSetting _statement = new(1024L * 1024 * 1024);
+    private readonly SizeSetting _allStatements = new(2048L * 1024 * 1024);
+    private readonly SizeSetting _rangeCache = new(128L * 1024 * 1024);
+
     /// <summary>The defaults.</summary>
     public static Limits Default { get; } = new();
 
@@ -18,7 +27,7 @@ public sealed record Limits
     public int ValueBytesMax { get; init; } = 16 * 1024 * 1024;
 
     /// <summary>Largest transaction or batch: keys and values of its writes together, in bytes. Default 64 MiB.</summary>
-    public int TransactionBytesMax { get; init; } = 64 * 1024 * 1024;
+    public int TransactionBytesMax { get => (int)_transaction.Value; init => _transaction = _transaction with { Assigned = value }; }
 
     /// <summary>The largest page of a scan sent in one message, in bytes; a single entry may be larger. Default 256 KiB.</summary>
     public int ScanPageBytesMax { get; init; } = 256 * 1024;
@@ -33,7 +42,7 @@ public sealed record Limits
     /// The most bytes of writes that one shard may have proposed and not yet applied. Further writes fail with
     /// <see cref="OverloadedException"/>; a single larger write is accepted when the queue is empty. Default 128 MiB.
     /// </summary>
-    public long ProposalBytesMax { get; init; } = 128L * 1024 * 1024;
+    public long ProposalBytesMax { get => _proposal.Value; init => _proposal = _proposal with { Assigned = value }; }
 
     /// <summary>
     /// The most pessimistic locks held or awaited in one shard. Further requests fail with <see cref="OverloadedException"/>. Default
@@ -53,20 +62,31 @@ public sealed record Limits
     /// The most bytes queued for one peer and not yet passed to the operating system. Further requests fail with
     /// <see cref="OverloadedException"/>. Default 256 MiB.
     /// </summary>
-    public long PeerQueueBytesMax { get; init; } = 256L * 1024 * 1024;
+    public long PeerQueueBytesMax { get => _peerQueue.Value; init => _peerQueue = _peerQueue with { Assigned = value }; }
 
     /// <summary>
     /// The most memory, in estimated bytes, for the rows held by one session's SQL statements and cursors. Sorts, joins and aggregations
     /// spill to temporary files well before it. A statement that exceeds it fails with SQLSTATE 53200. Default 1 GiB.
     /// </summary>
-    public long StatementBytesMax { get; init; } = 1024L * 1024 * 1024;
+    public long StatementBytesMax { get => _statement.Value; init => _statement = _statement with { Assigned = value }; }
 
     /// <summary>The same as <see cref="StatementBytesMax"/> for all sessions of a node together. Default 2 GiB.</summary>
-    public long AllStatementsBytesMax { get; init; } = 2048L * 1024 * 1024;
+    public long AllStatementsBytesMax { get => _allStatements.Value; init => _allStatements = _allStatements with { Assigned = value }; }
 
     /// <summary>Has no effect: a node keeps no range cache. It is accepted so that programs and settings files that set it keep working.
     /// It must not be negative. Default 128 MiB.</summary>
-    public long RangeCacheBytesMax { get; init; } = 128L * 1024 * 1024;
+    public long RangeCacheBytesMax { get => _rangeCache.Value; init => _rangeCache = _rangeCache with { Assigned = value }; }
+
+    /// <summary>Tells whether the user chose a memory limit. Only a binder assigns its default to the limit that has no effect.</summary>
+    internal bool IsChosen(string limit) => (limit switch
+    {
+        nameof(TransactionBytesMax) => _transaction,
+        nameof(ProposalBytesMax) => _proposal,
+        nameof(PeerQueueBytesMax) => _peerQueue,
+        nameof(StatementBytesMax) => _statement,
+        nameof(AllStatementsBytesMax) => _allStatements,
+        _ => throw new ArgumentOutOfRangeException(nameof(limit)),
+    }).IsChosen(isCopied: _rangeCache.Assigned == _rangeCache.Default);
 
     /// <exception cref="LimitExceededException">The key is longer than <see cref="KeyBytesMax"/>.</exception>
     internal void CheckKey(ReadOnlySpan<byte> key)

@@ -25,4 +25,7 @@ public enum OverloadReason : byte
 
     /// <summary>A storage engine has a full queue or too many readers.</summary>
     StorageEngine = 6,
+
+    /// <summary>This node's open transactions hold their whole share of its memory budget (<c>ShardForgeConfig.MemoryBytes</c>).</summary>
+    Memory = 7,
 }

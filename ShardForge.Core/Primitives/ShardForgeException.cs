@@ -136,7 +136,7 @@ public sealed class LimitExceededException : ShardForgeException
         Actual = actual;
     }
 
-    /// <summary>Name of the limit, a setting of <see cref="Limits"/>.</summary>
+    /// <summary>Name of the limit: a setting of <see cref="Limits"/>, or <c>MemoryBytes</c>.</summary>
     public string Limit { get; }
 
     /// <summary>The limit, in its unit.</summary>

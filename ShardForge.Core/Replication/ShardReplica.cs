@@ -135,6 +135,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>The number of writes that wait for latches or replication at this leader.</summary>
     public int WritesUnderWay => _core.Leader?.RegisteredCount ?? 0;
 
+    /// <summary>The bytes of the writes that are proposed and not yet applied.</summary>
+    public long ProposalBytes => _proposals.ChargedBytes;
+
     /// <summary>The error that stopped the replica, or null while it is healthy.</summary>
     public Exception? Fault => _core.Fault;
 

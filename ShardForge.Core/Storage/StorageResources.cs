@@ -39,6 +39,9 @@ public sealed class StorageResources : IDisposable
     /// <summary>Called, on any thread, after each flush or compaction, with its error or null.</summary>
     internal Action<Exception?>? JobEnded { get; init; }
 
+    /// <summary>A further limit on the free memtable memory that is pooled.</summary>
+    internal long SpareBytesMax { get; init; } = long.MaxValue;
+
     /// <summary>The state shared by all <c>lsm</c> engines, created on first use.</summary>
     internal LsmShared Lsm
     {
@@ -47,7 +50,7 @@ public sealed class StorageResources : IDisposable
             lock (_gate)
             {
                 ObjectDisposedException.ThrowIf(_disposed, this);
-                return _lsm ??= new LsmShared(Options) { DiskIsFull = DiskIsFull, JobEnded = JobEnded };
+                return _lsm ??= new LsmShared(Options, SpareBytesMax) { DiskIsFull = DiskIsFull, JobEnded = JobEnded };
             }
         }
     }
@@ -94,18 +97,27 @@ public sealed class StorageResources : IDisposable
 /// <summary>Settings of <see cref="StorageResources"/>.</summary>
 public sealed record StorageResourceOptions
 {
+    private readonly SizeSetting _blockCache = new(256L * 1024 * 1024);
+    private readonly SizeSetting _writeBuffer = new(256L * 1024 * 1024);
+    private readonly SizeSetting _compaction = new(0);
+    private readonly SizeSetting _jobs = new(Math.Clamp(Environment.ProcessorCount / 2, 2, 8));
+
     /// <summary>The capacity of the block cache, in bytes. Default 256 MiB; must not be negative.</summary>
-    public long BlockCacheBytes { get; init; } = 256L * 1024 * 1024;
+    public long BlockCacheBytes { get => _blockCache.Value; init => _blockCache = _blockCache with { Assigned = value }; }
 
     /// <summary>The memory budget for the memtables of all engines together, in bytes. Default 256 MiB; at least 4,096.</summary>
-    public long WriteBufferBytes { get; init; } = 256L * 1024 * 1024;
+    public long WriteBufferBytes { get => _writeBuffer.Value; init => _writeBuffer = _writeBuffer with { Assigned = value }; }
 
     /// <summary>
     /// The number of threads for memtable flushes and compactions; at least 1. With several, one is reserved for flushes. Default: half the
     /// CPU count, but from 2 to 8.
     /// </summary>
-    public int BackgroundJobs { get; init; } = Math.Clamp(Environment.ProcessorCount / 2, 2, 8);
+    public int BackgroundJobs { get => (int)_jobs.Value; init => _jobs = _jobs with { Assigned = value }; }
 
     /// <summary>The rate limit for compaction writes, in bytes per second. The default, 0, means no limit.</summary>
-    public long CompactionBytesPerSecond { get; init; }
+    public long CompactionBytesPerSecond { get => _compaction.Value; init => _compaction = _compaction with { Assigned = value }; }
+
+    /// <summary>Tells whether the user chose a memory limit. A binder is recognised by having assigned both other settings too.</summary>
+    internal bool IsChosen(string limit) => (limit is nameof(BlockCacheBytes) ? _blockCache : _writeBuffer)
+        .IsChosen(isCopied: _jobs.Assigned is not null && _compaction.Assigned is not null);
 }

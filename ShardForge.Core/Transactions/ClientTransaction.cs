@@ -39,6 +39,7 @@ internal sealed class ClientTransaction
     private Timestamp _start, _known;
     private State _state;
     private TransactionRowLocks? _rows;
+    private TransactionMemory _memory;
 
     /// <param name="context">The node's transaction context.</param>
     /// <param name="options">The options, already validated.</param>
@@ -336,6 +337,7 @@ internal sealed class ClientTransaction
         _context.CheckAnyKey(key);
         if (value is { } bytes)
             _context.CheckValue(bytes);
+        ReserveMemory(TransactionMemory.OfWrites(1, key.Length + (value?.Length ?? 0)));
         _writes.Put(key.ToArray(), value?.ToArray(), lifeMilliseconds);
     }
 
@@ -345,8 +347,17 @@ internal sealed class ClientTransaction
         CheckWritable();
         _context.CheckAnyKey(key);
         _context.CheckValue(value);
+        ReserveMemory(TransactionMemory.OfWrites(1, key.Length + (value?.Length ?? 0)));
         _writes.Put(key, value, lifeMilliseconds);
     }
+
+    /// <summary>Reserves memory for what the transaction holds and for the given bytes more, or throws if the node lacks it.</summary>
+    public void ReserveMemory(long moreBytes) => _memory.Resize(_context, MemoryBytes + moreBytes);
+
+    /// <summary>Returns the memory that a rollback to a savepoint has freed.</summary>
+    public void ReleaseUnusedMemory() => _memory.Shrink(MemoryBytes);
+
+    private long MemoryBytes => TransactionMemory.OfWrites(_writes.Count, _writes.Bytes) + (_rows?.MemoryBytes ?? 0);
 
     /// <summary>Sets a savepoint at the current state of the write buffer.</summary>
     public TransactionWrites.Savepoint SetSavepoint()
@@ -360,7 +371,9 @@ internal sealed class ClientTransaction
     public bool TryRollbackTo(TransactionWrites.Savepoint savepoint)
     {
         CheckOpen();
-        return _writes.TryRollbackTo(savepoint);
+        bool isDone = _writes.TryRollbackTo(savepoint);
+        ReleaseUnusedMemory();
+        return isDone;
     }
 
     /// <summary>Scans a range of the snapshot, merged with the transaction's own writes as of the enumerator's first move.</summary>
@@ -427,6 +440,7 @@ internal sealed class ClientTransaction
             Cleanup = commit?.Cleanup ?? Task.CompletedTask;
             _locks.Release(committed);
             _rows?.End(commit?.CommittedIn);
+            _memory.Release();
 
             // A large array is allocated in the oldest generation. Even when unreachable, it would keep all keys and values alive through
             // young collections.
@@ -572,6 +586,7 @@ internal sealed class ClientTransaction
         _locks.Release([]);
         _rows?.End();
         _writes.Clear();
+        _memory.Release();
         OnEnd?.Invoke();
         OnEnd = null;
     }

@@ -26,6 +26,12 @@ internal sealed class TransactionContext
 
     public required Limits Limits { get; init; }
 
+    /// <summary>The memory of the writes and row locks of all open transactions. See <see cref="TransactionMemory"/>.</summary>
+    public MemoryAccount Memory { get; init; } = new(long.MaxValue);
+
+    /// <summary>The memory of the sort buffers of all index builds and table rewrites.</summary>
+    public MemoryAccount IndexBuildMemory { get; init; } = new(long.MaxValue);
+
     public required TimeProvider TimeProvider { get; init; }
 
     public required ITimestampSource Timestamps { get; init; }

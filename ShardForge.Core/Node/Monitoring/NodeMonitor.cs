@@ -4,7 +4,7 @@ using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Replication;
 using ShardForge.Routing;
-using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Sql.Session;
 using ShardForge.Storage;
 using ShardForge.Transactions.History;
 
@@ -103,7 +103,7 @@ internal sealed class NodeMonitor
     ];
 
     /// <summary>Builds the full report, for which it measures the disk and loads the certificate.</summary>
-    public NodeReport GetReport(WorkSpace statements)
+    public NodeReport GetReport(SqlEngine sql)
     {
         VolumeSpace? space = _disk.Measure();
         _disk.Review();
@@ -148,7 +148,8 @@ internal sealed class NodeMonitor
                 CpuUsage = _load.CpuUsage,
                 MemoryBytes = Environment.WorkingSet,
                 MemoryLimitBytes = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes,
-                Memory = MeasureMemory(engines, statements, others),
+                MemoryBudgetBytes = _core.Memory.Bytes,
+                Memory = MeasureMemory(engines, sql, others),
                 DiskBytes = space?.TotalBytes,
                 DiskFreeBytes = space?.FreeBytes,
                 DataBytes = engines.Sum(static engine => engine.DiskBytes + engine.MemtableBytes),
@@ -173,18 +174,23 @@ internal sealed class NodeMonitor
         return trips;
     }
 
-    private MemoryPart[] MeasureMemory(List<StorageStatistics> engines, WorkSpace statements, NodeInfo[] others)
+    private MemoryPart[] MeasureMemory(List<StorageStatistics> engines, SqlEngine sql, NodeInfo[] others)
     {
         StorageResourceOptions limits = _core.Resources.Options;
         return
         [
             Part("block cache", engines.Select(static engine => engine.BlockCacheBytes).DefaultIfEmpty().Max(), limits.BlockCacheBytes),
             Part("write buffers", engines.Sum(static engine => engine.MemtableBytes), limits.WriteBufferBytes),
-            Part("statements", statements.Bytes, statements.BytesMax),
+            Part("statements", sql.WorkSpace!.Bytes, sql.WorkSpace.BytesMax),
+            Part("transactions and locks", sql.Client.Context.Memory.Bytes, _core.Memory.TransactionBytes),
+            Part("index builds", sql.Client.Context.IndexBuildMemory.Bytes, _core.Memory.IndexBuildBytes),
+            Part("plans", sql.Statements.Bytes, _core.Memory.PlanBytes),
+            Part("write queues", _replicas.Shards.Sum(static replica => replica.ProposalBytes), limit: null),
             Part("log cache", _core.Directory.Log.CachedBytes, limit: null),
             Part("link queues", others.Sum(node => _core.Network.GetStatistics(node.NodeId)?.QueuedBytes ?? 0), limit: null),
         ];
 
-        static MemoryPart Part(string name, long bytes, long? limit) => new() { Name = name, Bytes = bytes, LimitBytes = limit };
+        static MemoryPart Part(string name, long bytes, long? limit) =>
+            new() { Name = name, Bytes = bytes, LimitBytes = limit == long.MaxValue ? null : limit };
     }
 }

@@ -42,6 +42,9 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     /// </summary>
     private readonly record struct ProposedEntry(Term Term, LeaderState Leader, List<PendingCommand>? Round, RegisteredWrite? Joint = null);
 
+    /// <summary>The memory that pending commands have reserved. Any thread may read it.</summary>
+    public long ChargedBytes => Volatile.Read(ref _chargedBytes);
+
     /// <summary>
     /// Reserves proposal memory for a command. A command above the limit is admitted when no other is pending, or it could never run.
     /// </summary>

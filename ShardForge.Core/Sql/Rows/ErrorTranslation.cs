@@ -1,5 +1,6 @@
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Rows;
 
@@ -29,6 +30,8 @@ internal static class ErrorTranslation
         ShardUnavailableException => new SqlException(SqlState.CannotConnectNow, error.Message, innerException: error),
         OverloadedException { Reason: OverloadReason.DiskFull } =>
             new SqlException(SqlState.DiskFull, error.Message, innerException: error) { Hint = "Check free disk space." },
+        OverloadedException { Reason: OverloadReason.Memory } or LimitExceededException { Limit: TransactionMemory.MemoryLimitName } =>
+            new SqlException(SqlState.OutOfMemory, "out of memory", innerException: error) { Detail = error.Message },
         OverloadedException => new SqlException(SqlState.Overloaded, error.Message, innerException: error),
         LimitExceededException { Limit: nameof(Limits.TransactionBytesMax) } large => new SqlException(SqlState.LimitExceeded,
             $"the transaction would write more than {large.Maximum:N0} bytes (Limits.TransactionBytesMax)", innerException: error)

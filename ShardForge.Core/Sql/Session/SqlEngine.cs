@@ -34,7 +34,7 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public TemporarySchemas TemporarySchemas => field ?? LazyInitializer.EnsureInitialized(ref field, () => new TemporarySchemas(this));
 
-    public StatementCache Statements { get; } = new();
+    public required StatementCache Statements { get; init; }
 
     public StatisticsCache Statistics { get; } = new();
 

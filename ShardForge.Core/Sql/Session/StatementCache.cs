@@ -84,14 +84,22 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
 /// <summary>
 /// An LRU cache of parsed SQL texts and their plans (the plan cache), so that a repeated text is neither parsed nor planned again.
 /// </summary>
-internal sealed class StatementCache
+/// <param name="bytesMax">The limit on the estimated memory of all texts.</param>
+internal sealed class StatementCache(long bytesMax)
 {
     private const int TextsMax = 1_024;
     private const int TextLengthMax = 16_384;
 
+    // A rough estimate of the syntax tree and the plan, which grow with the text.
+    private const int TextOverheadBytes = 2_048, BytesPerCharacter = 64;
+
     private readonly Lock _gate = new();
     private readonly Dictionary<TextKey, LinkedListNode<(TextKey Key, PreparedText Text)>> _texts = [];
     private readonly LinkedList<(TextKey Key, PreparedText Text)> _lastUsed = new();
+    private long _bytes;
+
+    /// <summary>The estimated memory of the cached texts.</summary>
+    public long Bytes => Volatile.Read(ref _bytes);
 
     /// <summary>
     /// The cache key. <paramref name="ParameterNames"/> joins the names in parameter order, and is empty for positional parameters.
@@ -128,14 +136,21 @@ internal sealed class StatementCache
         lock (_gate)
         {
             if (_texts.TryAdd(key, null!))
-                _texts[key] = _lastUsed.AddFirst((key, prepared));
-            if (_texts.Count > TextsMax)
             {
-                _texts.Remove(_lastUsed.Last!.Value.Key);
+                _texts[key] = _lastUsed.AddFirst((key, prepared));
+                _bytes += SizeOf(key);
+            }
+
+            while (_texts.Count > TextsMax || _bytes > bytesMax)
+            {
+                _bytes -= SizeOf(_lastUsed.Last!.Value.Key);
+                _texts.Remove(_lastUsed.Last.Value.Key);
                 _lastUsed.RemoveLast();
             }
         }
 
         return prepared;
     }
+
+    private static long SizeOf(TextKey key) => TextOverheadBytes + ((long)BytesPerCharacter * key.Text.Length);
 }

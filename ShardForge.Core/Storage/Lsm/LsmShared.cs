@@ -24,11 +24,12 @@ internal sealed class LsmShared : IDisposable
     private long _earlierHits, _earlierMisses;    // the block cache counts of engines that have been closed
     private int _engineCount;
 
-    public LsmShared(StorageResourceOptions options)
+    public LsmShared(StorageResourceOptions options, long spareBytesMax = long.MaxValue)
     {
         _writeBufferBytes = options.WriteBufferBytes;
         Cache = new BlockCache(options.BlockCacheBytes);
-        Chunks = new NativeChunkPool((int)Math.Min(ChunksKeptMax, options.WriteBufferBytes / NativeChunkPool.ChunkBytes));
+        long spareBytes = Math.Min(options.WriteBufferBytes, spareBytesMax);
+        Chunks = new NativeChunkPool((int)Math.Min(ChunksKeptMax, spareBytes / NativeChunkPool.ChunkBytes));
         Workers = new BackgroundWorkers(options.BackgroundJobs);
         TableBuffers = new TableBufferPool(options.BackgroundJobs);
         RateLimit = new RateLimit(options.CompactionBytesPerSecond);

@@ -48,6 +48,9 @@ internal sealed class TransactionRowLocks
 
     public bool IsEmpty => _lockedBytes == 0;
 
+    /// <summary>The estimated memory of the locks, here and on the leaders.</summary>
+    public long MemoryBytes => TransactionMemory.OfLocks(_claims.Count, _lockedBytes);
+
     /// <summary>Records that the transaction has read at a timestamp, so that derived keys are not validated from an earlier one.</summary>
     public void NoteRead(Timestamp moment) => Newest = Timestamp.Later(Newest, moment);
 
@@ -115,6 +118,8 @@ internal sealed class TransactionRowLocks
 
         if (bytes > _context.Limits.TransactionBytesMax && step != RowLockStep.Peek)
             throw new LimitExceededException(nameof(Limits.TransactionBytesMax), _context.Limits.TransactionBytesMax, bytes);
+        if (bytes > _lockedBytes && step != RowLockStep.Peek)
+            _transaction.ReserveMemory(TransactionMemory.OfLocks(wishes.Length, bytes - _lockedBytes));
         RowLockRequest request = new()
         {
             Step = step,
@@ -227,6 +232,7 @@ internal sealed class TransactionRowLocks
             return;
         Restore(_undo.Skip(mark).Reverse(), isUndone: false);
         _undo.RemoveRange(mark, _undo.Count - mark);
+        _transaction.ReleaseUnusedMemory();
     }
 
     /// <summary>Releases all locks. <paramref name="committedIn"/> names a shard whose commit has already released them, if any.</summary>

@@ -79,8 +79,10 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
         }
     }
 
+    // A SQL statement (IsPatient) reports a lack of memory at once, since the transactions that hold it may stay open for minutes.
     private bool IsFinal(ShardForgeException error) =>
-        options.FailsOnFullDisk && error is OverloadedException { Reason: OverloadReason.DiskFull };
+        (options.FailsOnFullDisk && error is OverloadedException { Reason: OverloadReason.DiskFull })
+        || (options.IsPatient && error is OverloadedException { Reason: OverloadReason.Memory });
 
     private async ValueTask PauseAsync(ShardForgeException error, ClientTransaction? failed, int attempt,
         CancellationToken cancellationToken)

@@ -150,10 +150,14 @@ internal sealed class RowConversion : IScanPushdown
         // This many entries are sorted within the CPU cache, and need no large arrays.
         private const int EntriesMax = 8_000;
 
+        // Up to 16 pages exist at once, so wide keys need a limit in bytes too.
+        private const int BytesMax = 1024 * 1024;
+
         private readonly SqlValue[] _row = new SqlValue[conversion.Table.Columns.Count];
         private readonly IndexLayout[] _layouts = Array.ConvertAll(conversion.Indexes, conversion.Table.Storage.LayoutOf);
 
-        public bool IsFull => Entries.Count >= EntriesMax || conversion._run.Cancellation.IsCancellationRequested;
+        public bool IsFull =>
+            Entries.Count >= EntriesMax || Entries.Bytes >= BytesMax || conversion._run.Cancellation.IsCancellationRequested;
 
         /// <summary>The computed entries, which are sorted if no index is unique.</summary>
         public EntryBuffer Entries { get; } = new(EntriesMax);

@@ -14,17 +14,21 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// constraints. With <paramref name="isBulk"/>, entries are written directly to the shards, and otherwise into the transaction.
 /// </remarks>
 internal sealed class TableCopy(
-    DdlContext context, Table old, RowConversion conversion, IReadOnlyList<ForeignKeyValidation> references, bool isBulk)
+    DdlContext context, Table old, RowConversion conversion, IReadOnlyList<ForeignKeyValidation> references, bool isBulk) : IDisposable
 {
-    private const int RowsAtOnce = 1_024, SortedBytesMax = 64 * 1024 * 1024;
+    private const int RowsAtOnce = 1_024, SortedBytesMax = 64 * 1024 * 1024, SortedBytesMin = 256 * 1024;
+
+    // The position of an entry, the spare capacity of the list of positions, and the arrays of the radix sort.
+    private const int EntryOverheadBytes = 40;
 
     private readonly StoreClient _client = context.Schema.Service.Client;
     private readonly CancellationToken _cancellation = context.Cancellation;
+    private readonly MemoryAccount.Reservation _memory = context.Schema.Service.Client.Context.IndexBuildMemory.Reserve();
     private EntryBuffer _entries = new();
     private TimeSlice _turn;
     private bool _mayHaveEntries;
 
-    private bool IsFull => isBulk && _entries.Bytes >= Math.Min(SortedBytesMax, _client.Context.Limits.StatementBytesMax);
+    public void Dispose() => _memory.Dispose();
 
     /// <summary>Processes all rows of the snapshot. The last entries stay buffered until <see cref="FlushAsync"/>.</summary>
     public async ValueTask ScanAsync(RowSnapshot snapshot, RebuildProgress progress)
@@ -99,6 +103,13 @@ internal sealed class TableCopy(
             context.Store.Put(entries.KeyAt(i).ToArray(), entries.ValueAt(i).ToArray());
     }
 
+    /// <summary>Counts the buffered entries as memory of index builds. Returns false if they must be written now.</summary>
+    private bool TryKeepEntries()
+    {
+        bool fits = _memory.Resize(_entries.Bytes + ((long)EntryOverheadBytes * _entries.Count)) || _entries.Bytes < SortedBytesMin;
+        return !isBulk || (fits && _entries.Bytes < Math.Min(SortedBytesMax, _client.Context.Limits.StatementBytesMax));
+    }
+
     private async IAsyncEnumerable<EntryBuffer> ComputePagesAsync(RowSnapshot snapshot, RebuildProgress progress)
     {
         await foreach (IScanResult result in snapshot.Reads
@@ -125,7 +136,7 @@ internal sealed class TableCopy(
         await foreach (EntryBuffer page in pages.ConfigureAwait(false))
         {
             _entries.Add(page);
-            if (IsFull)
+            if (!TryKeepEntries())
                 await FlushAsync(snapshot).ConfigureAwait(false);
         }
     }
@@ -143,7 +154,7 @@ internal sealed class TableCopy(
 
         foreach (ForeignKeyValidation reference in references)
             await reference.CheckAsync(rows, snapshot).ConfigureAwait(false);
-        if (IsFull || (!isBulk && _entries.Bytes > _client.Context.Limits.TransactionBytesMax))
+        if (!TryKeepEntries() || (!isBulk && _entries.Bytes > _client.Context.Limits.TransactionBytesMax))
             await FlushAsync(snapshot).ConfigureAwait(false);
     }
 

@@ -58,7 +58,8 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         }
 
         // A bulk write costs each statement an fsync, so statements with few rows use the write buffer as long as they can.
-        long quarter = _client.Context.Limits.TransactionBytesMax / 4;
+        // A small entry takes up to eight times its size in that buffer.
+        long quarter = Math.Min(_client.Context.Limits.TransactionBytesMax, _client.Context.Memory.BytesMax / 8) / 4;
         long bytes = store.Transaction.Writes.Bytes + entries.Sum(static each => (long)each.Entry.Key.Length + each.Entry.Value!.Length);
         bool isBulk = Position.IsUnsettled || bytes > (rows.Count < RowsMin ? 3 * quarter : Math.Min(BufferedBytesMin, quarter));
         if (isBulk)

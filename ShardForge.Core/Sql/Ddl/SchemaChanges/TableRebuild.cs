@@ -76,7 +76,7 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
         bool isBulk = filled is not null || (!context.OnlyValidates && await IsLargeAsync().ConfigureAwait(false));
         if (isBulk)
             await StartJobAsync(ranges).ConfigureAwait(false);
-        TableCopy copy = new(context, old, conversion, references, isBulk);
+        using TableCopy copy = new(context, old, conversion, references, isBulk);
         bool isOnline = false;
         foreach (Table each in isBulk && rewrite?.IsRepeatable != false ? read : [])
             isOnline |= await context.Locks.LetWritersInAsync(each).ConfigureAwait(false);
