@@ -107,7 +107,7 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
                 if (!claims[shard.Value].Contains(leader, StringComparer.Ordinal))
                     router.Remember(shard, claims[shard.Value].First());
             }
-            else if (leader is not null
+            else if (leader is not null && state.Shards[i].Group.Replicas.All(replica => HasSpoken(replica.NodeId))
                 && (core.IsThisNode(leader) ? replicas.FindGroup(shard)?.Status.IsLeader != true : answers.ContainsKey(leader)))
             {
                 // One round may fall between the two halves of a leadership transfer, so it takes two.
@@ -118,6 +118,9 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
         }
 
         _unclaimed = unclaimed;
+
+        // A node that is slow to answer, or runs an older build, may be the new leader.
+        bool HasSpoken(string node) => answers.ContainsKey(node) || core.IsThisNode(node) || !core.Network.IsConnected(node);
     }
 
     private sealed record Known(NodeHealthReport? Report, long Round, int Misses);
