@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Text;
 using System.Text.Json;
 using ShardForge.Cli;
 using ShardForge.Replication;
@@ -41,12 +42,12 @@ public sealed class ClusterRecoveryTests
 
         const string Query = "select count(*), count(*) filter (where code > 100) from t";
         using TempFolder root = new();
-        ToolRun cut = await layout.RecoverAsync(Path.Combine(root, "cut"), both);
+        ToolRun cut = await layout.RecoverAsync(Path.Combine(root, "cut"), both, "--assume-idle");
         Assert.That(cut.Code, Is.EqualTo(ExitCode.Difference), cut.Error);
         Assert.That(cut.Error, Does.Contain("The recovered moment is").And.Contain("later writes are left out").And.Contain(Whole));
         Assert.That(await ToolRun.ReadAsync("sql", Query, "--data", Path.Combine(root, "cut")), Is.EqualTo("16\t0\n"));
 
-        ToolRun strict = await layout.RecoverAsync(Path.Combine(root, "strict"), both, "--strict", "--dry-run", "--json");
+        ToolRun strict = await layout.RecoverAsync(Path.Combine(root, "strict"), both, "--dry-run", "--json");
         JsonElement report = JsonDocument.Parse(strict.Output).RootElement;
         Assert.That(report.GetProperty("isConsistent").GetBoolean(), strict.Error);
         Assert.That(report.GetProperty("shards").EnumerateArray()
@@ -64,6 +65,38 @@ public sealed class ClusterRecoveryTests
         ToolRun part = await layout.RecoverAsync(Path.Combine(root, "part"), few, "--dry-run");
         Assert.That((part.Code, Directory.Exists(Path.Combine(root, "part"))), Is.EqualTo((ExitCode.Difference, false)), part.Error);
         Assert.That(part.Error, Does.Match($@"Shard {layout.MissingFrom(few)[0]} \(slots [0-9-]+\) is missing"));
+    }
+
+    [Test]
+    public async Task A_write_does_not_come_back_without_the_lost_write_before_it()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options);
+        await RunAsync(cluster[0], "create table if not exists t (id int primary key)");
+        await RunAsync(cluster[0], "insert into t select generate_series(1, 200) on conflict do nothing");
+        Layout layout = await SettleAsync(cluster);
+        int[] both = Pairs().First(pair => layout.MissingFrom(pair).Length == 0);
+
+        // Each key is in a shard of which only one survivor has a replica, so the second write is no sign of the first.
+        string cause = KeyMissingFrom(both[1]), effect = KeyMissingFrom(both[0]);
+        await cluster.KillAsync(both[0]);
+        await TestData.UntilServedAsync(async () => await cluster[both[1]].PutAsync(cause, "1"));
+        await TestData.UntilServedAsync(async () => await cluster[both[1]].PutAsync(effect, "2"));
+        await SettleAsync(cluster, except: both[0]);
+        await KillAllAsync(cluster);
+
+        using TempFolder root = new();
+        string target = Path.Combine(root, "new");
+        ToolRun run = await layout.RecoverAsync(target, both, "--json");
+        Assert.That(run.Code, Is.EqualTo(ExitCode.Difference), run.Error);
+        Assert.That(JsonDocument.Parse(run.Output).RootElement.GetProperty("isConsistent").GetBoolean(), run.Error);
+        Assert.That(await ToolRun.ReadAsync("scan", "--data", target), Does.Not.Contain(effect));
+        Assert.That(await ToolRun.ReadAsync("sql", "select count(*) from t", "--data", target), Is.EqualTo("200\n"));
+
+        ToolRun assumed = await layout.RecoverAsync(Path.Combine(root, "assumed"), both, "--assume-idle", "--dry-run");
+        Assert.That(assumed.Code, Is.EqualTo(ExitCode.Difference), assumed.Error);
+
+        string KeyMissingFrom(int node) => Enumerable.Range(0, 1_000).Select(static i => $"key/{i}").First(key =>
+            !cluster[node].Node.Replicas.Any(replica => replica.AppliedShape.Contains(Encoding.UTF8.GetBytes(key))));
     }
 
     [Test]

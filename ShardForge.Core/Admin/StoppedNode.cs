@@ -180,7 +180,7 @@ public sealed class StoppedNode : IAsyncDisposable
     /// <returns>How many entries were written.</returns>
     public async Task<long> RecoverAsync(IClusterAdmin cluster, CancellationToken cancellationToken = default)
     {
-        ClusterRecovery recovery = await ClusterRecovery.PlanAsync([this], strict: false, cancellationToken).ConfigureAwait(false);
+        ClusterRecovery recovery = await ClusterRecovery.PlanAsync([this], assumeIdle: true, cancellationToken).ConfigureAwait(false);
         return await recovery.CopyToAsync(cluster, cancellationToken).ConfigureAwait(false);
     }
 

@@ -31,12 +31,13 @@ public sealed class ClusterRecovery
 
     /// <summary>Chooses the most advanced replica of each shard, and the moment to recover. This reads all their data.</summary>
     /// <param name="survivors">All surviving data directories of one cluster.</param>
-    /// <param name="strict">False to take a shard for idle if its log ends early and nothing suggests that it is behind. True to cut at the
-    /// end of the shortest such log, which can discard the last seconds even if no write was lost.</param>
+    /// <param name="assumeIdle">False to cut at a moment that every shard has reached, which can discard the last seconds even if no write
+    /// was lost. True to take a shard for idle if its log ends early and nothing suggests that it is behind. A write to that shard may then
+    /// be absent although later writes that depend on it are present.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="InvalidOperationException">The directories belong to different clusters, or none has any data.</exception>
     public static async Task<ClusterRecovery> PlanAsync(
-        IReadOnlyList<StoppedNode> survivors, bool strict = false, CancellationToken cancellationToken = default)
+        IReadOnlyList<StoppedNode> survivors, bool assumeIdle = false, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(survivors);
         List<Survivor> opened = [];
@@ -57,7 +58,7 @@ public sealed class ClusterRecovery
         SurvivingShards shards = new(opened, state);
         LoggedWrites logged = await LoggedWrites.ReadAsync(opened, shards.LowestClosed(except: null)).ConfigureAwait(false);
         return await Task.Run(
-            () => new ClusterRecovery(shards, new RecoveryCut(shards, logged, strict, cancellationToken), cancellationToken),
+            () => new ClusterRecovery(shards, new RecoveryCut(shards, logged, assumeIdle, cancellationToken), cancellationToken),
             cancellationToken).ConfigureAwait(false);
     }
 

@@ -9,7 +9,7 @@ namespace ShardForge.Admin.Recovery;
 /// behind, and more on an idle shard, so each later transaction is checked part by part. The moment is the latest one that is
 /// <list type="number">
 /// <item>below every transaction that lacks a part, or that cannot be checked, and</item>
-/// <item>not later than any replica that is behind has reached.</item>
+/// <item>not later than any replica that may be behind has reached, unless the caller assumes that it was idle.</item>
 /// </list>
 /// A transaction has one commit timestamp, so a lower moment never splits one. See <c>docs/internals/recovery.md</c>.
 /// </remarks>
@@ -21,7 +21,7 @@ internal sealed class RecoveryCut
     private readonly SurvivingShards _shards;
     private readonly Dictionary<OperationId, TracedTransaction> _transactions = [];
 
-    public RecoveryCut(SurvivingShards shards, LoggedWrites logged, bool strict, CancellationToken cancellationToken)
+    public RecoveryCut(SurvivingShards shards, LoggedWrites logged, bool assumeIdle, CancellationToken cancellationToken)
     {
         _shards = shards;
         Timestamp closed = shards.LowestClosed(except: null);
@@ -32,7 +32,7 @@ internal sealed class RecoveryCut
         foreach ((OperationId id, TracedTransaction transaction) in _transactions)
             Judge(id, transaction);
         NewestWrite = shards.All.Select(static shard => shard.NewestWrite).DefaultIfEmpty().Max();
-        foreach (SurvivingShard shard in shards.All.Where(shard => !shard.IsComplete && (strict || shard.IsBehind)))
+        foreach (SurvivingShard shard in shards.All.Where(shard => !shard.IsComplete && (!assumeIdle || shard.IsBehind)))
             Lower(shard.Reached);
         foreach (Survivor node in shards.Nodes)
             FindSilentShards(node, logged);

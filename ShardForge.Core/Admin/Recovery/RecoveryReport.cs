@@ -6,8 +6,11 @@ public sealed record RecoveryReport
     /// <summary>Whether nothing is known to be missing. The lost nodes may still have had writes that left no trace.</summary>
     public bool IsComplete => Missing.Count == 0;
 
-    /// <summary>Whether every shard is recovered as of <see cref="At"/>, so that no transaction comes back in part.</summary>
+    /// <summary>Whether every shard is known to have reached <see cref="At"/>, so that nothing comes back without what it read.</summary>
     public bool IsConsistent { get; init; }
+
+    /// <summary>Whether no transaction comes back in part. This also holds if a shard was merely taken for idle.</summary>
+    public bool AreTransactionsWhole { get; init; }
 
     /// <summary>The moment at which all shards are cut. Whatever was committed later is lost.</summary>
     public DateTimeOffset At { get; init; }

@@ -17,9 +17,11 @@ internal static class RecoveryReporter
                 shard, KeySpace.Version, (_, suffix, _) => discarded += MvccKey.ReadSuffix(suffix) > cut.At ? 1 : 0, cancellationToken);
         }
 
+        bool areWhole = cut.Needed is null && listed.TrueForAll(static shard => shard.Node is not null);
         return new RecoveryReport
         {
-            IsConsistent = cut.Needed is null && listed.TrueForAll(static shard => shard.Node is not null),
+            IsConsistent = areWhole && TakenForIdle(shards, cut).Length == 0,
+            AreTransactionsWhole = areWhole,
             At = cut.At.Time,
             DiscardedWrites = discarded,
             Shards = listed,
@@ -70,7 +72,7 @@ internal static class RecoveryReporter
             yield return $"The outcome of {cut.UnknownOutcomes:N0} transactions was lost with the missing shards. They are rolled back.";
         if (cut.NewestWrite > cut.At)
         {
-            SurvivingShard[] behind = [.. shards.All.Where(static shard => shard is { IsComplete: false, IsBehind: true })];
+            SurvivingShard[] behind = [.. shards.All.Where(shard => !shard.IsComplete && (shard.IsBehind || shard.Reached <= cut.At))];
             yield return $"The writes from the recovered moment until at least {Show(cut.NewestWrite)} are missing, because they could not "
                 + $"be confirmed for {Name(behind.Length > 0 ? behind : shards.All.Where(static shard => !shard.IsComplete))}. "
                 + $"{discarded:N0} later writes are left out.";
@@ -92,14 +94,17 @@ internal static class RecoveryReporter
                 + "gone on without them. What was committed after the recovered moment is lost.";
         }
 
-        Timestamp lastWrite = Timestamp.Earlier(cut.At, cut.NewestWrite);
-        SurvivingShard[] idle = [.. shards.All.Where(shard => !shard.IsComplete && shard.Reached < lastWrite)];
+        SurvivingShard[] idle = TakenForIdle(shards, cut);
         if (idle.Length > 0 && cut.Needed is null)
         {
-            yield return $"The log of {Name(idle)} ends earlier, at {Show(idle.Min(static shard => shard.Reached))} or after. Nothing "
-                + "suggests that a write is missing there, so this is taken for idleness. A strict recovery (--strict) cuts at that time.";
+            yield return $"The log of {Name(idle)} ends earlier, at {Show(idle.Min(static shard => shard.Reached))} or after. This is "
+                + "taken for idleness, which cannot be confirmed: a later write there may be absent although writes that depend on it are "
+                + "present. A strict recovery (--strict) cuts at that time.";
         }
     }
+
+    private static SurvivingShard[] TakenForIdle(SurvivingShards shards, RecoveryCut cut) =>
+        [.. shards.All.Where(shard => !shard.IsComplete && shard.Reached < Timestamp.Earlier(cut.At, cut.NewestWrite))];
 
     private static string Name(IEnumerable<SurvivingShard> shards)
     {

@@ -19,7 +19,11 @@ internal static class RecoverCommand
             Description = "The data directory of another surviving node. Repeat it for each.",
             HelpName = "directory",
         };
-        Option<bool> strict = new("--strict") { Description = "Cut at the end of the shortest log, even if that shard seems merely idle." };
+        Option<bool> strict = new("--strict") { Description = "Cut at the end of the shortest log even if there is only one directory." };
+        Option<bool> assumeIdle = new("--assume-idle")
+        {
+            Description = "Keep the writes after the end of the shortest log, although they may depend on lost ones.",
+        };
         Option<bool> dryRun = ActionCommands.DryRunOption();
         ToolCommand command = new("recover",
             "The last resort after most nodes are permanently lost: creates a new cluster from the stopped survivors. First try the lost "
@@ -27,10 +31,12 @@ internal static class RecoverCommand
             "shardforge recover /var/lib/orders-new --dry-run --data /var/lib/orders --also /mnt/n4/orders",
             "shardforge recover /var/lib/orders-new --cluster orders --data /var/lib/orders --also /mnt/n4/orders")
         {
-            target, name, also, strict, dryRun,
+            target, name, also, strict, assumeIdle, dryRun,
         };
         return host.RunOn(command, async (session, source, token) =>
         {
+            if (session.Get(strict) && session.Get(assumeIdle))
+                throw new UsageException("Give either --strict or --assume-idle.");
             string path = Path.GetFullPath(session.Get(target));
             if (Directory.Exists(path) && Directory.EnumerateFileSystemEntries(path).Any())
                 throw new InvalidOperationException($"{path} is not empty. Nothing was written.");
@@ -40,16 +46,23 @@ internal static class RecoverCommand
                 IEnumerable<string> others = (session.Get(also) ?? []).Select(FullPathOf);
                 foreach (string directory in others.Except([FullPathOf(session.DataDirectory!)], StringComparer.Ordinal))
                     survivors.Add(StoppedNode.Open(directory, session.Console.Time));
-                ClusterRecovery recovery = await ClusterRecovery.PlanAsync(survivors, session.Get(strict), token);
-                await TellAsync(session, recovery.Report);
+
+                // A single directory comes back with all that it has, unless it shows that the nodes were lost in the middle of writes.
+                bool isPlainCopy = survivors.Count == 1 && !session.Get(strict) && !session.Get(assumeIdle);
+                ClusterRecovery recovery = await ClusterRecovery.PlanAsync(survivors, isPlainCopy || session.Get(assumeIdle), token);
+                if (isPlainCopy && recovery.Report is { IsComplete: false, IsConsistent: false, AreTransactionsWhole: true })
+                    recovery = await ClusterRecovery.PlanAsync(survivors, assumeIdle: false, token);
+                RecoveryReport report = recovery.Report;
+                await TellAsync(session, report);
+                int code = report.IsComplete && (report.IsConsistent || isPlainCopy) ? ExitCode.Done : ExitCode.Difference;
                 if (session.Get(dryRun))
-                    return recovery.Report.IsComplete ? ExitCode.Done : ExitCode.Difference;
+                    return code;
                 StoppedNodeOverview node = await source.Directory.InspectAsync(token);
                 if (node.Nodes.Count == 0)
                     throw new UsageException($"{session.DataDirectory} has no data. Give another survivor as --data.");
                 if (session.Get(name) != node.Cluster)
                     throw new UsageException($"This discards data that only other nodes have. To confirm, give --cluster {node.Cluster}.");
-                return await CopyAsync(session, recovery, node, path, token);
+                return await CopyAsync(session, recovery, node, path, token) ? code : ExitCode.Difference;
             }
             finally
             {
@@ -80,9 +93,12 @@ internal static class RecoverCommand
         await session.TellAsync($"The recovered moment is {Cell.Of(report.At)}.");
         foreach (string sentence in report.Warnings.Concat(report.Missing))
             await session.TellAsync($"{sentence}");
+        if (report is { IsConsistent: true, DiscardedWrites: > 0 })
+            await session.TellAsync($"With --assume-idle, more writes may be kept, but they may depend on lost ones.");
     }
 
-    private static async Task<int> CopyAsync(
+    // Returns whether the new cluster has passed the check.
+    private static async Task<bool> CopyAsync(
         Session session, ClusterRecovery recovery, StoppedNodeOverview node, string path, CancellationToken cancellationToken)
     {
         await using ShardForgeCluster created = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
@@ -108,10 +124,10 @@ internal static class RecoverCommand
 
         await session.TellAsync(
             $"{count:N0} keys and rows are in {path}. Start node {node.Node} on it; others join with empty directories.");
-        if (!recovery.Report.IsConsistent)
+        if (!recovery.Report.AreTransactionsWhole)
         {
             await session.TellAsync($"Transactions may be there in part. Run 'shardforge check' on the new cluster to see what is broken.");
-            return ExitCode.Difference;
+            return false;
         }
 
         ConsistencyReport found = await created.Admin.CheckAsync(cancellationToken);
@@ -120,6 +136,6 @@ internal static class RecoverCommand
         string result = found.IsConsistent ? "Every transaction is whole, and all indexes and constraints hold."
             : "The recovered tables are inconsistent. If a shard was taken for idle, try again with --strict.";
         await session.TellAsync($"{result}");
-        return found.IsConsistent && recovery.Report.IsComplete ? ExitCode.Done : ExitCode.Difference;
+        return found.IsConsistent;
     }
 }
