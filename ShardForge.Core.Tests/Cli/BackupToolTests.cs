@@ -59,6 +59,36 @@ public sealed class BackupToolTests
     }
 
     [Test]
+    public async Task An_archive_that_ended_with_its_node_is_reported_until_it_is_started_or_stopped()
+    {
+        using TempFolder data = new(), store = new();
+        ShardForgeConfig config = new() { DataDirectory = data, ShardCount = 1, OperationTimeout = TimeSpan.FromSeconds(90) };
+        await using (await ShardForgeCluster.OpenAsync(config))
+        {
+            await ToolRun.ReadAsync("archive", "start", store, "--chain", "a", "--timeout", "90", "--data", data);
+            await ToolRun.ReadAsync("archive", "start", store, "--chain", "b", "--timeout", "90", "--data", data);
+        }
+
+        await using (ShardForgeCluster again = await ShardForgeCluster.OpenAsync(config))
+        {
+            ToolRun status = await ToolRun.CallAsync("archive", "status", "--timeout", "90", "--data", data);
+            Assert.That(status.Code, Is.EqualTo(ExitCode.Difference), status.Error);
+            Assert.That(status.Output, Does.StartWith($"a\t{(string)store}\t").And.Contain("ended when its node stopped"));
+            Assert.That(CountEnded(again), Is.EqualTo(2));
+            await again.Admin.StopArchiveAsync("a");
+            await again.Admin.StartArchiveAsync(store, new() { Chain = "b" });
+            Assert.That(CountEnded(again), Is.Zero);
+            await again.Admin.StopArchiveAsync("b");
+        }
+
+        await using ShardForgeCluster last = await ShardForgeCluster.OpenAsync(config);
+        Assert.That(await last.Admin.GetArchivesAsync(), Is.Empty);
+
+        static int CountEnded(ShardForgeCluster db) =>
+            db.GetStatus().ProblemDetails.Count(static problem => problem.Kind == HealthProblemKinds.ArchiveStopped);
+    }
+
+    [Test]
     public async Task A_foreground_archive_continues_after_a_restart_of_its_node()
     {
         using TempFolder data = new(), store = new();

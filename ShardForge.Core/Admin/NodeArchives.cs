@@ -4,17 +4,22 @@ using ShardForge.Backup.Archive;
 namespace ShardForge.Admin;
 
 /// <summary>The continuous archives that were started on this node through the administration API. They stop with the node.</summary>
-/// <remarks>Thread-safe.</remarks>
+/// <remarks>One that no caller resumes is reported after a restart, until it is started again or stopped. Thread-safe.</remarks>
+/// <param name="started">The archives that were left to this node and not stopped, including those from before its restart.</param>
 /// <param name="start">Starts the sender of one archive.</param>
-internal sealed class NodeArchives(Func<IObjectStore, ArchiveOptions, CancellationToken, Task<ArchiveSender>> start) : IAsyncDisposable
+internal sealed class NodeArchives(
+    StartedArchives started, Func<IObjectStore, ArchiveOptions, CancellationToken, Task<ArchiveSender>> start) : IAsyncDisposable
 {
+    private const string EndedWithNode = "The archive ended when its node stopped, and has not been started again.";
+
     private readonly SemaphoreSlim _turn = new(1);
     private readonly SortedDictionary<string, (string Store, ArchiveSender Sender)> _archives = new(StringComparer.Ordinal);
 
     /// <summary>Runs an archive until it is stopped or the caller cancels.</summary>
     public async Task<ArchiveStatus> RunAsync(string name, IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken)
     {
-        ArchiveSender sender = await StartAsync(name, store, options, cancellationToken).ConfigureAwait(false);
+        ArchiveSender sender = await AddAsync(name, store, options, cancellationToken).ConfigureAwait(false);
+        started.Set(options.Chain, folder: null);
         await sender.Ended.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         bool wasStopped;
         lock (_archives)
@@ -30,8 +35,20 @@ internal sealed class NodeArchives(Func<IObjectStore, ArchiveOptions, Cancellati
             : throw new ShardUnavailableException($"The archive of the chain {options.Chain} has ended. {sender.Problem}");
     }
 
-    public async Task<ArchiveSender> StartAsync(
-        string name, IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken)
+    /// <summary>Starts an archive that runs until it is stopped, or the node is.</summary>
+    public async Task StartAsync(string folder, IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken)
+    {
+        await AddAsync(folder, store, options, cancellationToken).ConfigureAwait(false);
+        started.Set(options.Chain, folder);
+    }
+
+    /// <summary>Reports the archives that ended with the node's last run.</summary>
+    public IEnumerable<HealthProblem> FindProblems(string nodeId) => FindEnded().Select(ended => HealthProblem.Degraded(
+        HealthProblemKinds.ArchiveStopped, nodeId, $"Node {nodeId} has not archived the chain '{ended.Chain}' since it restarted.",
+        $"On that node, repeat `shardforge archive start`, or run `shardforge archive stop --chain {ended.Chain}`. "
+        + "An archive that is turned on with the setting backup.archive survives restarts."));
+
+    private async Task<ArchiveSender> AddAsync(string name, IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken)
     {
         await _turn.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
@@ -57,16 +74,24 @@ internal sealed class NodeArchives(Func<IObjectStore, ArchiveOptions, Cancellati
     public IReadOnlyList<ArchiveStatus> Describe()
     {
         lock (_archives)
-            return [.. _archives.Select(static archive => Describe(archive.Key, archive.Value.Store, archive.Value.Sender))];
+        {
+            return [.. _archives.Select(static archive => Describe(archive.Key, archive.Value.Store, archive.Value.Sender)),
+                .. FindEnded()];
+        }
     }
 
     public async Task<ArchiveStatus> StopAsync(string chain)
     {
+        string? folder = started.Folders.GetValueOrDefault(chain);
+        started.Set(chain, folder: null);
         (string Store, ArchiveSender Sender) archive;
         lock (_archives)
         {
             if (!_archives.Remove(chain, out archive))
-                throw new InvalidOperationException($"The node keeps no archive of the chain {chain}. Nothing was changed.");
+            {
+                return folder is not null ? new ArchiveStatus(chain, folder, RestorableUntil: null, EndedWithNode)
+                    : throw new InvalidOperationException($"The node keeps no archive of the chain {chain}. Nothing was changed.");
+            }
         }
 
         await archive.Sender.DisposeAsync().ConfigureAwait(false);
@@ -84,6 +109,16 @@ internal sealed class NodeArchives(Func<IObjectStore, ArchiveOptions, Cancellati
 
         await Task.WhenAll(senders.Select(static sender => sender.DisposeAsync().AsTask())).ConfigureAwait(false);
         _turn.Dispose();
+    }
+
+    private ArchiveStatus[] FindEnded()
+    {
+        lock (_archives)
+        {
+            return [.. started.Folders.Where(each => !_archives.ContainsKey(each.Key))
+                .OrderBy(static each => each.Key, StringComparer.Ordinal)
+                .Select(static each => new ArchiveStatus(each.Key, each.Value, RestorableUntil: null, EndedWithNode))];
+        }
     }
 
     private static ArchiveStatus Describe(string chain, string store, ArchiveSender sender) =>

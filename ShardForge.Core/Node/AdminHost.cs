@@ -166,9 +166,11 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
     public Task<RestoreInfo> RestoreAsync(IObjectStore store, RestoreOptions options, CancellationToken cancellationToken) =>
         new RestoreJob(node.Client, new RestoredCatalog(node.Sql), store, options).RunAsync(cancellationToken);
 
-    public NodeArchives Archives { get; } = new((store, options, token) => ArchiveSender.StartAsync(
-        node.Client, store, options, BackupSource.Of(node.Client, node.GetStatus()).Cluster,
-        (node.Config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Backup"), token));
+    public NodeArchives Archives { get; } = new(
+        new StartedArchives(node.Location.Files, node.Location.Path),
+        (store, options, token) => ArchiveSender.StartAsync(
+            node.Client, store, options, BackupSource.Of(node.Client, node.GetStatus()).Cluster,
+            (node.Config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Backup"), token));
 
     public BackupScheduler Scheduler => node.Scheduler;
 

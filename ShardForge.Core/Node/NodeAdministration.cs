@@ -25,6 +25,7 @@ internal sealed class NodeAdministration : IAsyncDisposable
         AdminHost host = new(node);
         _metrics = host.Metrics;
         _archives = host.Archives;
+        node.Monitor.Own.Add(() => _archives.FindProblems(config.NodeId));
         Admin = new ClusterAdmin(host);
         _server = new AdminServer(Admin, config.NodeId, logger);
         node.Network.Register(PeerService.Admin, new AdminPeers(host));

@@ -148,6 +148,8 @@ internal sealed class NodeRuntime
         }
     }
 
+    public DataLocation Location => _core.Location;
+
     // ---- start
 
     /// <summary>Recovers the local data and starts the node; does not wait for other nodes.</summary>

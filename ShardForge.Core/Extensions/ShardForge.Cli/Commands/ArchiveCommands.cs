@@ -73,7 +73,7 @@ internal static class ArchiveCommands
         if (session.Output.IsJson)
             await session.Output.WriteJsonAsync(ended, CliJson.Default.ArchiveStatus);
         if (ended.RestorableUntil is null)
-            await session.TellAsync($"No moment can be restored from this archive.");
+            await session.TellAsync($"No moment is known to be restorable from this archive. 'shardforge backup verify' tells more.");
         else
             await session.TellAsync($"Any moment up to {Cell.Of(ended.RestorableUntil)} can be restored.");
         if (ended.Problem is null)
