@@ -75,7 +75,7 @@ public sealed class ScheduledBackupTests
             Durable = false,
             OperationTimeout = SqlCalls.Limit,
             ReadyTimeout = SqlCalls.Limit,
-            BackupStores = { ["main"] = new BackupStoreOptions { Store = store } },
+            BackupStores = new Dictionary<string, BackupStoreOptions> { ["main"] = new() { Store = store } },
         });
         await TestData.UntilServedAsync(() => cluster[0].Settings.SetAsync(ClusterSetting.BackupStore, "main"));
         await isWriting.Task.WaitAsync(SqlCalls.Limit);

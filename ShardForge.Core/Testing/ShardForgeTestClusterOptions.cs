@@ -77,8 +77,8 @@ public sealed record ShardForgeTestClusterOptions
     /// <summary>Returns the labels of each node by index, at each start of the node. If null, no node has labels.</summary>
     internal Func<int, IReadOnlyDictionary<string, string>>? LabelsOf { get; init; }
 
-    /// <summary>The backup stores of every node.</summary>
-    internal Dictionary<string, BackupStoreOptions> BackupStores { get; init; } = [];
+    /// <summary>Every node's <see cref="ShardForgeConfig.BackupStores"/>. Empty by default.</summary>
+    public IReadOnlyDictionary<string, BackupStoreOptions> BackupStores { get; init; } = new Dictionary<string, BackupStoreOptions>();
 
     /// <summary>The PostgreSQL listener of every node, on a real socket; use port 0. With null, the default, there is none.</summary>
     public Sql.PostgresListenerOptions? Postgres { get; init; }

@@ -63,6 +63,19 @@ public sealed class MetricTests
         Assert.That(history.Read(TimeSpan.FromHours(1), withNodes: false).Times, Has.Length.EqualTo(120));
     }
 
+    [Test]
+    public void An_hour_of_nine_nodes_is_less_than_half_a_megabyte()
+    {
+        MetricHistory history = new();
+        for (int i = 0; i < MetricHistory.SamplesMax; i++)
+            history.Add(s_start.AddSeconds(5 * i), [.. Enumerable.Range(1, 9).Select(node => Sample($"n{node}", 5 * i, i))]);
+        MetricGraphs graphs = history.Read(TimeSpan.FromHours(1), withNodes: true);
+
+        // A float and its comma take at most 14 bytes of JSON.
+        Assert.That(14 * graphs.Nodes.Values.Append(graphs.Cluster).Sum(static lines => lines.Values.Sum(static line => line.Length)),
+            Is.InRange(100_000, 500_000));
+    }
+
     private static NodeMetrics Sample(string node, int second, long calls, int bucket = 0) => new()
     {
         Node = node,

@@ -4,10 +4,10 @@ using ShardForge.Admin;
 
 namespace ShardForge.WebConsole;
 
-/// <summary>Previews and runs the actions that change the cluster, and logs who asked for each.</summary>
+/// <summary>Previews and runs the actions that change the cluster, and records who asked for each.</summary>
 internal sealed partial class ConsoleActions(Func<IClusterAdmin> admin, ShardForgeConsoleOptions options, ILogger logger)
 {
-    private static readonly TimeSpan s_limit = TimeSpan.FromMinutes(2);
+    private static readonly TimeSpan s_limit = TimeSpan.FromMinutes(5);
 
     public async Task<IResult> RunAsync(HttpContext context, string name)
     {
@@ -18,11 +18,28 @@ internal sealed partial class ConsoleActions(Func<IClusterAdmin> admin, ShardFor
             || Find(name, request, user) is not (string what, Func<CancellationToken, Task<AdminAction>> run))
             return ConsoleAnswer.Malformed;
 
-        // The request is logged before it runs, because an action can take effect although its caller gets no answer.
-        if (request.IsConfirmed)
-            LogAction(logger, user, what.ReplaceLineEndings(" "));
-        return await ConsoleAnswer.RunAsync(context, s_limit, "The action has not finished after two minutes. It may still do so.",
-            ConsoleJson.Default.AdminAction, run).ConfigureAwait(false);
+        return await ConsoleAnswer.RunAsync(context, s_limit, "The action has not finished after five minutes. It may still do so.",
+            ConsoleJson.Default.AdminAction, token => request.IsConfirmed ? RecordAsync(user, what, () => run(token)) : run(token))
+            .ConfigureAwait(false);
+    }
+
+    /// <summary>Runs something that changes the cluster, and records who asked for it in the log and in the event history.</summary>
+    /// <remarks>
+    /// The request is recorded and not its outcome, because an action can take effect although its caller gets no answer. The action does
+    /// not wait for the history, because it may be the one that gives the cluster a leader again.
+    /// </remarks>
+    public async Task<T> RecordAsync<T>(string user, string what, Func<Task<T>> run)
+    {
+        LogAction(logger, user, what.ReplaceLineEndings(" "));
+        Task recording = admin().RecordActionAsync($"Asked in the console to {what}.", user, CancellationToken.None);
+        try
+        {
+            return await run().ConfigureAwait(false);
+        }
+        finally
+        {
+            await recording.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
     }
 
     private (string What, Func<CancellationToken, Task<AdminAction>> Run)? Find(string name, ActionRequest request, string user)
@@ -40,13 +57,23 @@ internal sealed partial class ConsoleActions(Func<IClusterAdmin> admin, ShardFor
                 ($"set {setting} to {value}", token => admin().SetSettingAsync(setting, value, dryRun, user, token)),
             ("reset", { Name: { } setting }) =>
                 ($"reset {setting}", token => admin().SetSettingAsync(setting, value: null, dryRun, user, token)),
+            ("cancel", { ProcessId: { } id }) =>
+                ($"cancel the statement of session {id}", token => admin().CancelSessionAsync(id, terminates: false, dryRun, token)),
+            ("terminate", { ProcessId: { } id }) =>
+                ($"terminate session {id}", token => admin().CancelSessionAsync(id, terminates: true, dryRun, token)),
+            ("cancel-task", { Node: { } node, Task: { } id }) =>
+                ($"cancel task {id} on node {node}", token => admin().CancelTaskAsync(node, id, dryRun, token)),
+
+            // A backup goes on when the browser leaves or the request's time is up. The list of tasks can cancel it.
+            ("back-up", _) =>
+                ("back up now", token => admin().BackupNowAsync(full: false, dryRun, CancellationToken.None).WaitAsync(token)),
             _ => null,
         };
     }
 
-    [LoggerMessage(9100, LogLevel.Information, "Console user {User} asked to {Action}.")]
-    public static partial void LogAction(ILogger logger, string user, string action);
+    [LoggerMessage(11000, LogLevel.Information, "Console user {User} asked to {Action}.")]
+    private static partial void LogAction(ILogger logger, string user, string action);
 }
 
 /// <summary>The arguments of an action. Unless it is confirmed, the action is only previewed (a dry run).</summary>
-internal sealed record ActionRequest(bool IsConfirmed, string? Node, int? Shard, string? Name, string? Value, int? ProcessId);
+internal sealed record ActionRequest(bool IsConfirmed, string? Node, int? Shard, string? Name, string? Value, int? ProcessId, long? Task);

@@ -13,6 +13,7 @@ internal sealed class ConsoleQueries(Func<IClusterAdmin> admin, ShardForgeConsol
     public Task<IResult> GetAsync(HttpContext context, string name)
     {
         ConsoleJson json = ConsoleJson.Default;
+        bool isBrief = Number("brief") == 1;
         return name switch
         {
             "user" => Answer(json.ConsoleUser, _ => Task.FromResult(new ConsoleUser(ConsoleAccess.UserOf(context), options.AllowActions,
@@ -29,6 +30,16 @@ internal sealed class ConsoleQueries(Func<IClusterAdmin> admin, ShardForgeConsol
             "changes" => Answer(json.IReadOnlyListSettingChange, async token =>
                 [.. (await admin().GetSettingHistoryAsync(name: null, token).ConfigureAwait(false)).Take(ConsolePages.ChangesShown)]),
             "archives" => Answer(json.IReadOnlyListArchiveStatus, token => admin().GetArchivesAsync(token)),
+            "tasks" => Answer(json.ClusterListingBackgroundTaskStatus, async token =>
+                ShownLists.OfTasks(await admin().GetTasksAsync(token).ConfigureAwait(false))),
+            "backups" => Answer(json.BackupOverview, async token =>
+                ShownLists.OfBackups(await admin().GetBackupsAsync(token).ConfigureAwait(false))),
+            "events" => Answer(json.ClusterListingClusterEvent, token => admin().GetEventsAsync(ShownLists.TextsMax, token)),
+            "statements" => Answer(json.ClusterListingStatementOverview, token => admin().GetStatementsAsync(ShownLists.TextsMax, token)),
+            "sessions" => Answer(json.ClusterListingSessionOverview, async token =>
+                ShownLists.OfSessions(await admin().GetSessionsAsync(token).ConfigureAwait(false), isBrief, options.ShowData)),
+            "slow" => Answer(json.ClusterListingSlowStatement, async token =>
+                ShownLists.OfSlow(await admin().GetSlowStatementsAsync(token).ConfigureAwait(false), isBrief, options.ShowData)),
             _ => Task.FromResult(Results.NotFound()),
         };
 
@@ -50,7 +61,8 @@ internal sealed record ConsoleStatus(ClusterOverview Overview, int Shards, int L
     public static ConsoleStatus Of(ClusterOverview all, bool withShards)
     {
         HashSet<string> connected = [.. all.Nodes.Where(static node => node.IsConnected).Select(static node => node.Id)];
-        return new(withShards ? all : all with { Shards = [] }, all.Shards.Count, all.Shards.Count(static shard => shard.Leader is null),
+        return new(all with { Shards = withShards ? all.Shards : [], Problems = [] }, all.Shards.Count,
+            all.Shards.Count(static shard => shard.Leader is null),
             all.Shards.Count(shard => shard.Replicas.Any(replica => replica.Fault is not null || !connected.Contains(replica.Node))));
     }
 }

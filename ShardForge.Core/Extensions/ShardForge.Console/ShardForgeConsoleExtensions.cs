@@ -49,7 +49,7 @@ public static class ShardForgeConsoleExtensions
         lifetime.ApplicationStarted.Register(() => _ = history.RunAsync(admin, lifetime.ApplicationStopping));
         ConsoleQueries queries = new(admin, options, history);
         ConsoleActions actions = new(admin, options, logger);
-        SqlEditor editor = new(admin, options, logger);
+        SqlEditor editor = new(admin, options, actions);
 
         RouteGroupBuilder console = endpoints.MapGroup(pattern);
         console.AddEndpointFilter(static (context, next) =>

@@ -7,7 +7,7 @@ public sealed record ShardForgeConsoleOptions
 {
     /// <summary>
     /// Whether users may change the cluster: drain and remove nodes, move leaders, split shards, end sessions, start backups and change
-    /// settings. Each action shows its effect first, and is logged with the user's name. Default false.
+    /// settings. Each action shows its effect first, and is recorded with the user's name. Default false.
     /// </summary>
     public bool AllowActions { get; init; }
 

@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using Microsoft.AspNetCore.Http;
-using Microsoft.Extensions.Logging;
 using ShardForge.Admin;
 using ShardForge.Sql;
 
@@ -12,7 +11,7 @@ namespace ShardForge.WebConsole;
 /// The page first runs every text in the mode <c>read</c>. If that fails with SQLSTATE 25006, it asks the user, and then repeats the text
 /// in the mode <c>write</c>.
 /// </remarks>
-internal sealed class SqlEditor(Func<IClusterAdmin> admin, ShardForgeConsoleOptions options, ILogger logger)
+internal sealed class SqlEditor(Func<IClusterAdmin> admin, ShardForgeConsoleOptions options, ConsoleActions actions)
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromMinutes(5);
 
@@ -26,11 +25,12 @@ internal sealed class SqlEditor(Func<IClusterAdmin> admin, ShardForgeConsoleOpti
         if (await ConsoleAnswer.TryReadAsync(context, ConsoleJson.Default.EditorRequest).ConfigureAwait(false) is not { Text: { } text })
             return ConsoleAnswer.Malformed;
 
-        // The text itself is not logged, because it can contain data and passwords.
-        if (writes)
-            ConsoleActions.LogAction(logger, ConsoleAccess.UserOf(context), $"run SQL that writes, as role {role}");
+        // The text itself is not recorded, because it can contain data and passwords.
+        string user = ConsoleAccess.UserOf(context), what = $"run SQL that writes, as role {role}";
         return await ConsoleAnswer.RunAsync(context, s_limit, "The statement was cancelled after five minutes.",
-            ConsoleJson.Default.EditorAnswer, token => ExecuteAsync(role, text, writes, token)).ConfigureAwait(false);
+            ConsoleJson.Default.EditorAnswer, token => writes
+                ? actions.RecordAsync(user, what, () => ExecuteAsync(role, text, writes, token))
+                : ExecuteAsync(role, text, writes, token)).ConfigureAwait(false);
     }
 
     private async Task<EditorAnswer> ExecuteAsync(string role, string text, bool writes, CancellationToken cancellationToken)

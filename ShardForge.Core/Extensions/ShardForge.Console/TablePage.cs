@@ -2,21 +2,22 @@ using ShardForge.Admin;
 
 namespace ShardForge.WebConsole;
 
-/// <summary>One page of the tables that match a search, with the numbers of all schemas, tables and indexes.</summary>
-internal sealed record TablePage(int Schemas, int Tables, int Indexes, int Matches, IReadOnlyList<TableRow> Rows)
+/// <summary>One page of the tables that match a search, with the totals of all tables. A size is null if it is unknown.</summary>
+internal sealed record TablePage(int Schemas, int Tables, int Indexes, long? Bytes, int Matches, IReadOnlyList<TableRow> Rows)
 {
     private const int RowsMax = 50;
 
     public static async Task<TablePage> ReadAsync(
         IClusterAdmin admin, string search, string sort, int skip, CancellationToken cancellationToken)
     {
-        IReadOnlyList<TableOverview> all = await admin.GetTablesAsync(cancellationToken).ConfigureAwait(false);
-        TableRow[] matches = [.. all.Where(table => $"{table.Schema}.{table.Name}".Contains(search, StringComparison.OrdinalIgnoreCase))
-            .Select(static table => new TableRow(table.Schema, table.Name, table.Columns.Count, table.Indexes.Count))];
-        _ = sort;
-        return new TablePage(all.DistinctBy(static table => table.Schema).Count(), all.Count, all.Sum(static table => table.Indexes.Count),
-            matches.Length, [.. matches.Skip(skip).Take(RowsMax)]);
+        TableRow[] all = [.. (await admin.GetTablesAsync(cancellationToken).ConfigureAwait(false)).Select(static table =>
+            new TableRow(table.Schema, table.Name, table.Columns.Count, table.Indexes.Count, table.Rows, table.Bytes + table.IndexBytes))];
+        TableRow[] matches = Array.FindAll(all, row => $"{row.Schema}.{row.Name}".Contains(search, StringComparison.OrdinalIgnoreCase));
+        IEnumerable<TableRow> ordered = sort == "size" ? matches.OrderByDescending(static row => row.Bytes) : matches;
+        return new TablePage(all.DistinctBy(static row => row.Schema).Count(), all.Length, all.Sum(static row => row.Indexes),
+            Array.TrueForAll(all, static row => row.Bytes is not null) ? all.Sum(static row => row.Bytes) : null,
+            matches.Length, [.. ordered.Skip(skip).Take(RowsMax)]);
     }
 }
 
-internal sealed record TableRow(string Schema, string Name, int Columns, int Indexes);
+internal sealed record TableRow(string Schema, string Name, int Columns, int Indexes, long? Rows, long? Bytes);

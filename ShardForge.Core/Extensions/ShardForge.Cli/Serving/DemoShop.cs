@@ -12,6 +12,23 @@ internal static class DemoShop
 
     public static async Task CreateAsync(ShardForgeCluster node, CancellationToken cancellationToken)
     {
+        for (bool isDone = false; !isDone;)
+        {
+            try
+            {
+                await FillAsync(node, cancellationToken);
+                isDone = true;
+            }
+            catch (DbException error) when (error.IsTransient)
+            {
+                // A leader has changed, and the transaction was rolled back.
+                await Task.Delay(s_pause, cancellationToken);
+            }
+        }
+    }
+
+    private static async Task FillAsync(ShardForgeCluster node, CancellationToken cancellationToken)
+    {
         await using IAdminSqlSession session = await node.Admin.OpenSqlAsync(cancellationToken);
         await session.RunAsync($"""
             create table customers (id int primary key, name text not null, city text not null);

@@ -1,0 +1,88 @@
+import { h } from './dom.js';
+import { bytes, count, duration, milliseconds, percent } from './format.js';
+import { action } from './dialog.js';
+import { badge, card, colorOf, meter, muted, numeric, swatch, table, twoLines, when } from './widgets.js';
+
+function state({ isConnected, statistics, isLeaving, isDrained }) {
+  if (!isConnected) return badge('Down', 'bad');
+  if (!statistics) return badge('No answer', 'warn');
+  return isLeaving ? badge('Leaving', 'warn') : isDrained ? badge('Drained', 'warn') : badge('Live', 'good');
+}
+
+const usage = (text, share) => share === null || !Number.isFinite(share) ? text
+  : [h('div', text), meter(share, share > 0.95 ? 'bad' : share > 0.85 ? 'warn' : null)];
+
+const diskShare = ({ statistics }) => statistics?.diskBytes ? 1 - statistics.diskFreeBytes / statistics.diskBytes : null;
+const nameOf = (nodes, node) => [swatch(colorOf(nodes, node.id)), h('b', node.id)];
+
+const actions = ({ id, isDrained }) => [
+  isDrained ? action('Undrain', `Undrain node ${id}`, 'undrain', { node: id }) : action('Drain', `Drain node ${id}`, 'drain', { node: id }),
+  action('Remove', `Remove node ${id}`, 'remove', { node: id }, { isDangerous: true, warning: 'A removed node cannot come back.' }),
+];
+
+const members = nodes => card('Members', { hint: 'CPU and memory are those of the whole process, with its application.' }, table('Nodes', [
+  {
+    title: 'Node', sort: node => node.id,
+    cell: node => twoLines([nameOf(nodes, node), Object.entries(node.labels).map(label => h('span.chip', label.join('=')))], node.address),
+  },
+  { title: 'State', cell: state },
+  {
+    title: 'Uptime', sort: node => node.statistics?.uptimeSeconds,
+    cell: node => twoLines(duration(node.statistics?.uptimeSeconds), node.version && `version ${node.version}`),
+  },
+  { title: 'Leads', kind: 'num', sort: node => node.leaders, cell: node => twoLines(count(node.leaders), `of ${count(node.replicas)}`) },
+  {
+    title: 'CPU', kind: 'num', sort: node => node.statistics?.cpuUsage,
+    cell: ({ statistics }) => usage(percent(statistics?.cpuUsage), statistics?.cpuUsage),
+  },
+  {
+    title: 'Memory', kind: 'num', sort: node => node.statistics?.memoryBytes,
+    cell: ({ statistics }) => usage(bytes(statistics?.memoryBytes), statistics?.memoryBytes / statistics?.memoryLimitBytes),
+  },
+  {
+    title: 'Disk used', kind: 'num', sort: diskShare,
+    cell: node => usage(percent(diskShare(node)), diskShare(node)),
+  },
+  { title: 'Actions', kind: 'actions', cell: actions },
+], nodes, { key: node => node.id, none: 'This node does not know the members yet. The overview says why.' }));
+
+function memory(nodes) {
+  const parts = [...new Set(nodes.flatMap(node => node.statistics?.memory.map(part => part.name) ?? []))];
+  return card('Memory by part', {}, table('Memory', [
+    { title: 'Node', cell: node => nameOf(nodes, node) },
+    ...parts.map(name => ({
+      title: name[0].toUpperCase() + name.slice(1), kind: 'num',
+      cell: node => {
+        const part = node.statistics?.memory.find(each => each.name === name);
+        return part?.limitBytes ? [h('div', bytes(part.bytes), muted(` of ${bytes(part.limitBytes)}`)), meter(part.bytes / part.limitBytes)]
+          : bytes(part?.bytes);
+      },
+    })),
+  ], nodes));
+}
+
+const disks = nodes => card('Disks', {}, table('Disks', [
+  { title: 'Node', cell: node => nameOf(nodes, node) },
+  numeric('Data', node => node.statistics?.dataBytes, bytes),
+  numeric('Log', node => node.statistics?.logBytes, bytes),
+  numeric('Free', node => node.statistics?.diskFreeBytes, bytes),
+  numeric('Volume', node => node.statistics?.diskBytes, bytes),
+], nodes, { isGrid: true }));
+
+const trips = nodes => nodes.length > 1 && card('Round trips', {}, table('Round trips', [
+  { title: 'From', cell: node => nameOf(nodes, node) },
+  ...nodes.map(to => ({
+    title: `to ${to.id}`, kind: 'num',
+    cell: from => from === to ? '' : Object.hasOwn(from.roundTrips, to.id) ? milliseconds(from.roundTrips[to.id])
+      : from.statistics?.uptimeSeconds > 0 ? badge('No link', 'bad') : '–',
+  })),
+], nodes, { isGrid: true }));
+
+export default {
+  title: 'Nodes',
+  icon: 'M4 4h16v7H4zM4 13h16v7H4zM8 7.5h0M8 16.5h0',
+  questions: () => ({}),
+  show: ({ status }) => when(status, ({ overview: { nodes } }) =>
+    [members(nodes),
+      nodes.length > 0 && [memory(nodes), h('div', { class: nodes.length > 4 ? 'page' : 'columns' }, disks(nodes), trips(nodes))]]),
+};
