@@ -24,7 +24,7 @@ internal static class DefaultValues
         Assembly core = typeof(ShardForgeConfig).Assembly;
         foreach (Type type in core.GetExportedTypes().Concat(core.GetForwardedTypes()))
         {
-            if (!IsOptions(type))
+            if (type.ContainsGenericParameters || !IsOptions(type))
                 continue;
             object made = Activator.CreateInstance(type)!;
             lines.AddRange(
