@@ -19,6 +19,7 @@ internal sealed class ToolProcess : IAsyncDisposable
             [Path.Combine(AppContext.BaseDirectory, "ShardForge.Cli.dll"), .. arguments.Split(' ')])
         {
             WorkingDirectory = folder,
+            UseShellExecute = false,
             RedirectStandardOutput = true,
             RedirectStandardError = true,
             Environment = { ["TMPDIR"] = folder, ["ShardForge__OperationTimeout"] = "00:02:00" },

@@ -58,7 +58,7 @@ internal sealed class NodeServer(WebApplication app) : IAsyncDisposable
             app.MapHealthChecks($"/{probe}", new HealthCheckOptions { Predicate = check => check.Tags.Contains(probe) });
         try
         {
-            await app.StartAsync();
+            await app.StartAsync(CancellationToken.None);
             return new NodeServer(app);
         }
         catch (Exception error) when (error is IOException or SocketException)
