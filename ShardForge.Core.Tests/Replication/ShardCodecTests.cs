@@ -75,7 +75,7 @@ internal sealed class ShardCodecTests
 
     private static readonly WaitRequest s_wait = new() { Waiter = new(1, 2), Age = new(4), Holder = new(3, 4), Key = Bytes("k") };
 
-    private static readonly AdmissionRequest s_turn = new() { Call = new(1, 2), Keys = [5, 6] };
+    private static readonly AdmissionRequest s_admission = new() { Call = new(1, 2), Keys = [5, 6] };
 
     private static readonly WriteRequest s_lockedAt = s_prewrite with { LockedAt = [new(6)] };
 
@@ -134,7 +134,8 @@ internal sealed class ShardCodecTests
             + "0500000000000000" + "01" + "016B" + "00"));
         Assert.That(Hex(s_wait), Is.EqualTo("0109" + "07000000" + "0300000000000000" + "0100000000000000" + "0200000000000000"
             + "0400000000000000" + "0300000000000000" + "0400000000000000" + "016B" + "00"));
-        Assert.That(Hex(s_turn), Is.EqualTo("010C" + "07000000" + "0300000000000000" + "0100000000000000" + "0200000000000000" + "00" + "02"
+        Assert.That(Hex(s_admission),
+            Is.EqualTo("010C" + "07000000" + "0300000000000000" + "0100000000000000" + "0200000000000000" + "00" + "02"
             + "0500000000000000" + "0600000000000000"));
         Assert.That(Hex(s_lockedAt), Is.EqualTo(
             "0103" + "07000000" + "0300000000000000" + "8877665544332211" + "00FFEEDDCCBBAA99" + "0201000000000000" + "04" +
@@ -211,7 +212,7 @@ internal sealed class ShardCodecTests
     public void Every_truncated_or_extended_message_is_rejected()
     {
         byte[][] messages = [Encode(s_write), Encode(Get("k", at: 9)), Encode(Scan(9)), Encode(s_prewrite), Encode(s_validate),
-            Encode(s_hint), Encode(s_many), Encode(s_pessimisticLock), Encode(s_wait), Encode(s_turn), Encode(s_lockedAt),
+            Encode(s_hint), Encode(s_many), Encode(s_pessimisticLock), Encode(s_wait), Encode(s_admission), Encode(s_lockedAt),
             Encode(s_expiring), Encode(s_changes), Encode(s_watch), Encode(s_close)];
         foreach (byte[] message in messages)
         {

@@ -15,7 +15,7 @@ internal struct TimeSlice(int unwatchedSteps)
 {
     private const int StepsBetweenLooksMax = 64;
 
-    private static readonly TimeSpan s_turn = TimeSpan.FromMilliseconds(10), s_sharedTurn = TimeSpan.FromMilliseconds(1);
+    private static readonly TimeSpan s_slice = TimeSpan.FromMilliseconds(10), s_sharedSlice = TimeSpan.FromMilliseconds(1);
 
     private int _stepsLeft = unwatchedSteps, _stepsBetweenLooks = unwatchedSteps;
     private long _begun;
@@ -34,7 +34,7 @@ internal struct TimeSlice(int unwatchedSteps)
 
         // Long work gets a shorter slice while other work is queued. Another caller's commit passes through the thread pool several
         // times, and each time it may have to wait for one slice of every long-running task.
-        if (passed < s_turn && !(_isLong && passed >= s_sharedTurn && ThreadPool.PendingWorkItemCount > 0))
+        if (passed < s_slice && !(_isLong && passed >= s_sharedSlice && ThreadPool.PendingWorkItemCount > 0))
         {
             _stepsLeft = _stepsBetweenLooks = Math.Clamp(2 * _stepsBetweenLooks, 1, StepsBetweenLooksMax);
             return false;

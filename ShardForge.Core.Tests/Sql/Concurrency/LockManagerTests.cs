@@ -13,8 +13,8 @@ public sealed class LockManagerTests
     {
         NodeTableLocks node = new();
         node.Add(new LockingSession(s_local, processId: 1));
-        await node.AnswerAsync(new(s_local.High, s_local.Low, 1, Version: 1, [new TableLock(1, TableLockMode.Exclusive)], Wish: null));
-        await node.AnswerAsync(new(s_remote.High, s_remote.Low, 2, Version: 1, [new TableLock(2, TableLockMode.Exclusive)], Wish: null));
+        await node.AnswerAsync(new(s_local.High, s_local.Low, 1, Version: 1, [new TableLock(1, TableLockMode.Exclusive)], Pending: null));
+        await node.AnswerAsync(new(s_remote.High, s_remote.Low, 2, Version: 1, [new TableLock(2, TableLockMode.Exclusive)], Pending: null));
         await Task.Delay(NodeTableLocks.Life + NodeTableLocks.Poll);
 
         LockingSession writer = new(s_other, processId: 3);
@@ -39,8 +39,8 @@ public sealed class LockManagerTests
         bool TryLock(OperationId transaction, byte key)
         {
             RowLockResult[] results = new RowLockResult[1];
-            RowLockItem wish = new([key], RowLockLevel.Writer, RowLockKeep.Always);
-            table.TryLock(new RowLockRequest { Step = RowLockStep.Try, Transaction = transaction, Wishes = [wish] }, results);
+            RowLockItem item = new([key], RowLockLevel.Writer, RowLockKeep.Always);
+            table.TryLock(new RowLockRequest { Step = RowLockStep.Try, Transaction = transaction, Items = [item] }, results);
             return !results[0].IsBlocked;
         }
     }

@@ -12,7 +12,7 @@ namespace ShardForge.Consensus.Snapshots;
 internal sealed class SnapshotCreator(RaftGroup group)
 {
     private readonly IReplicaLog _log = group.Log.Stored;
-    private readonly ConcurrentQueue<Wish> _wishes = new();
+    private readonly ConcurrentQueue<PendingSnapshot> _pending = new();
     private long _lastCopy = Stopwatch.GetTimestamp();         // so that directory names differ between runs
 
     /// <summary>Requests a snapshot and waits for it. The caller must remove it afterwards.</summary>
@@ -20,16 +20,16 @@ internal sealed class SnapshotCreator(RaftGroup group)
     {
         string directory = Path.Combine(
             group.Options.TemporaryDirectory, $"snapshot-{group.LocalReplica.Value}-{Interlocked.Increment(ref _lastCopy)}");
-        Wish wish = new(directory, cancellationToken);
+        PendingSnapshot pending = new(directory, cancellationToken);
         group.Node.OutgoingSnapshots.Begin(directory);
         group.Retention.SetPin(directory, _log.CompactedIndex);        // compact nothing until the snapshot's index is known
         try
         {
-            _wishes.Enqueue(wish);
+            _pending.Enqueue(pending);
             group.Applying.Wake();
             if (group.IsStopped)
                 await RefuseAllAsync().ConfigureAwait(false);        // the apply loop may have ended before the request was queued
-            LogIndex index = await wish.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
+            LogIndex index = await pending.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
             Invariant.Require(index >= _log.CompactedIndex && index <= group.Applying.Applied);
             group.Retention.SetPin(directory, index, yields: true);
             return new RaftSnapshot
@@ -44,7 +44,7 @@ internal sealed class SnapshotCreator(RaftGroup group)
         catch
         {
             // If the request can still be cancelled, the apply loop removes the directory, because it may be writing to it.
-            if (!wish.TrySetCanceled(CancellationToken.None))
+            if (!pending.TrySetCanceled(CancellationToken.None))
                 await RemoveAsync(directory).ConfigureAwait(false);
             throw;
         }
@@ -61,43 +61,43 @@ internal sealed class SnapshotCreator(RaftGroup group)
     /// <returns>False if no request was queued.</returns>
     public async ValueTask<bool> TryWriteNextAsync(CancellationToken cancellationToken)
     {
-        if (!_wishes.TryDequeue(out Wish? wish))
+        if (!_pending.TryDequeue(out PendingSnapshot? pending))
             return false;
         bool isTaken = false;
-        if (!wish.Task.IsCompleted)
+        if (!pending.Task.IsCompleted)
         {
             try
             {
-                using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, wish.GivenUp);
-                isTaken = wish.TrySetResult(
-                    await group.StateMachine.WriteSnapshotAsync(wish.Directory, either.Token).ConfigureAwait(false));
+                using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, pending.GivenUp);
+                isTaken = pending.TrySetResult(
+                    await group.StateMachine.WriteSnapshotAsync(pending.Directory, either.Token).ConfigureAwait(false));
             }
             catch (Exception error)
             {
                 // A full disk here must not stop the replica. The snapshot is requested again later.
-                isTaken = wish.TrySetException(error);
+                isTaken = pending.TrySetException(error);
             }
         }
 
         if (!isTaken)
-            await RemoveAsync(wish.Directory).ConfigureAwait(false);
+            await RemoveAsync(pending.Directory).ConfigureAwait(false);
         return true;
     }
 
     /// <summary>Cancels all queued requests, after the apply loop has ended.</summary>
     public async ValueTask RefuseAllAsync()
     {
-        while (_wishes.TryDequeue(out Wish? wish))
+        while (_pending.TryDequeue(out PendingSnapshot? pending))
         {
-            if (!wish.TrySetCanceled(CancellationToken.None))
-                await RemoveAsync(wish.Directory).ConfigureAwait(false);
+            if (!pending.TrySetCanceled(CancellationToken.None))
+                await RemoveAsync(pending.Directory).ConfigureAwait(false);
         }
     }
 
     /// <summary>
     /// A request for a snapshot. Requester and apply loop race to complete it, and the loser is responsible for removing the directory.
     /// </summary>
-    private sealed class Wish(string directory, CancellationToken givenUp)
+    private sealed class PendingSnapshot(string directory, CancellationToken givenUp)
         : TaskCompletionSource<LogIndex>(TaskCreationOptions.RunContinuationsAsynchronously)
     {
         public string Directory { get; } = directory;

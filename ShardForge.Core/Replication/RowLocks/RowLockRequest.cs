@@ -42,7 +42,7 @@ internal sealed record RowLockRequest : ReadRequest
     /// <summary>For a release: whether an earlier request was never answered and may still arrive.</summary>
     public bool MayBeOvertaken { get; init; }
 
-    public IReadOnlyList<RowLockItem> Wishes { get; init; } = [];
+    public IReadOnlyList<RowLockItem> Items { get; init; } = [];
 
     /// <summary>
     /// The transaction's start timestamp. Later writes of the locked keys get higher timestamps, so the commit only has to check for
@@ -59,8 +59,8 @@ internal sealed record RowLockRequest : ReadRequest
     public int WaitMilliseconds { get; init; }
 
     /// <remarks><code>
-    /// | step 1 | id 16 | number 4 | overtaken 1 | start 8 | snapshot 8 | knows values 1 | milliseconds 4 | wishes | decided |
-    /// wish    | key | level 1 | keep 1 | held 1 |
+    /// | step 1 | id 16 | number 4 | overtaken 1 | start 8 | snapshot 8 | knows values 1 | milliseconds 4 | items | decided |
+    /// item    | key | level 1 | keep 1 | held 1 |
     /// </code></remarks>
     public void Write(ref ShardWriter writer)
     {
@@ -72,13 +72,13 @@ internal sealed record RowLockRequest : ReadRequest
         writer.UInt64(Snapshot.Value);
         writer.Byte(KnowsValues ? (byte)1 : (byte)0);
         writer.Int32(WaitMilliseconds);
-        writer.Count(Wishes.Count);
-        foreach (RowLockItem wish in Wishes)
+        writer.Count(Items.Count);
+        foreach (RowLockItem item in Items)
         {
-            writer.Bytes(wish.Key);
-            writer.Byte(wish.Level.Encoded);
-            writer.Byte((byte)wish.Keep);
-            writer.Byte(wish.Held.Encoded);
+            writer.Bytes(item.Key);
+            writer.Byte(item.Level.Encoded);
+            writer.Byte((byte)item.Keep);
+            writer.Byte(item.Held.Encoded);
         }
 
         writer.Decided(Decided);
@@ -96,25 +96,25 @@ internal sealed record RowLockRequest : ReadRequest
             Snapshot = reader.Timestamp(),
             KnowsValues = reader.Boolean(),
             WaitMilliseconds = reader.NotNegative(),
-            Wishes = ReadWishes(ref reader),
+            Items = ReadItems(ref reader),
             Decided = reader.Decided(),
         };
-        return request.Step > RowLockStep.Inspect || (request.Step == RowLockStep.Wait && request.Wishes.Count != 1)
-            ? throw new InvalidDataException($"A row lock request has step {(byte)request.Step} and {request.Wishes.Count} keys.")
+        return request.Step > RowLockStep.Inspect || (request.Step == RowLockStep.Wait && request.Items.Count != 1)
+            ? throw new InvalidDataException($"A row lock request has step {(byte)request.Step} and {request.Items.Count} keys.")
             : request;
     }
 
-    private static RowLockItem[] ReadWishes(ref ShardReader reader)
+    private static RowLockItem[] ReadItems(ref ShardReader reader)
     {
-        RowLockItem[] wishes = new RowLockItem[reader.Count(elementBytesMin: 4)];
-        for (int i = 0; i < wishes.Length; i++)
+        RowLockItem[] items = new RowLockItem[reader.Count(elementBytesMin: 4)];
+        for (int i = 0; i < items.Length; i++)
         {
-            wishes[i] = new RowLockItem(reader.Bytes(), RowLockLevel.Decode(reader.Byte()), (RowLockKeep)reader.Byte())
+            items[i] = new RowLockItem(reader.Bytes(), RowLockLevel.Decode(reader.Byte()), (RowLockKeep)reader.Byte())
             {
                 Held = RowLockLevel.Decode(reader.Byte()),
             };
         }
 
-        return wishes;
+        return items;
     }
 }

@@ -88,9 +88,9 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
 
             if (CheckRanges(table.Shape, epoch) is { } other)
                 return other;
-            foreach (RowLockItem wish in request.Wishes)
+            foreach (RowLockItem item in request.Items)
             {
-                if (CheckKey(table.Shape, epoch, wish.Key) is { } wrong)
+                if (CheckKey(table.Shape, epoch, item.Key) is { } wrong)
                     return wrong;
             }
 
@@ -98,7 +98,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
             if (request.Step is RowLockStep.Try or RowLockStep.Wait or RowLockStep.Peek)
                 return await LockAsync(leader, table, request, cancellationToken).ConfigureAwait(false);
             if (request.Step == RowLockStep.Lower)
-                table.Lower(request, request.Wishes);
+                table.Lower(request, request.Items);
             else if (request.Step == RowLockStep.End)
                 table.End(request.Transaction, request.MayBeOvertaken ? request.Number : 0);
             else if (request.Step == RowLockStep.Heartbeat)
@@ -122,14 +122,14 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
     private async ValueTask<ShardResponse> LockAsync(
         LeaderState leader, RowLockTable table, RowLockRequest request, CancellationToken cancellationToken)
     {
-        RowLockResult[] results = new RowLockResult[request.Wishes.Count];
+        RowLockResult[] results = new RowLockResult[request.Items.Count];
         table.TryLock(request, results);
         ShardResponse? refusal = request.Step == RowLockStep.Peek ? null
             : await ReadAllAsync(leader, table, request, results, cancellationToken).ConfigureAwait(false);
         if (refusal is null && request.Step == RowLockStep.Wait && results[0].IsBlocked)
         {
-            RowLockItem wish = request.Wishes[0];
-            Task ended = table.EnqueueAsync(request.Transaction, request.Number, wish.Key, wish.Level);
+            RowLockItem item = request.Items[0];
+            Task ended = table.EnqueueAsync(request.Transaction, request.Number, item.Key, item.Level);
             long begun = Options.TimeProvider.GetTimestamp();
             TimeSpan longest = TimeSpan.FromMilliseconds(request.WaitMilliseconds);
             if (longest > TimeSpan.Zero && await TryWaitAsync(ended, longest, cancellationToken).ConfigureAwait(false))
@@ -158,12 +158,12 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         long bytes = 0;
         for (int i = 0; i < results.Length && bytes < AnswerBytesMax; i++)
         {
-            RowLockItem wish = request.Wishes[i];
+            RowLockItem item = request.Items[i];
             bool isBlocked = results[i].IsBlocked;
 
             // A statement without a snapshot has not read the row yet, so a blocked key is still read below. If the key has no committed
             // value, the statement must not wait for the transaction that is inserting it.
-            if (isBlocked && (wish.Keep != RowLockKeep.IfPresent || request.Snapshot != Timestamp.Max))
+            if (isBlocked && (item.Keep != RowLockKeep.IfPresent || request.Snapshot != Timestamp.Max))
             {
                 results[i] = new RowLockResult(RowLockOutcome.Blocked, Written: request.Snapshot);
                 continue;
@@ -174,19 +174,19 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
             {
                 if (leader.IsLost)
                     return NotLeader();
-                leader.KeyReadTimestampCache.Raise(wish.Key, at);
-                waiter = leader.WaitForKeyLocked(wish.Key);
+                leader.KeyReadTimestampCache.Raise(item.Key, at);
+                waiter = leader.WaitForKeyLocked(item.Key);
             }
 
             if (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false))
                 return NotLeader();
-            if (Read(table.Shape, request, wish, out results[i]) is { } refusal)
+            if (Read(table.Shape, request, item, out results[i]) is { } refusal)
                 return refusal;
             bytes += results[i].Value?.Length ?? 0;
             if (isBlocked && results[i].IsPresent)
                 results[i] = new RowLockResult(RowLockOutcome.Blocked, Written: results[i].Written);
-            else if (!wish.IsKeptFor(results[i].IsPresent))
-                (unwanted ??= []).Add(wish);
+            else if (!item.IsKeptFor(results[i].IsPresent))
+                (unwanted ??= []).Add(item);
         }
 
         if (unwanted is not null)
@@ -194,22 +194,22 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         return null;
     }
 
-    private ShardResponse? Read(ShardShape shape, RowLockRequest request, RowLockItem wish, out RowLockResult result)
+    private ShardResponse? Read(ShardShape shape, RowLockRequest request, RowLockItem item, out RowLockResult result)
     {
         result = default;
-        ShardResponse newest = reads.ReadChecked(shape, wish.Key, Timestamp.Max, request.Decided, out _);
+        ShardResponse newest = reads.ReadChecked(shape, item.Key, Timestamp.Max, request.Decided, out _);
         if (newest.Status != ShardStatus.Ok)
             return newest;
         bool isNewer = newest.Timestamp > request.Snapshot;
         result = new RowLockResult(newest.Value is null ? RowLockOutcome.Absent : RowLockOutcome.Present,
             request.KnowsValues && !isNewer ? null : newest.Value, newest.Timestamp);
-        if (!isNewer || wish.Keep != RowLockKeep.IfPresent)
+        if (!isNewer || item.Keep != RowLockKeep.IfPresent)
             return null;
 
         // The row that the snapshot saw ceased to exist at the first tombstone or row trace after the snapshot (R61).
-        byte[] traceKey = RowTrace.KeyOf(wish.Key);
+        byte[] traceKey = RowTrace.KeyOf(item.Key);
         ShardResponse newestTrace = reads.ReadChecked(shape, traceKey, Timestamp.Max, request.Decided, out _);
-        if (FindFirst(shape, request, wish.Key, newest, isPresent: false, out ShardResponse? tombstone) is { } refusal)
+        if (FindFirst(shape, request, item.Key, newest, isPresent: false, out ShardResponse? tombstone) is { } refusal)
             return refusal;
         if (FindFirst(shape, request, traceKey, newestTrace, isPresent: true, out ShardResponse? trace) is { } refused)
             return refused;

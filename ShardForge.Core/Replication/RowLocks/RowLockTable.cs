@@ -81,13 +81,13 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             Owner owner = HearLocked(request.Transaction);
             for (int i = 0; i < results.Length && request.Number >= owner.NumberMin && !_isLost; i++)
             {
-                RowLockItem wish = request.Wishes[i];
-                if (IsBlockedLocked(wish.Key, owner.Id, wish.Level, ref woken)
-                    || (request.Step == RowLockStep.Wait && owner.Waiter?.Key.Key.AsSpan().SequenceEqual(wish.Key) == true))
+                RowLockItem item = request.Items[i];
+                if (IsBlockedLocked(item.Key, owner.Id, item.Level, ref woken)
+                    || (request.Step == RowLockStep.Wait && owner.Waiter?.Key.Key.AsSpan().SequenceEqual(item.Key) == true))
                     continue;
                 results[i] = new RowLockResult(request.Step == RowLockStep.Peek ? RowLockOutcome.Present : RowLockOutcome.Postponed);
                 if (request.Step != RowLockStep.Peek)
-                    GrantLocked(FindOrAddLocked(wish.Key), owner, wish.Level);
+                    GrantLocked(FindOrAddLocked(item.Key), owner, item.Level);
             }
 
             ForgetIfIdleLocked(owner);
@@ -120,7 +120,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     /// <summary>
     /// Downgrades each lock to the level that the request says was held before, and removes the transaction from its queue.
     /// </summary>
-    public void Lower(RowLockRequest request, IReadOnlyList<RowLockItem> wishes)
+    public void Lower(RowLockRequest request, IReadOnlyList<RowLockItem> items)
     {
         List<Waiter>? woken = null;
         lock (_gate)
@@ -129,12 +129,12 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             if (request.MayBeOvertaken)
                 owner.NumberMin = request.Number;
             DequeueLocked(owner, ref woken);
-            foreach (RowLockItem wish in wishes)
+            foreach (RowLockItem item in items)
             {
-                if (_keys.TryGetValue(wish.Key, out LockedKey? key) && FindGrant(key, owner.Id) is { } grant
-                    && grant.Level.Covers(wish.Held))
+                if (_keys.TryGetValue(item.Key, out LockedKey? key) && FindGrant(key, owner.Id) is { } grant
+                    && grant.Level.Covers(item.Held))
                 {
-                    LowerLocked(grant, wish.Held, ref woken);
+                    LowerLocked(grant, item.Held, ref woken);
                 }
             }
 

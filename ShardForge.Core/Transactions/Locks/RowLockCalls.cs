@@ -38,7 +38,7 @@ internal sealed class RowLockCalls(
             context.RowLocks.Add(transaction.Id, owner);
         }
 
-        RowLockResult[] results = new RowLockResult[request.Wishes.Count];
+        RowLockResult[] results = new RowLockResult[request.Items.Count];
         Array.Fill(results, new RowLockResult(RowLockOutcome.Postponed));
         await SendAllAsync(request with { Number = ++_number }, results, deadline).ConfigureAwait(false);
         return results;
@@ -52,12 +52,12 @@ internal sealed class RowLockCalls(
             ShardMap map = await context.Router.GetMapAsync(deadline).ConfigureAwait(false);
             if (results.Length == 1)
             {
-                await SendAsync(request, map.Find(request.Wishes[0].Key), places: null, results, deadline).ConfigureAwait(false);
+                await SendAsync(request, map.Find(request.Items[0].Key), places: null, results, deadline).ConfigureAwait(false);
                 continue;
             }
 
             await Task.WhenAll([.. Enumerable.Range(0, results.Length).Where(i => results[i].Outcome == RowLockOutcome.Postponed)
-                .GroupBy(i => map.IndexOf(request.Wishes[i].Key)).ToArray()
+                .GroupBy(i => map.IndexOf(request.Items[i].Key)).ToArray()
                 .Select(group => SendAsync(request, map.Shards[group.Key], [.. group], results, deadline).AsTask())]).ConfigureAwait(false);
         }
         while (Array.Exists(results, static result => result.Outcome == RowLockOutcome.Postponed));
@@ -68,11 +68,11 @@ internal sealed class RowLockCalls(
         if (request.Step is RowLockStep.Try or RowLockStep.Wait && Array.IndexOf(_asked, route.Slots) < 0)
             _asked = [.. _asked, route.Slots];
         RowLockRequest part = places is null || places.Length == results.Length
-            ? request : request with { Wishes = Array.ConvertAll(places, place => request.Wishes[place]) };
+            ? request : request with { Items = Array.ConvertAll(places, place => request.Items[place]) };
         if (await TrySendAsync(part, route, deadline).ConfigureAwait(false) is not { } answer)
             return;
         LocksSeen = answer.LockCount;
-        for (int i = 0; i < part.Wishes.Count; i++)
+        for (int i = 0; i < part.Items.Count; i++)
             results[places?[i] ?? i] = request.Step == RowLockStep.Lower ? new RowLockResult(RowLockOutcome.Absent) : answer.Results[i];
     }
 
@@ -105,13 +105,13 @@ internal sealed class RowLockCalls(
 
     // ---- releases run in the background, one after the other
 
-    public void Lower(RowLockItem[] wishes, bool mayBeOvertaken)
+    public void Lower(RowLockItem[] items, bool mayBeOvertaken)
     {
         if (_asked.Length == 0 || _hasEnded)
             return;
         _mayBeOvertaken |= mayBeOvertaken;
-        RowLockRequest request = NewRelease(RowLockStep.Lower, mayBeOvertaken) with { Wishes = wishes };
-        RowLockResult[] results = new RowLockResult[wishes.Length];
+        RowLockRequest request = NewRelease(RowLockStep.Lower, mayBeOvertaken) with { Items = items };
+        RowLockResult[] results = new RowLockResult[items.Length];
         Array.Fill(results, new RowLockResult(RowLockOutcome.Postponed));
         context.Background.Track(Released = RunQuietlyAsync(Released, deadline => SendAllAsync(request, results, deadline)));
     }
@@ -183,24 +183,24 @@ internal sealed class RowLockCalls(
 
     private async ValueTask<RowLockResult[]> LockOneByOneAsync(RowLockRequest request, CancellationToken cancellationToken)
     {
-        RowLockResult[] results = new RowLockResult[request.Wishes.Count];
+        RowLockResult[] results = new RowLockResult[request.Items.Count];
         for (int i = 0; i < results.Length; i++)
         {
             results[i] = request.Step == RowLockStep.Peek ? new RowLockResult(RowLockOutcome.Present)
-                : await LockOneAsync(request, request.Wishes[i], cancellationToken).ConfigureAwait(false);
+                : await LockOneAsync(request, request.Items[i], cancellationToken).ConfigureAwait(false);
         }
 
         return results;
     }
 
-    private async ValueTask<RowLockResult> LockOneAsync(RowLockRequest request, RowLockItem wish, CancellationToken cancellationToken)
+    private async ValueTask<RowLockResult> LockOneAsync(RowLockRequest request, RowLockItem item, CancellationToken cancellationToken)
     {
-        bool isShared = wish.Level is { Mode: RowLockMode.Share, Writes: false };
+        bool isShared = item.Level is { Mode: RowLockMode.Share, Writes: false };
         (byte[]? Value, Timestamp At) read;
-        if (wish.Keep == RowLockKeep.Never || wish.Level.Mode == RowLockMode.KeyShare
+        if (item.Keep == RowLockKeep.Never || item.Level.Mode == RowLockMode.KeyShare
             || pessimistic.Held.Count >= context.Limits.TransactionLocksMax)
         {
-            read = await context.Reads.AskAsync(wish.Key, readAt: null, cancellationToken).ConfigureAwait(false);
+            read = await context.Reads.AskAsync(item.Key, readAt: null, cancellationToken).ConfigureAwait(false);
         }
         else
         {
@@ -208,15 +208,15 @@ internal sealed class RowLockCalls(
 
             // A pessimistic lock wait cannot be resumed in a later call, so a short first wait becomes a no-wait attempt.
             bool waits = request.WaitMilliseconds > 100;
-            if (await pessimistic.TakeAsync(wish.Key, transaction.Start, mayMove: true, waits, isShared, deadline).ConfigureAwait(false)
+            if (await pessimistic.TakeAsync(item.Key, transaction.Start, mayMove: true, waits, isShared, deadline).ConfigureAwait(false)
                 is not { } held)
             {
                 return new RowLockResult(RowLockOutcome.Blocked, Written: request.Snapshot);
             }
 
             // A pessimistic lock returns its own timestamp. REPEATABLE READ needs the version's timestamp, so read the key again.
-            owner.ValidateFrom(wish.Key, held.At, evenUnwritten: true);
-            read = await context.Reads.AskAsync(wish.Key, held.At, cancellationToken).ConfigureAwait(false);
+            owner.ValidateFrom(item.Key, held.At, evenUnwritten: true);
+            read = await context.Reads.AskAsync(item.Key, held.At, cancellationToken).ConfigureAwait(false);
         }
 
         return new RowLockResult(read.Value is null ? RowLockOutcome.Absent : RowLockOutcome.Present, read.Value, read.At);

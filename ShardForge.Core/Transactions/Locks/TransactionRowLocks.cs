@@ -28,7 +28,7 @@ internal sealed class TransactionRowLocks
     private readonly ClientTransaction _transaction;
     private readonly RowLockCalls _calls;
     private List<(byte[] Key, KeyClaim Before)>? _undo;
-    private (RowLockItem Wish, Timestamp Since)? _waiting;
+    private (RowLockItem Item, Timestamp Since)? _waiting;
     private long _lockedBytes;
 
     public TransactionRowLocks(TransactionContext context, ClientTransaction transaction, TransactionLocks pessimistic)
@@ -74,28 +74,28 @@ internal sealed class TransactionRowLocks
     // ---- taking locks
 
     /// <summary>Locks and reads the keys that are free, with one request for each shard. It never waits for another transaction.</summary>
-    /// <param name="wishes">The keys. Their <see cref="RowLockItem.Held"/> is filled in here.</param>
+    /// <param name="items">The keys. Their <see cref="RowLockItem.Held"/> is filled in here.</param>
     /// <param name="snapshot">See <see cref="RowLockRequest.Snapshot"/>.</param>
     /// <param name="knowsValues">See <see cref="RowLockRequest.KnowsValues"/>.</param>
     /// <param name="cancellationToken">Ends the call. The locks that it has taken are released then.</param>
     public ValueTask<RowLockResult[]> TryLockAsync(
-        RowLockItem[] wishes, Timestamp snapshot, bool knowsValues, CancellationToken cancellationToken) =>
-        LockAsync(RowLockStep.Try, wishes, snapshot, knowsValues, TimeSpan.Zero, cancellationToken);
+        RowLockItem[] items, Timestamp snapshot, bool knowsValues, CancellationToken cancellationToken) =>
+        LockAsync(RowLockStep.Try, items, snapshot, knowsValues, TimeSpan.Zero, cancellationToken);
 
     /// <summary>Tells which keys other transactions have locked, and locks none.</summary>
-    public ValueTask<RowLockResult[]> PeekAsync(RowLockItem[] wishes, CancellationToken cancellationToken) =>
-        LockAsync(RowLockStep.Peek, wishes, Timestamp.Max, knowsValues: true, TimeSpan.Zero, cancellationToken);
+    public ValueTask<RowLockResult[]> PeekAsync(RowLockItem[] items, CancellationToken cancellationToken) =>
+        LockAsync(RowLockStep.Peek, items, Timestamp.Max, knowsValues: true, TimeSpan.Zero, cancellationToken);
 
     /// <summary>Waits in the queue of a key for at most <paramref name="patience"/>. The position is kept for the next call.</summary>
     public async ValueTask<RowLockResult> WaitAsync(
-        RowLockItem wish, Timestamp snapshot, bool knowsValue, TimeSpan patience, CancellationToken cancellationToken)
+        RowLockItem item, Timestamp snapshot, bool knowsValue, TimeSpan patience, CancellationToken cancellationToken)
     {
         RowLockResult result =
-            (await LockAsync(RowLockStep.Wait, [wish], snapshot, knowsValue, patience, cancellationToken).ConfigureAwait(false))[0];
+            (await LockAsync(RowLockStep.Wait, [item], snapshot, knowsValue, patience, cancellationToken).ConfigureAwait(false))[0];
         if (result.IsBlocked || _waiting is not null)
         {
             lock (_gate)
-                _waiting = result.IsBlocked ? _waiting ?? (wish, _context.Timestamps.LastKnown) : null;
+                _waiting = result.IsBlocked ? _waiting ?? (item, _context.Timestamps.LastKnown) : null;
         }
 
         return result;
@@ -104,27 +104,27 @@ internal sealed class TransactionRowLocks
     /// <summary>The transactions that this one waits for at a key, as the key's leader knows them now.</summary>
     public ValueTask<OperationId[]> FindBlockersAsync(byte[] key) => _calls.InspectAsync(key);
 
-    private async ValueTask<RowLockResult[]> LockAsync(RowLockStep step, RowLockItem[] wishes, Timestamp snapshot, bool knowsValues,
+    private async ValueTask<RowLockResult[]> LockAsync(RowLockStep step, RowLockItem[] items, Timestamp snapshot, bool knowsValues,
         TimeSpan patience, CancellationToken cancellationToken)
     {
         _transaction.CheckWritable();
         long bytes = _lockedBytes;
-        for (int i = 0; i < wishes.Length; i++)
+        for (int i = 0; i < items.Length; i++)
         {
-            _context.CheckAnyKey(wishes[i].Key);
-            wishes[i] = wishes[i] with { Held = Find(wishes[i].Key).Level };
-            bytes += wishes[i].Held.IsNone ? wishes[i].Key.Length + OverheadBytes : 0;
+            _context.CheckAnyKey(items[i].Key);
+            items[i] = items[i] with { Held = Find(items[i].Key).Level };
+            bytes += items[i].Held.IsNone ? items[i].Key.Length + OverheadBytes : 0;
         }
 
         if (bytes > _context.Limits.TransactionBytesMax && step != RowLockStep.Peek)
             throw new LimitExceededException(nameof(Limits.TransactionBytesMax), _context.Limits.TransactionBytesMax, bytes);
         if (bytes > _lockedBytes && step != RowLockStep.Peek)
-            _transaction.ReserveMemory(TransactionMemory.OfLocks(wishes.Length, bytes - _lockedBytes));
+            _transaction.ReserveMemory(TransactionMemory.OfLocks(items.Length, bytes - _lockedBytes));
         RowLockRequest request = new()
         {
             Step = step,
             Transaction = _transaction.Id,
-            Wishes = wishes,
+            Items = items,
             Start = _transaction.Start,
             Snapshot = snapshot,
             KnowsValues = knowsValues,
@@ -137,7 +137,7 @@ internal sealed class TransactionRowLocks
             {
                 long recoveries = _context.RowLocks.Recoveries;
                 RowLockResult[] results = await _calls.LockAsync(request, cancellationToken).ConfigureAwait(false);
-                if (step == RowLockStep.Peek || TryRecord(wishes, results, recoveries))
+                if (step == RowLockStep.Peek || TryRecord(items, results, recoveries))
                     return results;
             }
         }
@@ -145,21 +145,21 @@ internal sealed class TransactionRowLocks
         {
             lock (_gate)
                 _waiting = null;
-            _calls.Lower(wishes, mayBeOvertaken: true);
+            _calls.Lower(items, mayBeOvertaken: true);
             throw;
         }
     }
 
-    private bool TryRecord(RowLockItem[] wishes, RowLockResult[] results, long recoveries)
+    private bool TryRecord(RowLockItem[] items, RowLockResult[] results, long recoveries)
     {
         lock (_gate)
         {
             if (_context.RowLocks.Recoveries != recoveries)
                 return false;
-            for (int i = 0; i < wishes.Length; i++)
+            for (int i = 0; i < items.Length; i++)
             {
-                (byte[] key, RowLockLevel level, _) = wishes[i];
-                if (results[i].IsBlocked || !wishes[i].IsKeptFor(results[i].IsPresent))
+                (byte[] key, RowLockLevel level, _) = items[i];
+                if (results[i].IsBlocked || !items[i].IsKeptFor(results[i].IsPresent))
                     continue;
 
                 // FOR KEY SHARE lets other transactions update the row, so the commit must not treat a newer version as a conflict.
@@ -216,11 +216,11 @@ internal sealed class TransactionRowLocks
     /// <summary>Leaves the lock queue after a <see cref="WaitAsync"/> call that ended without the lock.</summary>
     public void StopWaiting()
     {
-        if (_waiting is not var (wish, _))
+        if (_waiting is not var (item, _))
             return;
         lock (_gate)
             _waiting = null;
-        _calls.Lower([wish with { Held = Find(wish.Key).Level }], mayBeOvertaken: true);
+        _calls.Lower([item with { Held = Find(item.Key).Level }], mayBeOvertaken: true);
     }
 
     /// <summary>Sets a savepoint, and returns the position to pass to <see cref="RollbackTo"/>.</summary>
@@ -253,8 +253,8 @@ internal sealed class TransactionRowLocks
                     target.Add(new ReportedRowLock(_transaction.Id, key, claim.Level, WaitingSince: default));
             }
 
-            if (_waiting is var (wish, since) && slots.Contains(NamespaceKey.SlotOf(wish.Key)))
-                target.Add(new ReportedRowLock(_transaction.Id, wish.Key, wish.Level, since));
+            if (_waiting is var (item, since) && slots.Contains(NamespaceKey.SlotOf(item.Key)))
+                target.Add(new ReportedRowLock(_transaction.Id, item.Key, item.Level, since));
         }
     }
 

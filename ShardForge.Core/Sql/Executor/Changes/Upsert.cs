@@ -55,25 +55,25 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
         Keys.Forget();
         await LockAsync([.. rows.SelectMany(row => Keys.KeysOfNew(row.Key, row.Values)
             .Select(key => isUpdatedByKey && ReferenceEquals(key, row.Key)
-                ? RowWish(key, RowLockKeep.Always, LockWait.SkipLocked) : Keys.Wish(key, RowLockKeep.IfAbsent, LockWait.SkipLocked)))])
+                ? RowToLock(key, RowLockKeep.Always, LockWait.SkipLocked) : Keys.ToLock(key, RowLockKeep.IfAbsent, LockWait.SkipLocked)))])
             .ConfigureAwait(false);
         await LockAsync([.. rows.Select(row => Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes))
             .OfType<RowConflict>().Where(static conflict => !conflict.Index.IsPrimary)
-            .Select(conflict => RowWish(conflict.RowKey, RowLockKeep.Always, LockWait.SkipLocked))]).ConfigureAwait(false);
+            .Select(conflict => RowToLock(conflict.RowKey, RowLockKeep.Always, LockWait.SkipLocked))]).ConfigureAwait(false);
     }
 
     private ValueTask<RowLockResult[]> LockAsync(KeyToLock[] keys)
     {
         foreach (KeyToLock key in keys)
-            _asked.TryAdd(key.Wish.Key, Locks.Find(key.Wish.Key));
+            _asked.TryAdd(key.Item.Key, Locks.Find(key.Item.Key));
         return Keys.LockAsync(keys, stopsAtDuplicate: false);
     }
 
     /// <summary>
     /// Returns the lock request for a conflicting row. DO NOTHING takes no lock, and only waits for a transaction that is changing the row.
     /// </summary>
-    private KeyToLock RowWish(byte[] key, RowLockKeep keep, LockWait wait) => action.Update is not { } update
-        ? Keys.Wish(key, RowLockKeep.Never, wait)
+    private KeyToLock RowToLock(byte[] key, RowLockKeep keep, LockWait wait) => action.Update is not { } update
+        ? Keys.ToLock(key, RowLockKeep.Never, wait)
         : new KeyToLock(table, new RowLockItem(
             key, new RowLockLevel(update.AssignsKey ? RowLockMode.Update : RowLockMode.NoKeyUpdate, Writes: true), keep), wait);
 
@@ -90,13 +90,13 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
         if (Keys.KeysOfNew(row.Key, row.Values).FirstOrDefault(key => !Keys.IsKnown(key)) is { } blocked)
         {
             return ReferenceEquals(blocked, row.Key) && action.IsArbiter(table.PrimaryKey)
-                ? RowWish(blocked, RowLockKeep.Always, LockWait.Wait) : Keys.Wish(blocked, RowLockKeep.Never);
+                ? RowToLock(blocked, RowLockKeep.Always, LockWait.Wait) : Keys.ToLock(blocked, RowLockKeep.Never);
         }
 
         if (Keys.FindConflict(row.Key, row.Values, ownKey: null) is { } other)
         {
             await Keys.RequireReleasedAsync(other, row.Values).ConfigureAwait(false);
-            return Keys.Wish(other.Key, RowLockKeep.Never);
+            return Keys.ToLock(other.Key, RowLockKeep.Never);
         }
 
         _writer.Insert(row);
@@ -115,21 +115,21 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     private async ValueTask<KeyToLock?> TryResolveAsync(NewRow row, RowConflict conflict, List<SqlValue[]> written)
     {
         byte[] key = conflict.RowKey;
-        KeyToLock wish = RowWish(key, RowLockKeep.Always, LockWait.Wait);
+        KeyToLock item = RowToLock(key, RowLockKeep.Always, LockWait.Wait);
         if (!Keys.IsKnown(key) || (action.Update is not null && run.Transaction.Rows.LocksRowsOf(table) && !Locks.Find(key).Level.Writes))
-            return wish;
+            return item;
 
         // The index entry was read without a lock, so the row may have given up that value since.
         RowLockResult found = Keys[key];
         SqlValue[]? old = found.Value is null ? null : table.Storage.Read(key, found.Value);
         if (old is null || (!conflict.Index.IsPrimary && !UniqueKeys.IsSame(Keys.EntryOf(conflict.Index, old)?.Key, conflict.Key)))
         {
-            await Keys.LockAsync([Keys.Wish(conflict.Key, RowLockKeep.Never)], stopsAtDuplicate: false).ConfigureAwait(false);
+            await Keys.LockAsync([Keys.ToLock(conflict.Key, RowLockKeep.Never)], stopsAtDuplicate: false).ConfigureAwait(false);
             return Keys[conflict.Key] is { Value: not null } entry && Timestamp.Later(entry.Written, found.Written) <= run.View.ReadAt
                 && UniqueKeys.IsSame(table.Storage.RowKeyOf(conflict.Index, conflict.Key, entry.Value), key)
                 ? throw new CorruptionException(
                     $"table {table.Schema}.{table.Name}", 0, "a unique index entry points to a row that does not exist.")
-                : Keys.Wish(conflict.Key, RowLockKeep.Never);
+                : Keys.ToLock(conflict.Key, RowLockKeep.Never);
         }
 
         if (!run.Transaction.Snapshot.IsZero && found.Written > run.Transaction.Snapshot)

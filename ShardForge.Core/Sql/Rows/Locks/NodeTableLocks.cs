@@ -193,9 +193,9 @@ internal sealed class NodeTableLocks
                 if (holder.Request is not { IsGranted: false } request)
                     return true;
                 bool isFree = !FindBlockersLocked(request).Any();
-                if (isFree || message.Wish!.Step == StrongLockStep.Claim)
+                if (isFree || message.Pending!.Step == StrongLockStep.Claim)
                 {
-                    request.IsGranted = isFree && message.Wish!.Step == StrongLockStep.Claim;
+                    request.IsGranted = isFree && message.Pending!.Step == StrongLockStep.Claim;
                     return isFree;
                 }
 
@@ -212,7 +212,7 @@ internal sealed class NodeTableLocks
     private StrongHolder? ApplyLocked(StrongLockMessage message)
     {
         if (!_strong.TryGetValue(message.Session, out StrongHolder? holder))
-            _strong.Add(message.Session, holder = new StrongHolder(message with { Version = -1, Held = [], Wish = null }));
+            _strong.Add(message.Session, holder = new StrongHolder(message with { Version = -1, Held = [], Pending = null }));
         if (message.Version < holder.Message.Version)
             return null;
         holder.HeardAt = Stopwatch.GetTimestamp();
@@ -231,23 +231,23 @@ internal sealed class NodeTableLocks
             Volatile.Write(ref _releasedAt[StripeOf(released)], ++_clock);
         Count(holder.Message, -1);
         holder.Message = message;
-        if (holder.Request is { } old && old.Ticket != message.Wish?.Ticket)
+        if (holder.Request is { } old && old.Ticket != message.Pending?.Ticket)
         {
             _queue.Remove(old);
             holder.Request = null;
         }
 
-        if (message.Wish is { } wish && holder.Request is null)
+        if (message.Pending is { } pending && holder.Request is null)
         {
-            _queue.Add(holder.Request = new Request(message.Session, message.ProcessId, wish.Lock, wish.HeldModes, ++_clock)
+            _queue.Add(holder.Request = new Request(message.Session, message.ProcessId, pending.Lock, pending.HeldModes, ++_clock)
             {
-                Ticket = wish.Ticket,
-                OnlyWatches = wish.Step == StrongLockStep.Watch,
+                Ticket = pending.Ticket,
+                OnlyWatches = pending.Step == StrongLockStep.Watch,
             });
         }
 
         holder.Request?.IsGranted = false;
-        holder.Request?.IsPromoted = message.Wish!.IsPromoted;
+        holder.Request?.IsPromoted = message.Pending!.IsPromoted;
         ServeLocked();
     }
 
@@ -255,8 +255,8 @@ internal sealed class NodeTableLocks
     {
         foreach (TableLock held in message.Held)
             Interlocked.Add(ref _strongCounts[StripeOf(held)], change);
-        if (message.Wish is { } wish)
-            Interlocked.Add(ref _strongCounts[StripeOf(wish.Lock)], change);
+        if (message.Pending is { } pending)
+            Interlocked.Add(ref _strongCounts[StripeOf(pending.Lock)], change);
     }
 
     private void ExpireLocked()
@@ -266,12 +266,12 @@ internal sealed class NodeTableLocks
             if (Stopwatch.GetElapsedTime(holder.HeardAt) <= Life || IsAliveHereLocked(holder.Message))
                 continue;
             _strong.Remove(id);
-            ReplaceLocked(holder, holder.Message with { Held = [], Wish = null });
+            ReplaceLocked(holder, holder.Message with { Held = [], Pending = null });
         }
     }
 
     // A stall of this process delays the renewals of its own sessions, which are known to be alive without them.
-    private bool IsAliveHereLocked(StrongLockMessage message) => message is { Held.Length: > 0 } or { Wish: not null }
+    private bool IsAliveHereLocked(StrongLockMessage message) => message is { Held.Length: > 0 } or { Pending: not null }
         && _sessions.Any(session => session.Id == message.Session && session.Transaction?.IsOverdue != true);
 
     // ---- the queue

@@ -24,7 +24,7 @@ internal sealed class OlderNodeGates(NodeTableLocks local, PeerBroadcast peers) 
     /// <returns>Whether the older nodes have no writers left on the tables from which the session excludes writers.</returns>
     public async Task<bool> TellAsync(StrongLockMessage message)
     {
-        long[] tables = [.. message.Held.Concat(message.Wish is { Step: not StrongLockStep.Watch } wish ? [wish.Lock] : [])
+        long[] tables = [.. message.Held.Concat(message.Pending is { Step: not StrongLockStep.Watch } pending ? [pending.Lock] : [])
             .Where(static each => each.Kind == LockTargetKind.Relation && each.Mode.KeepsWritersOut())
             .Select(static each => each.Id).Distinct()];
         bool hadGate = _closed.TryGetValue(message.Session, out (long Version, long[] Tables) before);
@@ -39,7 +39,7 @@ internal sealed class OlderNodeGates(NodeTableLocks local, PeerBroadcast peers) 
             hasWriters = await SendAsync(Close, message.Session, _closed[message.Session] = gate).ConfigureAwait(false);
         if (hadGate && !isKept)
             await SendAsync(Open, message.Session, before).ConfigureAwait(false);
-        if (hasWriters && message.Wish?.Step == StrongLockStep.Wait)
+        if (hasWriters && message.Pending?.Step == StrongLockStep.Wait)
             await Task.Delay(s_pause).ConfigureAwait(false);
         return !hasWriters;
     }

@@ -9,7 +9,7 @@ using ShardForge.Transactions.Locks;
 namespace ShardForge.Sql.Rows.Locks;
 
 /// <summary>A key to lock, with its table and the wait policy for when another transaction holds the lock.</summary>
-internal readonly record struct KeyToLock(Table Table, RowLockItem Wish, LockWait Wait = LockWait.Wait);
+internal readonly record struct KeyToLock(Table Table, RowLockItem Item, LockWait Wait = LockWait.Wait);
 
 /// <summary>Takes row locks for the statements of one transaction, in the order in which the keys are given (R52).</summary>
 /// <remarks>
@@ -32,9 +32,9 @@ internal sealed class RowLocker(TransactionStore store)
     /// <summary>Locks a key of a system table for a write, and reads it.</summary>
     public async ValueTask<byte[]?> LockSystemKeyAsync(byte[] key, CancellationToken cancellationToken)
     {
-        RowLockItem wish = new(key, new RowLockLevel(RowLockMode.Update, Writes: true), RowLockKeep.Always);
-        RowLockResult result = Locks.Find(key).Level.Covers(wish.Level) && FindOwn(key) is { } own ? own
-            : await WaitAsync(new KeyToLock(SystemTables.Version, wish), Timestamp.Max, knowsValue: false, cancellationToken)
+        RowLockItem item = new(key, new RowLockLevel(RowLockMode.Update, Writes: true), RowLockKeep.Always);
+        RowLockResult result = Locks.Find(key).Level.Covers(item.Level) && FindOwn(key) is { } own ? own
+            : await WaitAsync(new KeyToLock(SystemTables.Version, item), Timestamp.Max, knowsValue: false, cancellationToken)
                 .ConfigureAwait(false);
         return (FindOwn(key) ?? result).Value;
     }
@@ -57,7 +57,7 @@ internal sealed class RowLocker(TransactionStore store)
         // With a transaction-wide snapshot, a newer version fails the statement whoever holds the row, so it must not wait first (R45).
         // A request without a snapshot reports the newest version of blocked rows too. KEY SHARE accepts some newer versions.
         bool refusesNewer = !store.Snapshot.IsZero && snapshot != Timestamp.Max
-            && keys.All(static key => key.Wish.Level.Mode > RowLockMode.KeyShare);
+            && keys.All(static key => key.Item.Level.Mode > RowLockMode.KeyShare);
         while (open.Count > 0)
         {
             int blocked = !refusesNewer && open is [var only] && keys[only].Wait == LockWait.Wait ? 0
@@ -71,7 +71,7 @@ internal sealed class RowLocker(TransactionStore store)
             if (key.Wait == LockWait.NoWait)
                 throw new SqlException(SqlState.LockNotAvailable, $"could not obtain lock on row in relation \"{key.Table.Name}\"");
             RowLockResult result = await WaitAsync(key, snapshot, knowsValues, cancellationToken).ConfigureAwait(false);
-            results[open[blocked]] = FindOwn(key.Wish.Key) ?? result;
+            results[open[blocked]] = FindOwn(key.Item.Key) ?? result;
             open.RemoveRange(0, blocked + 1);
         }
 
@@ -110,7 +110,7 @@ internal sealed class RowLocker(TransactionStore store)
 
     /// <summary>Reports which keys could be locked without waiting, using one request for each shard. Takes no locks.</summary>
     public async ValueTask<bool[]> PeekAsync(IReadOnlyList<KeyToLock> keys, CancellationToken cancellationToken) => Array.ConvertAll(
-        await Locks.PeekAsync([.. keys.Select(static key => key.Wish)], cancellationToken).ConfigureAwait(false),
+        await Locks.PeekAsync([.. keys.Select(static key => key.Item)], cancellationToken).ConfigureAwait(false),
         static result => !result.IsBlocked);
 
     /// <summary>Upgrades the locks on rows that the transaction has already locked, as when an update turns out to change a key.</summary>
@@ -147,11 +147,11 @@ internal sealed class RowLocker(TransactionStore store)
         {
             if (!ReferenceEquals(table, keys[i].Table))
                 (table, locks) = (keys[i].Table, LocksRowsOf(keys[i].Table));
-            RowLockItem wish = keys[i].Wish;
+            RowLockItem item = keys[i].Item;
 
             // No other transaction sees a row that this transaction has inserted, so its lock needs no upgrade.
-            if (FindOwn(wish.Key) is { } own && Locks.Find(wish.Key).Level is var held
-                && (held.Mode == RowLockMode.None || held.Covers(wish.Level)))
+            if (FindOwn(item.Key) is { } own && Locks.Find(item.Key).Level is var held
+                && (held.Mode == RowLockMode.None || held.Covers(item.Level)))
             {
                 results[i] = own;
                 continue;
@@ -166,7 +166,7 @@ internal sealed class RowLocker(TransactionStore store)
 
         // These keys are read without a lock. If they are written, the commit validates them against the statement's snapshot.
         byte[]?[] values = unread is null ? [] : await store
-            .GetManyAsync(unread.ConvertAll(i => (ReadOnlyMemory<byte>)keys[i].Wish.Key), cancellationToken).ConfigureAwait(false);
+            .GetManyAsync(unread.ConvertAll(i => (ReadOnlyMemory<byte>)keys[i].Item.Key), cancellationToken).ConfigureAwait(false);
         for (int i = 0; i < values.Length; i++)
             results[unread![i]] = new RowLockResult(values[i] is null ? RowLockOutcome.Absent : RowLockOutcome.Present, values[i]);
         return open;
@@ -179,18 +179,18 @@ internal sealed class RowLocker(TransactionStore store)
     private async ValueTask<int> TryLockAsync(IReadOnlyList<KeyToLock> keys, List<int> open, RowLockResult[] results, Timestamp snapshot,
         bool knowsValues, CancellationToken cancellationToken)
     {
-        RowLockItem[] wishes = new RowLockItem[open.Count];
+        RowLockItem[] items = new RowLockItem[open.Count];
         KeyClaim[] before = new KeyClaim[open.Count];
-        for (int i = 0; i < wishes.Length; i++)
-            before[i] = Locks.Find((wishes[i] = keys[open[i]].Wish).Key);
-        RowLockResult[] answers = await Locks.TryLockAsync(wishes, snapshot, knowsValues, cancellationToken).ConfigureAwait(false);
+        for (int i = 0; i < items.Length; i++)
+            before[i] = Locks.Find((items[i] = keys[open[i]].Item).Key);
+        RowLockResult[] answers = await Locks.TryLockAsync(items, snapshot, knowsValues, cancellationToken).ConfigureAwait(false);
         for (int i = 0; i < answers.Length; i++)
         {
-            results[open[i]] = answers[i].IsBlocked ? answers[i] : FindOwn(wishes[i].Key) ?? answers[i];
+            results[open[i]] = answers[i].IsBlocked ? answers[i] : FindOwn(items[i].Key) ?? answers[i];
             if (!answers[i].IsBlocked || keys[open[i]].Wait == LockWait.SkipLocked)
                 continue;
-            HashSet<byte[]> kept = new(wishes.Take(i).Select(static wish => wish.Key), ByteOrder.Instance);
-            Locks.Restore(wishes.Zip(before).Skip(i + 1).Where(each => !kept.Contains(each.First.Key))
+            HashSet<byte[]> kept = new(items.Take(i).Select(static item => item.Key), ByteOrder.Instance);
+            Locks.Restore(items.Zip(before).Skip(i + 1).Where(each => !kept.Contains(each.First.Key))
                 .Select(static each => (each.First.Key, each.Second)));
             results[open[i]] = answers[i] with { Outcome = RowLockOutcome.Postponed };
             return i;
@@ -202,7 +202,7 @@ internal sealed class RowLocker(TransactionStore store)
     private async ValueTask<RowLockResult> WaitAsync(
         KeyToLock key, Timestamp snapshot, bool knowsValue, CancellationToken cancellationToken)
     {
-        RowLockResult result = await Locks.WaitAsync(key.Wish, snapshot, knowsValue, s_firstWait, cancellationToken).ConfigureAwait(false);
+        RowLockResult result = await Locks.WaitAsync(key.Item, snapshot, knowsValue, s_firstWait, cancellationToken).ConfigureAwait(false);
         return result.IsBlocked ? await WaitLongAsync(key, result, knowsValue, cancellationToken).ConfigureAwait(false) : result;
     }
 
@@ -211,12 +211,12 @@ internal sealed class RowLocker(TransactionStore store)
     {
         try
         {
-            SessionWait wait = new(WaitKind.Row) { Table = new TableLock(key.Table.Id, TableLockMode.None), RowKey = key.Wish.Key };
+            SessionWait wait = new(WaitKind.Row) { Table = new TableLock(key.Table.Id, TableLockMode.None), RowKey = key.Item.Key };
             await store.Session!.Waits.RunAsync(wait, async cancellation =>
             {
                 // A blocked result carries the timestamp of the version that the statement is waiting for.
                 while (result.IsBlocked)
-                    result = await Locks.WaitAsync(key.Wish, result.Written, knowsValue, s_laterWait, cancellation).ConfigureAwait(false);
+                    result = await Locks.WaitAsync(key.Item, result.Written, knowsValue, s_laterWait, cancellation).ConfigureAwait(false);
             }, cancellationToken).ConfigureAwait(false);
             return result;
         }

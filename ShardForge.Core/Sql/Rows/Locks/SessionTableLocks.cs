@@ -57,7 +57,7 @@ internal sealed class SessionTableLocks : IDisposable
     {
         for (TimeSpan hold = s_firstHold; !Holds(wanted); hold *= 2)
         {
-            StrongLockRequest watch = await WishAsync(wanted, StrongLockStep.Watch, cancellationToken).ConfigureAwait(false);
+            StrongLockRequest watch = await NewRequestAsync(wanted, StrongLockStep.Watch, cancellationToken).ConfigureAwait(false);
             try
             {
                 await _session.Waits.RunAsync(new SessionWait(WaitKind.Table) { Table = wanted }, async cancellation =>
@@ -114,25 +114,25 @@ internal sealed class SessionTableLocks : IDisposable
 
     private async ValueTask<bool> TakeStrongAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
     {
-        StrongLockRequest wish = await WishAsync(wanted, StrongLockStep.Claim, cancellationToken).ConfigureAwait(false);
-        wish = wish with { HeldModes = ModesToPassWaiters(wanted, waits) };
+        StrongLockRequest pending = await NewRequestAsync(wanted, StrongLockStep.Claim, cancellationToken).ConfigureAwait(false);
+        pending = pending with { HeldModes = ModesToPassWaiters(wanted, waits) };
         bool isHeld = false, stepsAside = false;
         try
         {
-            isHeld = await TellAsync(wish, cancellationToken).ConfigureAwait(false);
+            isHeld = await TellAsync(pending, cancellationToken).ConfigureAwait(false);
             if (isHeld || !waits)
                 return isHeld;
             SessionWait wait = new(WaitKind.Table)
             {
                 Table = wanted,
-                IsUpgrade = wish.HeldModes != 0,
-                Promote = () => Task.FromResult(wish = wish with { IsPromoted = true }),
+                IsUpgrade = pending.HeldModes != 0,
+                Promote = () => Task.FromResult(pending = pending with { IsPromoted = true }),
                 StepAside = () => Volatile.Write(ref stepsAside, value: true),
             };
             await _session.Waits.RunAsync(wait, async cancellation =>
             {
-                while (!await TellAsync(wish with { Step = StrongLockStep.Wait }, cancellation).ConfigureAwait(false)
-                    || !await TellAsync(wish, cancellation).ConfigureAwait(false))
+                while (!await TellAsync(pending with { Step = StrongLockStep.Wait }, cancellation).ConfigureAwait(false)
+                    || !await TellAsync(pending, cancellation).ConfigureAwait(false))
                 {
                     Shared.Transaction?.CheckInTime();
                     if (!Interlocked.Exchange(ref stepsAside, value: false))
@@ -152,7 +152,7 @@ internal sealed class SessionTableLocks : IDisposable
                     Shared.Held.Add((wanted, 0));
 
                 // The nodes already treat the reservation like a held lock, so they can learn of the grant with the next message.
-                _told = NewMessage(wish: null);
+                _told = NewMessage(pending: null);
             }
             else
             {
@@ -161,19 +161,20 @@ internal sealed class SessionTableLocks : IDisposable
         }
     }
 
-    private async ValueTask<StrongLockRequest> WishAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken) => new(
+    private async ValueTask<StrongLockRequest> NewRequestAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken) =>
+        new(
         wanted, (await _session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value,
         Shared.ModesOn(wanted), step);
 
     // A session passes the waiters that wait for a mode which it holds. With NOWAIT it fails behind them, as in PostgreSQL 16.
     private int ModesToPassWaiters(TableLock wanted, bool waits) => waits ? Shared.ModesOn(wanted) : 0;
 
-    private StrongLockMessage NewMessage(StrongLockRequest? wish) => new(Shared.Id.High, Shared.Id.Low, Shared.ProcessId, ++_version,
-        [.. Shared.Held.Select(static each => each.Lock).Where(static held => !held.Mode.IsWeak())], wish);
+    private StrongLockMessage NewMessage(StrongLockRequest? pending) => new(Shared.Id.High, Shared.Id.Low, Shared.ProcessId, ++_version,
+        [.. Shared.Held.Select(static each => each.Lock).Where(static held => !held.Mode.IsWeak())], pending);
 
-    private Task<bool> TellAsync(StrongLockRequest wish, CancellationToken cancellationToken)
+    private Task<bool> TellAsync(StrongLockRequest pending, CancellationToken cancellationToken)
     {
-        Task<bool> telling = _cluster.BroadcastAsync(_told = NewMessage(wish));
+        Task<bool> telling = _cluster.BroadcastAsync(_told = NewMessage(pending));
         if (Interlocked.Exchange(ref _isRenewing, 1) == 0)
             _context.Background.Track(RenewAsync());
         return telling.WaitAsync(cancellationToken);
@@ -181,7 +182,7 @@ internal sealed class SessionTableLocks : IDisposable
 
     private void Announce()
     {
-        Task telling = _cluster.BroadcastAsync(_told = NewMessage(wish: null));
+        Task telling = _cluster.BroadcastAsync(_told = NewMessage(pending: null));
         _context.Background.Track(Released = Released.IsCompleted ? telling : Task.WhenAll(Released, telling));
     }
 
@@ -190,16 +191,16 @@ internal sealed class SessionTableLocks : IDisposable
     {
         do
         {
-            while (_told is { Held.Length: > 0 } or { Wish: not null } && !_context.Stopping.IsCancellationRequested)
+            while (_told is { Held.Length: > 0 } or { Pending: not null } && !_context.Stopping.IsCancellationRequested)
             {
                 await Task.Delay(NodeTableLocks.Poll, _context.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-                if (_told is ({ Held.Length: > 0 } or { Wish: not null }) and var told && Shared.Transaction?.IsOverdue != true)
+                if (_told is ({ Held.Length: > 0 } or { Pending: not null }) and var told && Shared.Transaction?.IsOverdue != true)
                     _context.Background.Track(_cluster.BroadcastAsync(told));
             }
 
             Volatile.Write(ref _isRenewing, 0);
         }
-        while (_told is { Held.Length: > 0 } or { Wish: not null } && !_context.Stopping.IsCancellationRequested
+        while (_told is { Held.Length: > 0 } or { Pending: not null } && !_context.Stopping.IsCancellationRequested
             && Interlocked.Exchange(ref _isRenewing, 1) == 0);
     }
 

@@ -26,7 +26,7 @@ internal sealed record StrongLockRequest(TableLock Lock, ulong Ticket, int HeldM
 /// Each message has the full state and an increasing <paramref name="Version"/>, so it may be lost, repeated or reordered.
 /// </remarks>
 internal sealed record StrongLockMessage(ulong SessionHigh, ulong SessionLow, int ProcessId, long Version, TableLock[] Held,
-    StrongLockRequest? Wish)
+    StrongLockRequest? Pending)
 {
     [JsonIgnore]
     public OperationId Session => new(SessionHigh, SessionLow);

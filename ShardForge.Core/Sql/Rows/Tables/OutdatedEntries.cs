@@ -21,7 +21,7 @@ internal static class OutdatedEntries
             return;
         Dictionary<byte[], int> places = new(ByteOrder.Instance);
         for (int i = 0; i < keys.Count; i++)
-            places[keys[i].Wish.Key] = i;
+            places[keys[i].Item.Key] = i;
         await foreach ((byte[] key, byte[] value) in run.View.ScanAsync(RowSnapshot.RowsOf(table), new ScanOptions(), run.Cancellation)
             .ConfigureAwait(false))
         {

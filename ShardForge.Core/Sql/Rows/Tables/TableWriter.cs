@@ -48,7 +48,7 @@ internal sealed class TableWriter
         for (int next = 0; next < rows.Count;)
         {
             await Keys.LockAsync(rows.Skip(next).SelectMany(row => Keys.KeysOfNew(row.Key, row.Values))
-                .Select(key => Keys.Wish(key, RowLockKeep.IfAbsent)), stopsAtDuplicate: true).ConfigureAwait(false);
+                .Select(key => Keys.ToLock(key, RowLockKeep.IfAbsent)), stopsAtDuplicate: true).ConfigureAwait(false);
             for (; next < rows.Count; next++)
             {
                 _run.InsertedRow = rows[next].StatementRow;

@@ -42,7 +42,7 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
         return Storage.EntryOf(index, row);
     }
 
-    public KeyToLock Wish(byte[] key, RowLockKeep keep, LockWait wait = LockWait.Wait) =>
+    public KeyToLock ToLock(byte[] key, RowLockKeep keep, LockWait wait = LockWait.Wait) =>
         new(table, new RowLockItem(key, RowLockLevel.Writer, keep), wait);
 
     /// <summary>Returns the unique keys that a new row takes. A hidden primary key is never generated twice, so it needs no lock.</summary>
@@ -64,16 +64,16 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     public IEnumerable<KeyToLock> KeysOfChange(byte[] oldKey, SqlValue[] old, SqlValue[]? row)
     {
         if (row is not null && Storage.KeyOf(row) is var key && !IsSame(key, oldKey))
-            yield return Wish(key, RowLockKeep.IfAbsent);
+            yield return ToLock(key, RowLockKeep.IfAbsent);
         foreach (TableIndex index in Storage.UniqueIndexes)
         {
             StoredEntry? before = EntryOf(index, old), after = row is null ? null : EntryOf(index, row);
             if (IsSame(before?.Key, after?.Key) && IsSame(before?.Value, after?.Value))
                 continue;
             if (before is { } given)
-                yield return Wish(given.Key, RowLockKeep.Always);
+                yield return ToLock(given.Key, RowLockKeep.Always);
             if (after is { } taken && !IsSame(before?.Key, taken.Key))
-                yield return Wish(taken.Key, RowLockKeep.IfAbsent);
+                yield return ToLock(taken.Key, RowLockKeep.IfAbsent);
         }
     }
 
@@ -87,8 +87,8 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
             Dictionary<byte[], int> places = new(keys.Count, KeyComparer.Instance);
             for (int i = 0; i < keys.Count; i++)
             {
-                if (!places.TryAdd(keys[i].Wish.Key, i) && keys[i].Wish.Keep != keys[places[keys[i].Wish.Key]].Wish.Keep)
-                    keys[i] = keys[places[keys[i].Wish.Key]] = Wish(keys[i].Wish.Key, RowLockKeep.Always);
+                if (!places.TryAdd(keys[i].Item.Key, i) && keys[i].Item.Keep != keys[places[keys[i].Item.Key]].Item.Keep)
+                    keys[i] = keys[places[keys[i].Item.Key]] = ToLock(keys[i].Item.Key, RowLockKeep.Always);
             }
         }
 
@@ -100,7 +100,7 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
         for (int i = 0; i < results.Length; i++)
         {
             if (results[i].Outcome is RowLockOutcome.Present or RowLockOutcome.Absent)
-                _known[keys[i].Wish.Key] = results[i];
+                _known[keys[i].Item.Key] = results[i];
         }
 
         if (!run.Transaction.Snapshot.IsZero)
@@ -112,8 +112,8 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     private async ValueTask NoteFreedKeysAsync(List<KeyToLock> keys, RowLockResult[] results)
     {
         TransactionStore store = run.Transaction;
-        ReadOnlyMemory<byte>[] freed = [.. keys.Where((key, i) => key.Wish.Keep != RowLockKeep.Never
-            && results[i].Outcome == RowLockOutcome.Absent && results[i].Written > store.Snapshot).Select(static key => key.Wish.Key)];
+        ReadOnlyMemory<byte>[] freed = [.. keys.Where((key, i) => key.Item.Keep != RowLockKeep.Never
+            && results[i].Outcome == RowLockOutcome.Absent && results[i].Written > store.Snapshot).Select(static key => key.Item.Key)];
         byte[]?[] old = freed.Length == 0 ? [] : await store.At(store.Snapshot).GetManyAsync(freed, run.Cancellation).ConfigureAwait(false);
         for (int i = 0; i < old.Length; i++)
         {
@@ -164,9 +164,9 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     {
         if (!conflict.Index.IsPrimary)
         {
-            await LockAsync([Wish(conflict.RowKey, RowLockKeep.Never)], stopsAtDuplicate: false).ConfigureAwait(false);
+            await LockAsync([ToLock(conflict.RowKey, RowLockKeep.Never)], stopsAtDuplicate: false).ConfigureAwait(false);
             byte[] before = _known[conflict.Key].Value!;
-            await LockAsync([Wish(conflict.Key, RowLockKeep.IfAbsent)], stopsAtDuplicate: false).ConfigureAwait(false);
+            await LockAsync([ToLock(conflict.Key, RowLockKeep.IfAbsent)], stopsAtDuplicate: false).ConfigureAwait(false);
             if (!IsSame(before, _known[conflict.Key].Value))
                 return;
         }

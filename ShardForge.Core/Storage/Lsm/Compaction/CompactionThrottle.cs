@@ -12,9 +12,9 @@ namespace ShardForge.Storage.Lsm.Compaction;
 /// <param name="doCallersWait">Returns whether foreground work is queued that no thread has taken.</param>
 internal sealed class CompactionThrottle(Func<bool> doCallersWait)
 {
-    private const int PausesOfTurnMax = 4;
+    private const int PausesPerSliceMax = 4;
 
-    private static readonly TimeSpan s_turn = TimeSpan.FromMilliseconds(5);
+    private static readonly TimeSpan s_slice = TimeSpan.FromMilliseconds(5);
 
     private int _behindCount;
 
@@ -37,9 +37,9 @@ internal sealed class CompactionThrottle(Func<bool> doCallersWait)
         return () =>
         {
             meanwhile();
-            if (Stopwatch.GetElapsedTime(resumed) < s_turn)
+            if (Stopwatch.GetElapsedTime(resumed) < s_slice)
                 return;
-            for (int i = 0; i < PausesOfTurnMax && MayPause && !stop.WaitHandle.WaitOne(s_turn); i++)
+            for (int i = 0; i < PausesPerSliceMax && MayPause && !stop.WaitHandle.WaitOne(s_slice); i++)
                 meanwhile();
             resumed = Stopwatch.GetTimestamp();
         };
