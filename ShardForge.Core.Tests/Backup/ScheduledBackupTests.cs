@@ -33,14 +33,16 @@ public sealed class ScheduledBackupTests
             await first.PutAsync("a", "1");
             await first.Settings.SetAsync(ClusterSetting.BackupArchive, true);
             await first.Settings.SetAsync(ClusterSetting.BackupStore, "nas");
-            await UntilAsync(first, static overview => overview is { Backups.Count: 1, RunningOn: null }, "the first backup");
+            await UntilAsync(
+                first, static overview => overview.Backups is [{ } made] && overview.NextDue > made.At, "the first backup is recorded");
         }
 
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(config);
         await db.PutAsync("b", "2");
         DateTimeOffset written = (await db.Node.Client.TakeTimestampAsync(CancellationToken.None)).Time;
         BackupOverview archived = await UntilAsync(
-            db, overview => overview.Restorable is [{ } range] && range.Until > written, "the archive has the write");
+            db, overview => overview is { NextDue: not null, Restorable: [{ } range] } && range.Until > written,
+            "the archive has the write");
         Assert.That(archived.Backups, Has.Count.EqualTo(1), "the next backup is not due yet");
         Assert.That(archived.NextDue, Is.EqualTo(archived.Backups[0].At.AddDays(1)));
         await using ShardForgeCluster copy = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { OperationTimeout = SqlCalls.Limit });
@@ -95,7 +97,8 @@ public sealed class ScheduledBackupTests
         MemoryStore store = new() { Writing = static (_, _) => throw new IOException("The bucket is full.") };
         await using ShardForgeCluster db = await OpenAsync(store);
         await db.Settings.SetAsync("backup.store", "typo");
-        Assert.That((await db.Admin.GetBackupsAsync()).Problems, Has.One.Contains("has no backup store named 'typo'"));
+        BackupOverview unknown = await UntilAsync(db, static overview => overview.Store == "typo", "the setting");
+        Assert.That(unknown.Problems, Has.One.Contains("has no backup store named 'typo'"));
         Assert.That((await db.Admin.BackupNowAsync(dryRun: true)).IsPossible, Is.False);
 
         await db.Settings.SetAsync("backup.store", "main");
@@ -103,7 +106,7 @@ public sealed class ScheduledBackupTests
             static problem => problem.Contains("The bucket is full.", StringComparison.Ordinal)), "the failure is reported");
         Assert.That(failed.Problems.Single(), Does.StartWith("A backup to 'main' is overdue: there has been none."));
         await TestData.UntilAsync(() => db.GetStatus() is { Health: ClusterHealth.Degraded } status
-            && status.Problems.Contains(failed.Problems[0]), "the failure is a health problem");
+            && status.Problems.Contains(failed.Problems[0]), SqlCalls.Limit, "the failure is a health problem");
 
         store.Writing = null;
         await db.Settings.SetAsync("backup.retention", "1ms");
@@ -124,7 +127,8 @@ public sealed class ScheduledBackupTests
         await db.Settings.SetAsync("backup.full-interval", "1s");
         await db.Settings.SetAsync("backup.archive", "on");
         await db.Settings.SetAsync("backup.store", "main");
-        BackupOverview refused = await UntilAsync(db, static overview => overview.Problems.Count == 2, "backup and archive are refused");
+        BackupOverview refused = await UntilAsync(
+            db, static overview => overview is { Problems.Count: 2, NextDue: not null }, "backup and archive are refused");
         Assert.That(refused.Problems, Has.One.Contains("The archive to 'main' has stopped.").And.All.Contains("another cluster"));
 
         // By then the schedule wants a full backup, which must be refused as well.
@@ -132,6 +136,21 @@ public sealed class ScheduledBackupTests
         Assert.ThrowsAsync<ConfigurationException>(() => db.Admin.BackupNowAsync());
         Assert.That((await db.Admin.BackupNowAsync(full: true)).IsDone);
         await UntilAsync(db, static overview => overview is { Backups.Count: 2, Problems: [] }, "the chain is taken over");
+    }
+
+    [Test]
+    public async Task A_store_that_has_lost_its_backups_is_not_shown_as_merely_empty()
+    {
+        using TempFolder root = new();
+        string parent = Path.Combine(root, "mount");
+        await using ShardForgeCluster db = await OpenAsync(new FolderObjectStore(Path.Combine(parent, "backups")));
+        await db.Settings.SetAsync("backup.store", "main");
+        await UntilAsync(db, static overview => overview.Backups is [{ } made] && overview.NextDue > made.At, "the first backup");
+
+        Directory.Move(parent, Path.Combine(root, "elsewhere"));
+        await File.WriteAllTextAsync(parent, "");
+        BackupOverview lost = await UntilAsync(db, static overview => overview.NextDue is not null, "the schedule's record");
+        Assert.That(lost.ListingError, Does.Contain("has no backups, although one was made"));
     }
 
     [Test]

@@ -31,6 +31,17 @@ internal static class ScheduledBackups
         {
             ChainState chain = await ChainState.ReadAsync(new BackupCatalog(store.Objects), schedule.Chain, cancellationToken)
                 .ConfigureAwait(false);
+
+            // A folder that is missing, as on a volume that is not mounted, is listed as empty. Pruning always keeps the newest backup.
+            if (record?.LastBackup is { } last && chain.Backups.Count == 0 && chain.Readable.Corrupt.Count == 0)
+            {
+                return overview with
+                {
+                    ListingError = $"The store '{schedule.Store}' has no backups, although one was made at {last:u}. "
+                        + "Make sure that this node can reach it, and run `shardforge backup now`.",
+                };
+            }
+
             return overview with
             {
                 Backups = [.. chain.Backups.Reverse().Select(backup => Describe(chain, backup))],
