@@ -97,6 +97,9 @@ public sealed class ActionTests
             Assert.That((string?)refused["failure"]?["sqlState"], Is.EqualTo("42501"), before);
         }
 
+        JsonNode own = await client.RunSqlAsync("read", "select usename from pg_stat_activity where pid = pg_backend_pid()");
+        Assert.That((string?)own["results"]![0]!["rows"]![0]![0], Is.EqualTo("clerk"));
+
         JsonNode cut = await client.RunSqlAsync("read", "select generate_series(1, 5000)");
         Assert.That((cut["results"]![0]!["rows"]!.AsArray().Count, (bool)cut["isTruncated"]!), Is.EqualTo((1_000, true)));
         Assert.That((bool)(await client.RunSqlAsync("write", "begin; delete from notes"))["isRolledBack"]!, Is.True);

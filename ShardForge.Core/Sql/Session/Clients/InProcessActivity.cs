@@ -16,6 +16,7 @@ namespace ShardForge.Sql.Session.Clients;
 internal sealed class InProcessActivity(int processId)
 {
     private ImmutableSortedDictionary<string, string>? _settings;
+    private Role _login = Role.Administrator;
     private string _query = "";
     private long _begun;
     private bool _isActive;
@@ -37,7 +38,7 @@ internal sealed class InProcessActivity(int processId)
 
     public void Begin(ClusterClients clients, string query, long begun, SessionSettings settings)
     {
-        (_query, _begun, _settings, _isActive) = (query, begun, settings.Values, true);
+        (_query, _begun, _settings, _login, _isActive) = (query, begun, settings.Values, settings.Login, true);
         if (!IsListed)
             clients.Add(this);
     }
@@ -65,9 +66,9 @@ internal sealed class InProcessActivity(int processId)
     public ClientReport Report(string database, TimeProvider time)
     {
         long begun = Timestamps.ToMicroseconds(time.GetUtcNow() - time.GetElapsedTime(_begun));
-        return new ClientReport(processId, Role.Administrator.Name, database, _settings!["application_name"])
+        return new ClientReport(processId, _login.Name, database, _settings!["application_name"])
         {
-            UserOid = Role.Administrator.Oid,
+            UserOid = _login.Oid,
             TransactionAt = Status == TransactionStatus.Open ? Timestamps.ToMicroseconds(TransactionAt) : _isActive ? begun : null,
             QueryAt = begun,
             Query = StatementText.WithoutPasswords(_query, ConnectedClient.QueryLengthMax),
