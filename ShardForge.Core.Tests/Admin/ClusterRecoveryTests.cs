@@ -130,7 +130,10 @@ public sealed class ClusterRecoveryTests
     {
         using TempFolder first = new(), second = new(), root = new();
         foreach (string directory in new string[] { first, second })
-            await (await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = directory, ShardCount = 1 })).DisposeAsync();
+        {
+            ShardForgeConfig config = new() { DataDirectory = directory, ShardCount = 1, OperationTimeout = SqlCalls.Limit };
+            await (await ShardForgeCluster.OpenAsync(config)).DisposeAsync();
+        }
         string target = Path.Combine(root, "new");
         ToolRun run = await ToolRun.CallAsync("recover", target, "--cluster", "shardforge", "--data", first, "--also", second);
         Assert.That((run.Code, Directory.Exists(target)), Is.EqualTo((ExitCode.Failed, false)));

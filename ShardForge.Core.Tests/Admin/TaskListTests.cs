@@ -35,11 +35,23 @@ public sealed class TaskListTests
 
         BackgroundTaskStatus task = await UntilTaskAsync(cluster[1], "backup", BackgroundTaskState.Running);
         Assert.That((task.Node, task.Detail, task.CanCancel), Is.EqualTo(("node-1", "chain nightly", true)));
-        Assert.That((await cluster[1].Admin.CancelTaskAsync("node-1", task.Id!.Value)).IsDone);
+        long id = task.Id!.Value;
+        await EventuallyAsync(async () =>
+        {
+            try
+            {
+                return (await cluster[1].Admin.CancelTaskAsync("node-1", id)).IsDone;
+            }
+            catch (Exception error) when (error is InvalidOperationException or OutcomeUnknownException)
+            {
+                // A busy node may answer too late, before or after it has cancelled the backup.
+                return backup.IsCompleted;
+            }
+        }, "the backup is asked to stop");
         cancelled.SetResult();
         Assert.That(Assert.ThrowsAsync<ShardForgeException>(() => backup)!.Message, Does.Contain("An administrator cancelled the backup"));
         await UntilTaskAsync(cluster[1], "backup", BackgroundTaskState.Cancelled);
-        Assert.That((await cluster[1].Admin.CancelTaskAsync("node-1", task.Id.Value, dryRun: true)).IsPossible, Is.False);
+        Assert.That((await cluster[1].Admin.CancelTaskAsync("node-1", id, dryRun: true)).IsPossible, Is.False);
 
         await cluster[0].BackupAsync(new MemoryStore(), new BackupOptions { Chain = "weekly" });
         task = await UntilTaskAsync(cluster[2], "backup", BackgroundTaskState.Ended);
@@ -50,7 +62,7 @@ public sealed class TaskListTests
     public async Task Splits_and_moves_are_listed_and_a_dead_node_is_unknown()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
-            Mortal with { ShardCount = 1, ReplicationFactor = 1 });
+            Calm with { ShardCount = 1, ReplicationFactor = 1 });
         await cluster[0].Admin.SplitShardAsync(1);
         Assert.That((await UntilTaskAsync(cluster[1], "shard split", BackgroundTaskState.Ended)).Shard, Is.EqualTo(1));
 
@@ -98,7 +110,7 @@ public sealed class TaskListTests
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { NodeId = "n1", DataDirectory = data, ShardCount = 2 });
+            new ShardForgeConfig { NodeId = "n1", DataDirectory = data, ShardCount = 2, OperationTimeout = Patience });
         await using ShardForgeConnection sql = await db.Sql.OpenConnectionAsync();
         await RunAsync(sql, "create table t (id int primary key, v text); create role guest");
         await RunAsync(sql, "insert into t values (1, 'secret'), (2, 'b'), (3, 'c')");

@@ -138,8 +138,12 @@ public sealed class HealthTests
         Assert.That((stopped.Node, stopped.Severity, stopped.Shards.Count), Is.EqualTo(("node-1", ClusterHealth.Degraded, 1)));
         Assert.That(cluster[0].FindProblem(HealthProblemKinds.ReplicaStopped)!.Severity, Is.EqualTo(ClusterHealth.Unhealthy));
         await cluster[2].UntilProblemAsync(HealthProblemKinds.TooFewReplicas, problem => problem.Shards.SequenceEqual(stopped.Shards));
-        ShardOverview shard = (await cluster[2].Admin.GetStatusAsync()).Shards.Single(each => each.Id == stopped.Shards[0]);
-        Assert.That(shard.Replicas.Single(static replica => replica.Node == "node-1").Fault, Is.Not.Null);
+        await EventuallyAsync(async () =>
+        {
+            // The overview leaves out the report of a node that answers late.
+            ShardOverview shard = (await cluster[2].Admin.GetStatusAsync()).Shards.Single(each => each.Id == stopped.Shards[0]);
+            return shard.Replicas.Single(static replica => replica.Node == "node-1").Fault is not null;
+        }, "the overview shows the fault");
         await UntilAsync(() => LedBy(cluster[2], "node-2") + LedBy(cluster[2], "node-3") == 6, Patience, "the others lead every shard");
     }
 

@@ -74,7 +74,8 @@ public sealed class EventHistoryTests
         int count = 2_001;
         await SqlCalls.UntilAsync(async () =>
         {
-            await db.Admin.RecordActionAsync($"Action {count++}.");
+            for (int i = 0; i < 25; i++)
+                await db.Admin.RecordActionAsync($"Action {count++}.");
             return (await UntilCompleteAsync(db)).All(static each => each.Kind != "ddl");
         }, "the DDL to be deleted");
         Assert.That((await UntilCompleteAsync(db)).Count(static each => each.Kind == "action"), Is.AtLeast(2_000));

@@ -214,6 +214,8 @@ public sealed class StatementStatisticsTests
 
         Assert.That(await ToolRun.ReadAsync("statements", "list", "--data", data), Does.Contain("\tshardforge\tselect pg_sleep($1)"));
         Assert.That(await ToolRun.ReadAsync("statements", "slow", "--data", data), Does.Contain("\tselect pg_sleep(1.1)\t"));
+        await SqlCalls.UntilAsync(async () => (await db.Admin.GetTablesAsync()).Any(static table => table.Rows == 50),
+            "the commit to reach the engines");
         Assert.That(await ToolRun.ReadAsync("tables", "--data", data),
             Does.Match(@"^public\tlarge\t50\t\d{3,}\t0\s+public\tsmall\t0\t0\t0"));
         ToolRun events = null!;
