@@ -66,7 +66,7 @@ internal sealed class OverviewBuilder
             IsLeaving = _state?.FindNode(id) is { IsLeaving: true },
             Labels = node.Labels,
             Version = report?.Version,
-        SettingsRevision = report?.SettingsRevision,
+            SettingsRevision = report?.SettingsRevision,
             Leaders = _status.Shards.Count(shard => string.Equals(shard.LeaderNodeId, id, StringComparison.Ordinal)),
             Replicas = _status.Shards.SelectMany(static shard => shard.Replicas)
                 .Count(replica => string.Equals(replica.NodeId, id, StringComparison.Ordinal)),
