@@ -32,7 +32,7 @@ internal sealed record NodeReadings
 
     public double? HoldAge { get; init; }
 
-    public int? SqlConnections { get; init; }
+    public long? SqlConnections { get; init; }
 
     public double? FeedLag { get; init; }
 
