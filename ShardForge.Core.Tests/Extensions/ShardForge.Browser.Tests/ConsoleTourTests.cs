@@ -126,7 +126,7 @@ public sealed class ConsoleTourTests
     {
         await using NpgsqlConnection holder = await ConnectAsync(1), waiter = await ConnectAsync(2);
         await using NpgsqlCommand hold = new("select pg_advisory_lock(1)", holder);
-        await using NpgsqlCommand wait = new($"{hold.CommandText} /* {Markup} */", waiter);
+        await using NpgsqlCommand wait = new($"{hold.CommandText} as \"{Markup}\"", waiter);
         (int holderId, int waiterId) = (holder.ProcessID, waiter.ProcessID);
         await hold.ExecuteNonQueryAsync();
         Task waiting = wait.ExecuteNonQueryAsync();
