@@ -176,7 +176,7 @@ public sealed partial class LayerTests
         foreach (string file in Directory.GetFiles(root, "*.cs", SearchOption.AllDirectories))
         {
             string[] path = Path.GetRelativePath(root, file).Split(Path.DirectorySeparatorChar);
-            if (path[0] is "bin" or "obj" or "Projects" or "Extensions")
+            if (path[0] is "bin" or "obj" or "Projects" or "Extensions" or "ReadyToRun")
                 continue;
             foreach (Match match in Declaration().Matches(File.ReadAllText(file)))
                 yield return (match.Groups["name"].Value, path);
