@@ -107,7 +107,7 @@ internal static class SettingConverters
 
     private sealed class StorageEngineConverter : FromText
     {
-        protected override object Parse(string text) => ShardForgeConfig.ParseEngine(text);
+        protected override object Parse(string text) => StorageEngines.Parse(text);
     }
 }
 

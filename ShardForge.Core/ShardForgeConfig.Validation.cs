@@ -2,7 +2,6 @@ using System.Net;
 using System.Text;
 using ShardForge.Backup;
 using ShardForge.Common;
-using ShardForge.Storage;
 
 namespace ShardForge;
 
@@ -85,18 +84,6 @@ public sealed partial record ShardForgeConfig
         Require(ReplicationFactor is null || ReplicationFactor <= members, nameof(ReplicationFactor),
             $"is {ReplicationFactor}, and there are {members} member(s) to hold replicas; allowed are 1 to {members}");
     }
-
-    /// <summary>Returns the built-in storage engine of the given name, with its default options.</summary>
-    /// <exception cref="FormatException">No built-in engine has that name.</exception>
-    internal static IStorageEngineFactory ParseEngine(string text) => text.Trim().ToUpperInvariant() switch
-    {
-        "LSM" => StorageEngines.Lsm(),
-        "SQLITE" => StorageEngines.Sqlite(),
-        "INMEMORY" => StorageEngines.InMemory(),
-        _ => throw new FormatException(
-            $"'{text}' is not a built-in storage engine. Use Lsm, Sqlite or InMemory; "
-            + "an engine with options, or a custom one, must be set in code."),
-    };
 
     private static void Require(bool holds, string setting, string what)
     {

@@ -132,6 +132,9 @@ public sealed record NodeStatistics
     /// <summary>The free space on the data volume in bytes, or null if it is unknown.</summary>
     public long? DiskFreeBytes { get; init; }
 
+    /// <summary>The name of the node's storage engine, such as <c>lsm</c>, or null for a node of an older version.</summary>
+    public string? StorageEngine { get; init; }
+
     /// <summary>The size of the replicas' data in bytes: their files, and their write buffers that are not flushed yet.</summary>
     public long DataBytes { get; init; }
 

@@ -80,6 +80,8 @@ internal static class OfflineRepair
                 if (found.IsIntact)
                 {
                     CopyFiles(generation, copy, cancellationToken);
+                    foreach (string inner in files.ListDirectories(generation))
+                        CopyFiles(inner, Path.Combine(copy, Path.GetFileName(inner)), cancellationToken);
                     copied++;
                     continue;
                 }

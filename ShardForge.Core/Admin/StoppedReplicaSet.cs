@@ -163,7 +163,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
             NodeId = identity.NodeId,
             Directory = Path.Combine(directory, "shards", log.Replica.ToString()),
             Generation = log.Generation,
-            StorageEngine = EngineOf(identity.Engine),
+            StorageEngine = EngineOf(identity.Engine, directory),
             Resources = _resources,
             FileSystem = files,
             PartitionRule = state.Settings.PartitionRule,
@@ -226,8 +226,10 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
             && !state.IsGone(child.Replica) && child.Replica.Value >= (state.FindNode(nodeId)?.FirstReplica.Value ?? 0);
     }
 
-    private static IStorageEngineFactory EngineOf(string name)
+    private static IStorageEngineFactory EngineOf(string name, string directory)
     {
+        if (name is AddOnEngines.RocksDbName)
+            return AddOnEngines.RocksDbFor(directory).CopyOnWrite;
         foreach (IStorageEngineFactory factory in new[] { StorageEngines.Lsm(), StorageEngines.InMemory() })
         {
             if (string.Equals(factory.Name, name, StringComparison.Ordinal) && factory.UsesFileSystem)

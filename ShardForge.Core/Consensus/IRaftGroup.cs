@@ -127,6 +127,9 @@ internal interface IRaftStateMachine
     /// <returns>The last index that the snapshot includes, which is at most <see cref="IRaftGroup.AppliedIndex"/>.</returns>
     ValueTask<LogIndex> WriteSnapshotAsync(string directory, CancellationToken cancellationToken);
 
+    /// <summary>Converts snapshots between unlike storage engines. Null if the snapshot's files are the same on every node.</summary>
+    Snapshots.ISnapshotConverter? SnapshotConverter => null;
+
     /// <summary>
     /// The directory for the files of a new generation (R33). The caller fills and fsyncs it, and then records the generation in the log.
     /// </summary>

@@ -148,7 +148,7 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.HistoryWindow)] = static (config, value) => config with { HistoryWindow = value.Time() },
         [nameof(ShardForgeConfig.OperationTimeout)] = static (config, value) => config with { OperationTimeout = value.Time() },
         [nameof(ShardForgeConfig.StorageEngine)] = static (config, value) =>
-            config with { StorageEngine = value.Parse(ShardForgeConfig.ParseEngine) },
+            config with { StorageEngine = value.Parse(StorageEngines.Parse) },
         [nameof(ShardForgeConfig.BackupStores)] = static (config, value) => config with
         {
             BackupStores = value.Children().ToDictionary(

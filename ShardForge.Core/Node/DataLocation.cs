@@ -1,6 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata.Formats;
+using ShardForge.Storage;
 
 namespace ShardForge.Node;
 
@@ -53,6 +54,7 @@ internal sealed class DataLocation
             throw new CorruptionException(
                 System.IO.Path.Combine(path, "node"), 0, "it is missing, but the directory belongs to a node of a formed cluster.");
         identity?.Check(path, config.NodeId, config.ClusterName, config.StorageEngine.Name);
+        (config.StorageEngine as IAddOnEngineFactory)?.Load();
         StoredFormats.Check(files, path, config.StorageEngine);
         return new DataLocation(config, files, path) { IsFormed = isFormed };
     }

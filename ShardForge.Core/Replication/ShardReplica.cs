@@ -1,4 +1,5 @@
 using ShardForge.Consensus;
+using ShardForge.Consensus.Snapshots;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Apply;
 using ShardForge.Replication.Feed;
@@ -299,6 +300,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public ValueTask<LogIndex> WriteSnapshotAsync(string directory, CancellationToken cancellationToken) =>
         _snapshots.WriteAsync(directory, cancellationToken);
 
+    public ISnapshotConverter SnapshotConverter => new SnapshotConverter(_core);
+
     public string GetGenerationDirectory(long generation) => _core.Engine.GetDirectory(generation)
         ?? throw new InvalidOperationException($"Shard {Shard} on {Options.NodeId} lives in memory: it has no directory for a snapshot.");
 
@@ -382,7 +385,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _versions.CompactAsync(reached, cancellationToken);
 
     /// <summary>Deletes some old versions, for engines whose compactions do not; see <see cref="VersionCollector.CollectAsync"/>.</summary>
-    public ValueTask CollectVersionsAsync(int entriesMax, CancellationToken cancellationToken) =>
+    public ValueTask<bool> CollectVersionsAsync(int entriesMax, CancellationToken cancellationToken) =>
         _versions.CollectAsync(entriesMax, cancellationToken);
 
     /// <summary>Compacts the ranges in which every key is deleted.</summary>

@@ -111,6 +111,33 @@ internal static class EngineMarker
     /// <summary>Validates an existing marker: checksum, engine name and format version.</summary>
     public static void Check(IFileSystem files, string directory, string engineName, uint formatVersion)
     {
+        (string name, uint version) = Read(files, directory);
+        if (!string.Equals(name, engineName, StringComparison.Ordinal))
+            throw new ConfigurationException(
+                "StorageEngine", $"{directory} was written by the engine '{name}' and cannot be opened with '{engineName}'. Nothing was "
+                + "changed.");
+        if (version > formatVersion)
+        {
+            throw new ConfigurationException("DataDirectory",
+                $"{directory} has version {version} of the format of '{name}'; this library knows versions up to {formatVersion}. Nothing was changed.");
+        }
+    }
+
+    /// <summary>Returns the name of the engine that wrote a directory, or null if the marker is missing or corrupt.</summary>
+    public static string? FindName(IFileSystem files, string directory)
+    {
+        try
+        {
+            return files.FileExists(Path.Combine(directory, FileName)) ? Read(files, directory).Name : null;
+        }
+        catch (CorruptionException)
+        {
+            return null;
+        }
+    }
+
+    private static (string Name, uint Version) Read(IFileSystem files, string directory)
+    {
         string path = Path.Combine(directory, FileName);
         using IFile file = files.Open(path, FileOpenMode.Read);
         Span<byte> bytes = stackalloc byte[HeaderBytes + NameBytesMax + CrcBytes + 1];
@@ -124,17 +151,7 @@ internal static class EngineMarker
         if (stored != computed)
             throw new CorruptionException(path, 0, $"CRC-32C stored {stored:x8}, computed {computed:x8}.");
 
-        string name = Encoding.UTF8.GetString(bytes.Slice(HeaderBytes, nameBytes));
-        if (!string.Equals(name, engineName, StringComparison.Ordinal))
-            throw new ConfigurationException(
-                "StorageEngine", $"{directory} was written by the engine '{name}' and cannot be opened with '{engineName}'. Nothing was "
-                + "changed.");
-        uint version = BinaryPrimitives.ReadUInt32LittleEndian(bytes[8..]);
-        if (version > formatVersion)
-        {
-            throw new ConfigurationException("DataDirectory",
-                $"{directory} has version {version} of the format of '{name}'; this library knows versions up to {formatVersion}. Nothing was changed.");
-        }
+        return (Encoding.UTF8.GetString(bytes.Slice(HeaderBytes, nameBytes)), BinaryPrimitives.ReadUInt32LittleEndian(bytes[8..]));
     }
 
     private static byte[] Encode(string engineName, uint formatVersion)

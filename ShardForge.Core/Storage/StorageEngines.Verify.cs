@@ -5,8 +5,8 @@ namespace ShardForge.Storage;
 public static partial class StorageEngines
 {
     /// <summary>
-    /// Checks an <c>lsm</c> directory for corruption: verifies every checksum and that the files are consistent with each other. Changes
-    /// nothing.
+    /// Checks an <c>lsm</c> or <c>rocksdb</c> directory for corruption: verifies every checksum and that the files are consistent with each
+    /// other. Changes nothing.
     /// </summary>
     /// <param name="directory">The directory of an engine that is not open.</param>
     /// <param name="cancellationToken">Cancels the check.</param>
@@ -18,15 +18,16 @@ public static partial class StorageEngines
         return VerifyAsync(new StorageEngineContext { Directory = directory }, cancellationToken);
     }
 
-    /// <summary>Checks an <c>lsm</c> directory on a given file system for corruption. Changes nothing.</summary>
+    /// <summary>Checks an <c>lsm</c> or <c>rocksdb</c> directory on a given file system for corruption. Changes nothing.</summary>
     /// <param name="context">Supplies the directory and the file system. The engine must not be open.</param>
     /// <param name="cancellationToken">Cancels the check.</param>
     public static Task<StorageVerification> VerifyAsync(StorageEngineContext context, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(context);
         ArgumentException.ThrowIfNullOrEmpty(context.Directory);
-        return RunAsync(
-            $"verify {context.Name}", () => new DirectoryCheck(context.FileSystem, context.Directory, cancellationToken).Verify());
+        return RunAsync($"verify {context.Name}", () => IsRocksDb(context)
+            ? AddOnEngines.RocksDbFor(context.Directory).Verify(context.FileSystem, context.Directory, cancellationToken)
+            : new DirectoryCheck(context.FileSystem, context.Directory, cancellationToken).Verify());
     }
 
     /// <summary>
@@ -59,8 +60,16 @@ public static partial class StorageEngines
         ArgumentNullException.ThrowIfNull(context);
         ArgumentException.ThrowIfNullOrEmpty(context.Directory);
         ArgumentException.ThrowIfNullOrEmpty(targetDirectory);
-        return RunAsync($"repair {context.Name}", () => new DirectoryRepair(context, targetDirectory, cancellationToken).Run());
+        return RunAsync($"repair {context.Name}", () => IsRocksDb(context)
+            ? throw new ConfigurationException("StorageEngine", $"{context.Directory} belongs to the engine 'rocksdb', whose corrupt files "
+                + "cannot be salvaged. Rebuild the node from its peers, or restore a backup. Nothing was changed.")
+            : new DirectoryRepair(context, targetDirectory, cancellationToken).Run());
     }
+
+    /// <summary>Whether RocksDB wrote a directory. If the marker is corrupt, RocksDB's subdirectory tells.</summary>
+    private static bool IsRocksDb(StorageEngineContext context) => EngineMarker.FindName(context.FileSystem, context.Directory!) is { } name
+        ? name is AddOnEngines.RocksDbName
+        : context.FileSystem.DirectoryExists(Path.Combine(context.Directory!, AddOnEngines.RocksDbName));
 
     /// <summary>Runs long blocking work on a dedicated thread.</summary>
     private static async Task<T> RunAsync<T>(string name, Func<T> work)

@@ -13,6 +13,7 @@ public sealed class StorageResources : IDisposable
 {
     private readonly Lock _gate = new();
     private LsmShared? _lsm;
+    private IAddOnResources? _addOn;
     private bool _disposed;
 
     /// <summary>Creates resources with the default settings.</summary>
@@ -61,7 +62,17 @@ public sealed class StorageResources : IDisposable
         get
         {
             lock (_gate)
-                return _lsm?.CacheReads ?? default;
+                return _lsm?.CacheReads ?? _addOn?.CacheReads ?? default;
+        }
+    }
+
+    /// <summary>Returns the state shared by all add-on engines, and creates it on first use.</summary>
+    internal IAddOnResources GetAddOn(Func<StorageResourceOptions, IAddOnResources> create)
+    {
+        lock (_gate)
+        {
+            ObjectDisposedException.ThrowIf(_disposed, this);
+            return _addOn ??= create(Options);
         }
     }
 
@@ -76,13 +87,16 @@ public sealed class StorageResources : IDisposable
     public void Dispose()
     {
         LsmShared? lsm;
+        IAddOnResources? addOn;
         lock (_gate)
         {
+            (addOn, _addOn) = (_addOn, null);
             lsm = _disposed ? null : _lsm;
             _disposed = true;
         }
 
         lsm?.Dispose();
+        addOn?.Dispose();
     }
 
     private static void Check(string name, long value, long min)

@@ -349,7 +349,11 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             {
                 if (_cluster is not null)
                     throw new InvalidOperationException($"Node {index} is running.");
-                ShardForgeConfig labelled = config with { Labels = owner._options.LabelsOf?.Invoke(index) ?? config.Labels };
+                ShardForgeConfig labelled = config with
+                {
+                    Labels = owner._options.LabelsOf?.Invoke(index) ?? config.Labels,
+                    StorageEngine = owner._options.StorageEngineOf?.Invoke(index) ?? config.StorageEngine,
+                };
                 _cluster = await ShardForgeCluster.OpenWithoutWaitAsync(labelled, new NodeEnvironment
                 {
                     FileSystem = files,

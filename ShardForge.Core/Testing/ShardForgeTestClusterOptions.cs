@@ -74,6 +74,9 @@ public sealed record ShardForgeTestClusterOptions
     /// <summary>Returns the clock of each node by index, to simulate skew. If null, all use <see cref="TimeProvider"/>.</summary>
     internal Func<int, TimeProvider>? TimeProviderOf { get; init; }
 
+    /// <summary>Chooses a node's engine at each of its starts, in place of <see cref="StorageEngine"/>.</summary>
+    internal Func<int, IStorageEngineFactory>? StorageEngineOf { get; init; }
+
     /// <summary>Returns the labels of each node by index, at each start of the node. If null, no node has labels.</summary>
     internal Func<int, IReadOnlyDictionary<string, string>>? LabelsOf { get; init; }
 

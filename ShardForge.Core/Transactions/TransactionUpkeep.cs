@@ -23,7 +23,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
 {
     private static readonly TimeSpan s_round = TimeSpan.FromMilliseconds(500), s_lockAge = TimeSpan.FromSeconds(3),
         s_sweepPause = TimeSpan.FromSeconds(10);
-    private const int ResolvingMax = 256, CollectEntriesMax = 20_000;
+    private const int ResolvingMax = 256, CollectEntriesMax = 20_000, CollectStepsMax = 16;
 
     private readonly RecordSweep _records = new(context, replicas, horizon, logger);
 
@@ -91,8 +91,11 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         {
             replica.EndSilentWatchers();
             await replica.DeleteExpiredAsync(context.NextId, cancellationToken).ConfigureAwait(false);
-            if (!replica.CollectsInCompactions)
-                await replica.CollectVersionsAsync(CollectEntriesMax, cancellationToken).ConfigureAwait(false);
+
+            // One step a round would fall behind a shard whose keys are overwritten more than 40,000 times a second.
+            bool hasMore = !replica.CollectsInCompactions;
+            for (int step = 0; hasMore && step < CollectStepsMax; step++)
+                hasMore = await replica.CollectVersionsAsync(CollectEntriesMax, cancellationToken).ConfigureAwait(false);
         }
     }
 

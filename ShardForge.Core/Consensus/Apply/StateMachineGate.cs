@@ -56,6 +56,8 @@ internal sealed class StateMachineGate(IRaftStateMachine inner) : IRaftStateMach
     public ValueTask<LogIndex> WriteSnapshotAsync(string directory, CancellationToken cancellationToken) =>
         inner.WriteSnapshotAsync(directory, cancellationToken);
 
+    public Snapshots.ISnapshotConverter? SnapshotConverter => inner.SnapshotConverter;
+
     public string GetGenerationDirectory(long generation) => inner.GetGenerationDirectory(generation);
 
     public async ValueTask InstallSnapshotAsync(long generation, LogIndex index, CancellationToken cancellationToken)

@@ -21,11 +21,14 @@ namespace ShardForge.Consensus.Messages;
 ///   no room        1 if the follower's disk is full or nearly full (R34), otherwise 0
 ///   run, log end   the run id of the follower's node and the durable end of its log, which covers what is acknowledged (R38)
 /// leader transfer  | next leader 8 |                                               answer | |
-/// snapshot begin   | transfer 8 | index 8 | index's term 8 | bytes 8 |             answer | result 1 |
+/// snapshot begin   | transfer 8 | index 8 | index's term 8 | bytes 8 | name length 2 | engine name |
+///                                                                                  answer | result 1 | form 1 |
 /// snapshot chunk   | transfer 8 | file offset 8 | crc 4 | last of file 1 | name length 2 | name (UTF-8, '/') | bytes |
 ///                                                                                  answer | result 1 |
 /// snapshot install | transfer 8 | index 8 | index's term 8 | bytes 8 | files 4 | crc 4 | configuration |   answer | result 1 |
 ///   transfer       0 in a begin only asks whether a snapshot would be accepted; bytes is then the previous snapshot's size, or 0
+///   engine, form   the leader's storage engine, and the SnapshotForm that the follower wants. Older builds omit and ignore both, and so
+///                  do inquiries and the metadata group
 ///   crc            CRC-32C of the chunk's bytes; in an install, of all bytes in the order in which they were sent
 /// </code>
 /// One-way messages that batch many groups use <see cref="RaftShipment"/>. The link's frame carries the checksum. An unknown version or
@@ -286,6 +289,19 @@ internal enum SnapshotResult : byte
 
     /// <summary>The follower already has everything that the snapshot covers.</summary>
     NotNeeded = 2,
+}
+
+/// <summary>The form in which a follower wants a snapshot. The values are sent on the wire and must never be reused.</summary>
+internal enum SnapshotForm : byte
+{
+    /// <summary>The follower's build cannot convert snapshots, or the leader did not name its engine.</summary>
+    Unstated = 0,
+
+    /// <summary>The follower has the leader's storage engine, and takes its files.</summary>
+    Files = 1,
+
+    /// <summary>The follower has another storage engine, and takes a stream of keys and values.</summary>
+    Stream = 2,
 }
 
 /// <summary>The header of every Raft message.</summary>

@@ -11,6 +11,7 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
 {
     private readonly HashSet<string> _directories = [directory];
     private IFile? _file;
+    private ISnapshotImport? _import;
     private string _name = "";
     private long _offset;
 
@@ -21,6 +22,9 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
     public long Generation { get; } = generation;
 
     public string Directory { get; } = directory;
+
+    /// <summary>For a snapshot from another storage engine, the converter that takes its stream, which is sent as one file.</summary>
+    public ISnapshotConverter? Converter { get; init; }
 
     public long Bytes { get; private set; }
 
@@ -42,17 +46,19 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
     {
         if (name == _name && offset + bytes.Length == _offset)
             return;         // a repeated chunk
-        if (_file is null)
+        if (_file is null && _import is null)
             Begin(files, name);
         if (name != _name || offset != _offset)
             throw new InvalidDataException($"Snapshot chunk out of order: got {name} at {offset:N0}, expected {_name} at {_offset:N0}.");
-        _file!.Write(bytes, offset);
+        _file?.Write(bytes, offset);
+        _import?.Write(bytes);
         _offset += bytes.Length;
         Bytes += bytes.Length;
         Crc = Crc32C.Append(Crc, bytes);
         if (!isLastOfFile)
             return;
-        _file.Flush();
+        _file?.Flush();
+        _import?.Complete();
         Close();
         FileCount++;
     }
@@ -60,7 +66,7 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
     /// <summary>Fsyncs the directories. Each file was already fsynced after its last chunk.</summary>
     public void Complete(IFileSystem files)
     {
-        if (_file is not null)
+        if (_file is not null || _import is not null)
             throw new InvalidDataException($"The snapshot is incomplete: it ends in the middle of file {_name}.");
         foreach (string filled in _directories)
             files.FlushDirectory(filled);
@@ -72,6 +78,9 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
     {
         _file?.Dispose();
         _file = null;
+        ISnapshotImport? import = _import;
+        _import = null;
+        import?.Dispose();
     }
 
     /// <summary>Deletes the partial snapshot.</summary>
@@ -94,7 +103,10 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
                 files.CreateDirectory(path);
         }
 
-        _file = files.Open(path, FileOpenMode.CreateNew);
+        if (Converter is null)
+            _file = files.Open(path, FileOpenMode.CreateNew);
+        else
+            _import = Converter.Import(Generation);
         _name = name;
         _offset = 0;
     }

@@ -27,6 +27,8 @@ internal sealed class SnapshotReceiver(RaftGroup group)
     {
         (long transfer, LogIndex index, Term term) = ReadSnapshotHead(body);
         long bytes = BinaryPrimitives.ReadInt64LittleEndian(body.Span[24..]);
+        ISnapshotConverter? converter = group.StateMachine.SnapshotConverter;
+        SnapshotForm form = ChooseForm(body.Span[32..], converter);
         if (await FollowAsync(header, index, cancellationToken).ConfigureAwait(false) is { } refusal)
             return refusal;
         bool isAccepted = await group.Node.SnapshotFiles.RunAsync(disk =>
@@ -47,10 +49,31 @@ internal sealed class SnapshotReceiver(RaftGroup group)
             Volatile.Write(ref _incomingHeardAt, Stopwatch.GetTimestamp());
             _lastGeneration = Math.Max(_lastGeneration, _log.Generation) + 1;
             _incoming = new IncomingSnapshot(
-                header.Sender, transfer, index, term, _lastGeneration, group.StateMachine.GetGenerationDirectory(_lastGeneration));
+                header.Sender, transfer, index, term, _lastGeneration, group.StateMachine.GetGenerationDirectory(_lastGeneration))
+            {
+                Converter = form == SnapshotForm.Stream ? converter : null,
+            };
             return TryFill(disk, incoming => incoming.Prepare(disk));
         }).ConfigureAwait(false);
-        return RaftMessage.Answer(header.Kind, _log.Term, (byte)(isAccepted ? SnapshotResult.Accepted : SnapshotResult.Rejected));
+        PeerBuffer answer =
+            RaftMessage.Answer(header.Kind, _log.Term, (byte)(isAccepted ? SnapshotResult.Accepted : SnapshotResult.Rejected));
+        if (form != SnapshotForm.Unstated)
+        {
+            answer.GetSpan(1)[0] = (byte)form;
+            answer.Advance(1);
+        }
+
+        return answer;
+    }
+
+    private static SnapshotForm ChooseForm(ReadOnlySpan<byte> leadersEngine, ISnapshotConverter? converter)
+    {
+        if (leadersEngine.IsEmpty || converter is null)
+            return SnapshotForm.Unstated;
+        if (leadersEngine.Length < 2 || leadersEngine.Length < 2 + BinaryPrimitives.ReadUInt16LittleEndian(leadersEngine))
+            throw new InvalidDataException("A snapshot's begin message ends inside the name of its engine.");
+        string name = Encoding.UTF8.GetString(leadersEngine.Slice(2, BinaryPrimitives.ReadUInt16LittleEndian(leadersEngine)));
+        return string.Equals(name, converter.Engine, StringComparison.Ordinal) ? SnapshotForm.Files : SnapshotForm.Stream;
     }
 
     public async ValueTask<PeerBuffer> OnChunkAsync(RaftHeader header, ReadOnlyMemory<byte> body, CancellationToken cancellationToken)
@@ -73,8 +96,14 @@ internal sealed class SnapshotReceiver(RaftGroup group)
             return refusal;
         Volatile.Write(ref _incomingHeardAt, Stopwatch.GetTimestamp());
         bool isTaken = await group.Node.SnapshotFiles.RunAsync(disk =>
-            _incoming?.Is(header.Sender, transfer) == true
-                && TryFill(disk, incoming => incoming.Write(disk, name, offset, content.Span, isLastOfFile))).ConfigureAwait(false);
+            _incoming?.Is(header.Sender, transfer) == true && TryFill(disk, incoming =>
+            {
+                incoming.Write(disk, name, offset, content.Span, isLastOfFile);
+
+                // An older leader sends its files whatever this node's engine is. Once installed, they would stop the replica for good.
+                if (isLastOfFile)
+                    group.StateMachine.SnapshotConverter?.CheckFiles(incoming.Generation);
+            })).ConfigureAwait(false);
         return RaftMessage.Answer(header.Kind, _log.Term, (byte)(isTaken ? SnapshotResult.Accepted : SnapshotResult.Rejected));
     }
 
@@ -148,7 +177,8 @@ internal sealed class SnapshotReceiver(RaftGroup group)
 
     /// <summary>
     /// Runs a step of the incoming snapshot, and discards the snapshot if the disk is full or fails. A failed fsync must not be retried
-    /// (R35), and a snapshot that cannot complete should not hold space that other writers need.
+    /// (R35), and a snapshot that cannot complete should not hold space that other writers need. A stream is discarded after any error,
+    /// because the engine may have taken a part of the chunk.
     /// </summary>
     private bool TryFill(IFileSystem disk, Action<IncomingSnapshot> work)
     {
@@ -157,7 +187,7 @@ internal sealed class SnapshotReceiver(RaftGroup group)
             work(_incoming!);
             return true;
         }
-        catch (IOException error)
+        catch (Exception error) when (error is IOException || _incoming!.Converter is not null)
         {
             RaftLogMessages.SnapshotFailed(group.Options.Logger, group.Shard, group.LocalReplica, _incoming!.Bytes, error);
             DiscardIncoming(disk);

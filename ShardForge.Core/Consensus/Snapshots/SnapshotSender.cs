@@ -19,11 +19,19 @@ namespace ShardForge.Consensus.Snapshots;
 /// <see cref="SnapshotRateLimiter"/> sets the speed. After a broken link, the last chunk or install is resent and the transfer resumes; a
 /// follower that restarted needs a new transfer. Each chunk also acts as a heartbeat, since the follower gets no appends meanwhile. A
 /// follower that already has the covered entries says so, or DotNext would resend the snapshot forever.
+/// <para>The begin message names the leader's storage engine. A follower with another engine asks for a stream of keys and values, which is
+/// read from the snapshot while it is sent (<see cref="ISnapshotConverter"/>).</para>
 /// </remarks>
 internal sealed class SnapshotSender(RaftGroup group)
 {
     /// <summary>The transfer number of an inquiry, which asks whether a snapshot would be accepted before one is written.</summary>
     public const long InquiryTransfer = 0;
+
+    /// <summary>The file name under which the chunks of a stream are sent.</summary>
+    private const string StreamName = "entries";
+
+    /// <summary>The pause after finding a follower that needs an upgrade, since each attempt writes a snapshot.</summary>
+    private static readonly TimeSpan s_outdatedPause = TimeSpan.FromSeconds(1);
 
     /// <summary>How long a chunk or the install is retried over a broken link before the transfer is abandoned.</summary>
     private static readonly TimeSpan s_resumeLimit = TimeSpan.FromSeconds(5);
@@ -101,37 +109,44 @@ internal sealed class SnapshotSender(RaftGroup group)
         IReadOnlyList<(string Name, long Bytes)> files =
             await group.Node.SnapshotFiles.RunAsync(disk => SnapshotFileThread.List(disk, snapshot.Directory)).ConfigureAwait(false);
         long bytes = files.Sum(static file => file.Bytes), sent = 0;
-        job.ShowProgress("bytes", () => (Volatile.Read(ref sent), bytes));
+        job.ShowProgress("bytes", () => (Volatile.Read(ref sent), Math.Max(bytes, Volatile.Read(ref sent))));
         Volatile.Write(ref _copyBytes, bytes);
         long transfer = Interlocked.Increment(ref _lastTransfer);
-        (Term, SnapshotResult Result) answer = await AskAsync(RaftMessageKind.SnapshotBegin, WriteHead, 32).ConfigureAwait(false);
+        ISnapshotConverter? converter = group.StateMachine.SnapshotConverter;
+        SnapshotForm form = SnapshotForm.Unstated;
+        (Term, SnapshotResult Result) answer = await AskAsync(RaftMessageKind.SnapshotBegin, WriteBegin, 64).ConfigureAwait(false);
         if (answer.Result != SnapshotResult.Accepted)
             return answer;
+        if (form == SnapshotForm.Unstated && converter is { NeedsConvertingFollower: true })
+        {
+            await Task.Delay(s_outdatedPause, cancellationToken).ConfigureAwait(false);
+            throw new ReplicaUnavailableException(
+                $"Node {peer.Member.NodeId} runs a version that cannot take a snapshot of the engine '{converter.Engine}'. Upgrade it.");
+        }
 
-        uint crc = 0;
+        uint crc = 0, fileCount = 0;
         byte[] chunk = ArrayPool<byte>.Shared.Rent(group.Options.SnapshotChunkBytes);
         try
         {
-            foreach ((string name, long length) in files)
+            if (form == SnapshotForm.Stream && converter is not null)
             {
-                long offset = 0;
-                do
+                ISnapshotExport export = await converter.ExportAsync(snapshot.Directory, cancellationToken).ConfigureAwait(false);
+                await using (export.ConfigureAwait(false))
                 {
-                    int count = (int)Math.Min(group.Options.SnapshotChunkBytes, length - offset);
-                    long at = offset;
-                    await group.Node.SnapshotFiles.RunAsync(
-                        disk => ReadChunk(disk, Path.Combine(snapshot.Directory, name), chunk.AsSpan(0, count), at)).ConfigureAwait(false);
-                    crc = Crc32C.Append(crc, chunk.AsSpan(0, count));
-                    bool isLast = offset + count == length;
-                    answer = await WaitForPaceAsync(name, at, count).ConfigureAwait(false);
-                    if (answer.Result == SnapshotResult.Accepted)
-                        answer = await SendChunkAsync(name, at, count, isLast).ConfigureAwait(false);
-                    if (answer.Result != SnapshotResult.Accepted)
+                    if (!await SendFileAsync(StreamName, (_, _) => export.Read(chunk.AsSpan(0, group.Options.SnapshotChunkBytes)))
+                        .ConfigureAwait(false))
                         return answer;
-                    offset += count;
-                    Interlocked.Add(ref sent, count);
                 }
-                while (offset < length);
+
+                bytes = sent;
+            }
+            else
+            {
+                foreach ((string name, long length) in files)
+                {
+                    if (!await SendFileAsync(name, (disk, at) => ReadFile(disk, name, length, at)).ConfigureAwait(false))
+                        return answer;
+                }
             }
         }
         finally
@@ -147,6 +162,41 @@ internal sealed class SnapshotSender(RaftGroup group)
             group.Leader.In(term)?.Of(peer.Ordinal).OnAcknowledged(snapshot.Index, Stopwatch.GetTimestamp());
         return answer;
 
+        (int Bytes, bool IsLast) ReadFile(IFileSystem disk, string name, long length, long at)
+        {
+            int count = (int)Math.Min(group.Options.SnapshotChunkBytes, length - at);
+            ReadChunk(disk, Path.Combine(snapshot.Directory, name), chunk.AsSpan(0, count), at);
+            return (count, at + count == length);
+        }
+
+        // Returns false if the follower ends the transfer.
+        async ValueTask<bool> SendFileAsync(string name, Func<IFileSystem, long, (int Bytes, bool IsLast)> read)
+        {
+            long at = 0;
+            for (bool isLast = false; !isLast;)
+            {
+                (int count, isLast) = await group.Node.SnapshotFiles.RunAsync(disk => read(disk, at)).ConfigureAwait(false);
+                crc = Crc32C.Append(crc, chunk.AsSpan(0, count));
+                answer = await WaitForPaceAsync(name, at, count).ConfigureAwait(false);
+                if (answer.Result == SnapshotResult.Accepted)
+                    answer = await SendChunkAsync(name, at, count, isLast).ConfigureAwait(false);
+                if (answer.Result != SnapshotResult.Accepted)
+                    return false;
+                at += count;
+                Interlocked.Add(ref sent, count);
+            }
+
+            fileCount++;
+            return true;
+        }
+
+        void WriteBegin(PeerBuffer message)
+        {
+            WriteHead(message);
+            if (converter is not null)
+                RaftMessage.WriteName(message, converter.Engine);
+        }
+
         void WriteHead(PeerBuffer message)
         {
             RaftMessage.Write(message, transfer);
@@ -158,7 +208,7 @@ internal sealed class SnapshotSender(RaftGroup group)
         void WriteEnd(PeerBuffer message)
         {
             WriteHead(message);
-            RaftMessage.Write(message, (uint)files.Count);
+            RaftMessage.Write(message, fileCount);
             RaftMessage.Write(message, crc);
             message.Write(snapshot.Configuration.Span);
         }
@@ -206,6 +256,8 @@ internal sealed class SnapshotSender(RaftGroup group)
             using PeerBuffer reply = await peer.RequestAsync(
                 message, bulk: true, group.Options.SnapshotProgressTimeout, cancellationToken).ConfigureAwait(false);
             RaftAnswer read = peer.Read(reply, kind, bodyBytes: 1);
+            if (kind == RaftMessageKind.SnapshotBegin && read.Body.Length > 1)
+                form = (SnapshotForm)read.Body.Span[1];
             return (read.Term, (SnapshotResult)read.Body.Span[0]);
         }
     }

@@ -152,6 +152,7 @@ internal sealed class NodeMonitor
                 Memory = MeasureMemory(engines, sql, others),
                 DiskBytes = space?.TotalBytes,
                 DiskFreeBytes = space?.FreeBytes,
+                StorageEngine = _core.Config.StorageEngine.Name,
                 DataBytes = engines.Sum(static engine => engine.DiskBytes + engine.MemtableBytes),
                 LogBytes = _core.Directory.Log.RetainedBytes,
                 Reads = engines.Sum(static engine => engine.Reads),

@@ -118,21 +118,26 @@ internal sealed class EngineGenerations(ShardReplicaOptions options, EngineHandl
     /// <summary>Opens the engine of a generation.</summary>
     public static async ValueTask<EngineHandle> OpenAsync(ShardReplicaOptions options, long generation, CancellationToken cancellationToken)
     {
-        StorageEngineContext context = new()
+        StorageEngineContext context = ContextOf(options, DirectoryOf(options, generation)) with
         {
-            Directory = DirectoryOf(options, generation),
-            FileSystem = options.FileSystem,
-            Resources = options.Resources,
-            TimeProvider = options.TimeProvider,
-            LoggerFactory = options.LoggerFactory,
-            Name = $"{options.NodeId}/shard-{options.Shard}",
-            VersionSuffixBytes = MvccKey.SuffixBytes,
-            WriteAheadLog = false,
-            Instruments = options.Instruments,
             CompactionFilter = new VersionFilter(options.Shard, new ShardShape(options.Epoch, options.Slots, options.PartitionRule)),
         };
         return new EngineHandle(await options.StorageEngine.OpenAsync(context, cancellationToken).ConfigureAwait(false), generation);
     }
+
+    /// <summary>Returns the context in which an engine of the replica opens, without the compaction filter.</summary>
+    public static StorageEngineContext ContextOf(ShardReplicaOptions options, string? directory) => new()
+    {
+        Directory = directory,
+        FileSystem = options.FileSystem,
+        Resources = options.Resources,
+        TimeProvider = options.TimeProvider,
+        LoggerFactory = options.LoggerFactory,
+        Name = $"{options.NodeId}/shard-{options.Shard}",
+        VersionSuffixBytes = MvccKey.SuffixBytes,
+        WriteAheadLog = false,
+        Instruments = options.Instruments,
+    };
 
     private static string? DirectoryOf(ShardReplicaOptions options, long generation) =>
         options.Directory is { } directory ? Path.Combine(directory, generation.ToString(CultureInfo.InvariantCulture)) : null;

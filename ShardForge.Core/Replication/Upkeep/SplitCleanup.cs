@@ -64,6 +64,8 @@ internal sealed class SplitCleanup(ReplicaCore core) : ReplicaPart(core)
                 ownBytes += await DeleteForeignAsync(handle, KeySpace.Lock, shape, either.Token).ConfigureAwait(false);
                 ownBytes += await DeleteForeignAsync(handle, KeySpace.Operation, shape, either.Token).ConfigureAwait(false);
                 ownBytes += await DeleteForeignAsync(handle, KeySpace.Version, shape, either.Token).ConfigureAwait(false);
+                if (handle.Engine is ITombstoneEngine)
+                    await handle.Engine.CompactAsync(KeyRange.All, either.Token).ConfigureAwait(false);
             }
 
             if (!handle.TryEnter())

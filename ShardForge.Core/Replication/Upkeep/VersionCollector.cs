@@ -13,18 +13,22 @@ internal sealed class VersionCollector(ReplicaCore core) : ReplicaPart(core)
 {
     private byte[]? _collectedUpTo;
     private Timestamp _collectedLimit;      // the limit at the start of the last pass
+    private ulong _finishedLimit;           // that of the last finished pass; any thread reads it
 
     /// <summary>
-    /// Runs a full compaction, which drops all versions that the history limit allows. Does nothing in engines without a compaction filter.
+    /// Runs a full compaction, which drops all versions that the history limit allows. Does nothing in engines that free the space of
+    /// deleted versions at once.
     /// </summary>
     /// <param name="reached">The history limit that the engine must have reached.</param>
     /// <param name="cancellationToken">Cancels the compaction.</param>
-    /// <returns>False if the engine does not have that limit yet. Readers learn a new limit before the engine does.</returns>
+    /// <returns>False if the engine does not have that limit yet (readers learn a new limit before the engine does), or if the versions
+    /// below it are still being deleted.</returns>
     public async ValueTask<bool> CompactAsync(Timestamp reached, CancellationToken cancellationToken)
     {
-        if (!Core.Engine.CollectsInCompactions)
+        bool isFiltered = Core.Engine.CollectsInCompactions;
+        if (!isFiltered && Core.Engine.Current is not ITombstoneEngine)
             return true;
-        if (EngineLimit() < reached)
+        if ((isFiltered ? EngineLimit() : new Timestamp(Volatile.Read(ref _finishedLimit))) < reached)
             return false;
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Core.Stopping);
 
@@ -39,16 +43,17 @@ internal sealed class VersionCollector(ReplicaCore core) : ReplicaPart(core)
     /// </summary>
     /// <param name="entriesMax">The number of versions to examine.</param>
     /// <param name="cancellationToken">Cancels the engine write.</param>
+    /// <returns>Whether the next portion is worth taking at once, because a quarter or more of this one was obsolete.</returns>
     /// <remarks>
     /// The limit reaches the engine before the deletes, and an engine recovers a prefix of its writes. After a crash, every missing version
     /// is therefore below the stored limit.
     /// </remarks>
-    public async ValueTask CollectAsync(int entriesMax, CancellationToken cancellationToken)
+    public async ValueTask<bool> CollectAsync(int entriesMax, CancellationToken cancellationToken)
     {
         if (_collectedUpTo is null && Core.Applied.HistoryLimit == _collectedLimit)
-            return;
+            return false;
         if (!TryEnterEngine(out EngineHandle? engine))
-            return;
+            return false;
         try
         {
             Timestamp limit = AppliedState.ReadRecord(engine.Engine).HistoryLimit;
@@ -62,6 +67,9 @@ internal sealed class VersionCollector(ReplicaCore core) : ReplicaPart(core)
             if (_collectedUpTo is null)
                 _collectedLimit = limit;
             _collectedUpTo = upTo;
+            if (upTo is null)
+                Volatile.Write(ref _finishedLimit, _collectedLimit.Value);
+            return upTo is not null && batch.Count >= entriesMax / 4;
         }
         finally
         {

@@ -30,7 +30,7 @@ internal sealed class SqlTarget : IAsyncDisposable
             ClusterName = node.Cluster,
             NodeId = node.Node,
             DataDirectory = session.DataDirectory,
-            StorageEngine = node.Engine == StorageEngines.Sqlite().Name ? StorageEngines.Sqlite() : StorageEngines.Lsm(),
+            StorageEngine = node.Engine == StorageEngines.InMemory().Name ? StorageEngines.InMemory() : StorageEngines.Parse(node.Engine),
             LocalAdministration = false,
         }, cancellationToken);
         await session.TellAsync($"The node is not running: its database is opened for this call.");

@@ -63,6 +63,7 @@ function memory(nodes) {
 
 const disks = nodes => card('Disks', {}, table('Disks', [
   { title: 'Node', cell: node => nameOf(nodes, node) },
+  { title: 'Engine', cell: node => node.statistics?.storageEngine ?? '–' },
   numeric('Data', node => node.statistics?.dataBytes, bytes),
   numeric('Log', node => node.statistics?.logBytes, bytes),
   numeric('Free', node => node.statistics?.diskFreeBytes, bytes),
