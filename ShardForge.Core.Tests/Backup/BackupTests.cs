@@ -11,6 +11,11 @@ namespace ShardForge.Tests.Backup;
 [Parallelizable(ParallelScope.All)]
 public sealed class BackupTests
 {
+    /// <summary>The engine of the tests that name none. The tests of an add-on engine set it.</summary>
+    internal IStorageEngineFactory Engine { get; init; } = StorageEngines.Lsm();
+
+    private ShardForgeConfig Config => new() { StorageEngine = Engine };
+
     [Test]
     public async Task A_backup_restores_into_a_cluster_with_different_shards_nodes_and_engine()
     {
@@ -18,7 +23,8 @@ public sealed class BackupTests
         FolderObjectStore store = new(folder);
         BackupInfo made;
         Dictionary<string, string> expected = [];
-        await using (ShardForgeTestCluster source = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 5 }))
+        await using (ShardForgeTestCluster source = await ShardForgeTestCluster.StartAsync(
+            new() { ShardCount = 5, StorageEngine = Engine }))
         {
             for (int i = 0; i < 2_000; i++)
                 await PutAsync(source[i % 3], expected, $"k{i:D5}", new string((char)('a' + (i % 26)), i % 700));
@@ -43,7 +49,7 @@ public sealed class BackupTests
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
-        await using ShardForgeCluster source = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster source = await ShardForgeCluster.OpenAsync(Config);
         Random random = new(TestContext.CurrentContext.Random.Next());
         Dictionary<string, string> expected = [];
         for (int round = 0; round < 5; round++)
@@ -72,7 +78,7 @@ public sealed class BackupTests
         await source.BackupAsync(store, new BackupOptions { Chain = "whole", Full = true });
         foreach (string chain in new[] { "steps", "whole" })
         {
-            await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+            await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(Config with { ShardCount = 2 });
             await target.RestoreAsync(store, new RestoreOptions { Chain = chain });
             Assert.That(await ReadAsync(target), Is.EqualTo(expected), chain);
             ScanEntry kept = await target.ScanEntriesAsync(KeyRange.Prefix("stays")).FirstAsync();
@@ -87,7 +93,7 @@ public sealed class BackupTests
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
-        await using ShardForgeCluster source = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster source = await ShardForgeCluster.OpenAsync(Config);
         await source.PutAsync("secretkey", "secretvalue");
         BackupEncryption encryption = BackupEncryption.FromPassphrase("correct horse");
         BackupInfo made = await source.BackupAsync(store, new BackupOptions { Chain = "c", Encryption = encryption });
@@ -95,7 +101,7 @@ public sealed class BackupTests
         foreach (string path in Directory.GetFiles(folder, "*", SearchOption.AllDirectories))
             Assert.That(Encoding.Latin1.GetString(await File.ReadAllBytesAsync(path)), Does.Not.Contain("secret"), path);
 
-        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(Config);
         foreach (BackupEncryption? wrong in new[] { null, BackupEncryption.FromPassphrase("battery staple") })
         {
             ConfigurationException refused = Assert.ThrowsAsync<ConfigurationException>(
@@ -112,7 +118,7 @@ public sealed class BackupTests
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
-        await using ShardForgeCluster source = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster source = await ShardForgeCluster.OpenAsync(Config with { ShardCount = 1 });
         await source.PutAsync("k", "v");
         await source.BackupAsync(store, new BackupOptions { Chain = "c" });
         using TempFolder away = new();
@@ -145,7 +151,7 @@ public sealed class BackupTests
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
-        await using ShardForgeCluster source = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster source = await ShardForgeCluster.OpenAsync(Config);
         await source.PutAsync("n", "0");
         await source.BackupAsync(store, new BackupOptions { Chain = "c" });
         List<(Timestamp At, Dictionary<string, string> State)> moments = [];
@@ -165,12 +171,12 @@ public sealed class BackupTests
 
         foreach ((Timestamp at, Dictionary<string, string> state) in moments.Where(static (_, i) => i % 6 == 1))
         {
-            await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+            await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(Config with { ShardCount = 2 });
             await target.RestoreAsync(store, new RestoreOptions { Chain = "c", AtTimestamp = at });
             Assert.That(await ReadAsync(target), Is.EqualTo(state));
         }
 
-        await using ShardForgeCluster last = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster last = await ShardForgeCluster.OpenAsync(Config);
         await last.RestoreAsync(store, new RestoreOptions { Chain = "c" });
         Assert.That(await ReadAsync(last), Is.EqualTo(moments[^1].State));
         HistoryGoneException gone = Assert.ThrowsAsync<HistoryGoneException>(
@@ -184,7 +190,7 @@ public sealed class BackupTests
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(Config);
         await db.PutAsync("a/1", "1");
         await db.PutAsync("b/1", "1");
         await db.BackupAsync(store, new BackupOptions { Chain = "c" });
@@ -201,7 +207,7 @@ public sealed class BackupTests
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(Config);
         for (int i = 0; i < 6; i++)
         {
             await db.PutAsync("k", $"{i}");

@@ -14,6 +14,9 @@ public sealed class SplitTests
     /// <summary>The engines are given by name, to keep the names of the test cases short.</summary>
     public static IEnumerable<string> Engines => ["lsm", "sqlite", "memory"];
 
+    /// <summary>The engine of the tests that name none. The tests of an add-on engine set it.</summary>
+    internal IStorageEngineFactory Engine { get; init; } = StorageEngines.Lsm();
+
     [TestCaseSource(nameof(Engines))]
     public async Task A_shard_splits_during_writes_without_losing_an_acknowledged_write(string engine)
     {
@@ -68,7 +71,7 @@ public sealed class SplitTests
     public async Task An_open_scan_continues_over_both_halves_at_its_snapshot([Values] bool reverse)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
-            new() { ShardCount = 1, Limits = Limits.Default with { ScanPageBytesMax = 1024 } });
+            new() { ShardCount = 1, StorageEngine = Engine, Limits = Limits.Default with { ScanPageBytesMax = 1024 } });
         WriteBatch batch = new();
         for (int i = 0; i < 500; i++)
             batch.Put(Bytes($"k{i:D4}"), Bytes($"before-{i}"));
@@ -97,7 +100,8 @@ public sealed class SplitTests
     [Test]
     public async Task Open_transactions_commit_across_the_shards_that_exist_after_the_split([Values] IsolationLevel isolation)
     {
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
+            new() { ShardCount = 1, StorageEngine = Engine });
         WriteBatch batch = new();
         for (int i = 0; i < 20; i++)
             batch.Put(Bytes($"k{i:D2}"), Bytes("0"));
@@ -123,7 +127,8 @@ public sealed class SplitTests
     [Test]
     public async Task A_serializable_scan_from_before_the_split_detects_writes_to_the_new_shard()
     {
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
+            new() { ShardCount = 1, StorageEngine = Engine });
         await cluster[0].PutAsync(Bytes("a"), Bytes("0"));
         await using ShardForgeTransaction transaction = await cluster[0].BeginTransactionAsync(
             new() { Isolation = IsolationLevel.Serializable, Timeout = TimeSpan.FromSeconds(30) });
@@ -138,7 +143,8 @@ public sealed class SplitTests
     [Test]
     public async Task An_open_watch_sees_every_change_once_and_in_order()
     {
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
+            new() { ShardCount = 1, StorageEngine = Engine });
         using CancellationTokenSource end = new(s_splitLimit);
         FeedPosition from = await cluster[0].GetFeedPositionAsync();
         Dictionary<string, int> seen = [];
@@ -180,7 +186,8 @@ public sealed class SplitTests
     public async Task A_node_that_was_down_during_the_split_receives_the_new_shard_on_restart([Values] bool replays)
     {
         using TestLog log = new();
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1, LoggerFactory = log });
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
+            new() { ShardCount = 1, StorageEngine = Engine, LoggerFactory = log });
         try
         {
             await using SteadyWriter writer = new(cluster);
@@ -213,7 +220,8 @@ public sealed class SplitTests
     [Test]
     public async Task Leftovers_of_an_unfinished_split_are_not_mistaken_for_the_new_shard()
     {
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
+            new() { ShardCount = 1, StorageEngine = Engine });
         await using SteadyWriter writer = new(cluster);
         await writer.AdvanceAsync(50);
         ShardForgeConfig config = cluster[2].Node.Config;
@@ -249,7 +257,8 @@ public sealed class SplitTests
     [Test]
     public async Task A_node_that_joins_after_a_split_gets_replicas_of_both_halves()
     {
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 1, ShardCount = 1 });
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
+            new() { Nodes = 1, ShardCount = 1, StorageEngine = Engine });
         await using SteadyWriter writer = new(cluster);
         await writer.AdvanceAsync(50);
         await cluster[0].SplitShardAsync(1).WaitAsync(s_splitLimit);
@@ -268,7 +277,8 @@ public sealed class SplitTests
     [Test]
     public async Task The_leader_can_be_killed_immediately_after_the_split()
     {
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
+            new() { ShardCount = 1, StorageEngine = Engine });
         await using SteadyWriter writer = new(cluster);
         await writer.AdvanceAsync(50);
         int leader = cluster.LeaderOf(Bytes("any"));
@@ -289,7 +299,7 @@ public sealed class SplitTests
         Random random = new(seed);
         using TestLog log = new();
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
-            new() { Seed = seed, ShardCount = 1, LoggerFactory = log });
+            new() { Seed = seed, ShardCount = 1, StorageEngine = Engine, LoggerFactory = log });
         try
         {
             await using SteadyWriter writer = new(cluster);
@@ -420,8 +430,7 @@ public sealed class SplitTests
 
     private static IStorageEngineFactory EngineOf(string name) => name switch
     {
-        "sqlite" => StorageEngines.Sqlite(),
         "memory" => StorageEngines.InMemory(),
-        _ => StorageEngines.Lsm(),
+        _ => StorageEngines.Parse(name),
     };
 }

@@ -34,6 +34,9 @@ public sealed class KilledProcessTests : IDisposable
             + $"FullyQualifiedName~{nameof(KilledProcessTests)}");
     }
 
+    /// <summary>The add-on engine of the nodes, or null for the default engine.</summary>
+    internal AddOnEngine? Engine { get; init; }
+
     public void Dispose()
     {
         if (TestContext.CurrentContext.Result.Outcome.Status == TestStatus.Failed)
@@ -49,7 +52,7 @@ public sealed class KilledProcessTests : IDisposable
         for (int round = 0; round <= _rounds; round++)
         {
             await using NodeProcess node = await NodeProcess.StartAsync(
-                record, Path.Combine(_root, "n1"), "n1", ShardCount, new Dictionary<string, int>());
+                record, Path.Combine(_root, "n1"), "n1", ShardCount, new Dictionary<string, int>(), Engine);
             await VerifyAsync(round, [node], [record]);
             if (round == _rounds)
                 return;
@@ -131,7 +134,7 @@ public sealed class KilledProcessTests : IDisposable
     }
 
     private NodeProcess StartNode(WriteRecord record, IReadOnlyDictionary<string, int> ports) =>
-        NodeProcess.Start(record, Path.Combine(_root, record.NodeId), record.NodeId, ShardCount, ports);
+        NodeProcess.Start(record, Path.Combine(_root, record.NodeId), record.NodeId, ShardCount, ports, Engine);
 
     /// <summary>Waits for a seeded random number of further acknowledged writes.</summary>
     private async Task WaitForMoreAsync(WriteRecord record)

@@ -33,9 +33,10 @@ internal sealed class NodeProcess : IAsyncDisposable
 
     /// <summary>Starts the process and waits until the node is ready.</summary>
     public static async Task<NodeProcess> StartAsync(
-        WriteRecord record, string directory, string nodeId, int shardCount, IReadOnlyDictionary<string, int> ports)
+        WriteRecord record, string directory, string nodeId, int shardCount, IReadOnlyDictionary<string, int> ports,
+        AddOnEngine? engine = null)
     {
-        NodeProcess node = Start(record, directory, nodeId, shardCount, ports);
+        NodeProcess node = Start(record, directory, nodeId, shardCount, ports, engine);
         try
         {
             await node.WaitUntilReadyAsync();
@@ -50,7 +51,8 @@ internal sealed class NodeProcess : IAsyncDisposable
 
     /// <summary>Starts the process without waiting. All members of a cluster must be started before the first can become ready.</summary>
     public static NodeProcess Start(
-        WriteRecord record, string directory, string nodeId, int shardCount, IReadOnlyDictionary<string, int> ports)
+        WriteRecord record, string directory, string nodeId, int shardCount, IReadOnlyDictionary<string, int> ports,
+        AddOnEngine? engine = null)
     {
         ProcessStartInfo start = new(DotnetPath())
         {
@@ -60,6 +62,7 @@ internal sealed class NodeProcess : IAsyncDisposable
             UseShellExecute = false,
         };
         start.ArgumentList.Add("exec");
+        engine?.AddTo(start);
         start.ArgumentList.Add(Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"));
         start.ArgumentList.Add(directory);
         start.ArgumentList.Add(nodeId);

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Net;
+using ShardForge.Storage;
 
 namespace ShardForge.Tests.Processes;
 
@@ -9,6 +10,10 @@ namespace ShardForge.Tests.Processes;
 /// </summary>
 internal sealed record NodeArguments(string DataDirectory, string NodeId, int ShardCount, IReadOnlyDictionary<string, int> PortByNode)
 {
+    /// <summary>The engine that the variable <c>NODEHOST_ENGINE</c> names, or null.</summary>
+    public static IStorageEngineFactory? Engine =>
+        Environment.GetEnvironmentVariable("NODEHOST_ENGINE") is { } name ? StorageEngines.Parse(name) : null;
+
     public static NodeArguments Parse(string[] arguments)
     {
         Dictionary<string, int> ports = [];
@@ -25,6 +30,7 @@ internal sealed record NodeArguments(string DataDirectory, string NodeId, int Sh
     {
         ShardForgeConfig config = new()
         { DataDirectory = DataDirectory, NodeId = NodeId, ShardCount = ShardCount, OperationTimeout = TimeSpan.FromSeconds(20) };
+        config = config with { StorageEngine = Engine ?? config.StorageEngine };
         return PortByNode.Count == 0 ? config : config with
         {
             ListenEndPoint = new IPEndPoint(IPAddress.Loopback, PortByNode[NodeId]),

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Globalization;
+using ShardForge.Storage;
 using ShardForge.Testing;
 using ShardForge.Tests.Cluster.Chaos;
 
@@ -17,6 +18,9 @@ public sealed class HistoryTests
     private Task[] _clients = [];
     private volatile bool _isOver;
     private int _done, _changed;
+
+    /// <summary>The engine of the tests that name none. The tests of an add-on engine set it.</summary>
+    internal IStorageEngineFactory Engine { get; init; } = StorageEngines.Lsm();
 
     private static IEnumerable<int> Seeds(int fewest) =>
         Enumerable.Range(Number("SHARDFORGE_FIRST_SEED", 1), Number("SHARDFORGE_SEEDS", fewest));
@@ -45,6 +49,7 @@ public sealed class HistoryTests
             Seed = seed,
             Nodes = nodes,
             ShardCount = 2,
+            StorageEngine = Engine,
 
             // Without faults, even a busy machine must not cause an election, which would lose row locks.
             ElectionTimeout = TimeSpan.FromMilliseconds(hasFaults ? 200 : 2_000),

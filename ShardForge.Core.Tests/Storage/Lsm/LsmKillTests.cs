@@ -4,6 +4,7 @@ using System.Runtime.InteropServices;
 using NUnit.Framework;
 using NUnit.Framework.Interfaces;
 using ShardForge.Storage;
+using ShardForge.Tests.Processes;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
@@ -21,6 +22,11 @@ internal sealed class LsmKillTests : IDisposable
     private readonly int _rounds = ReadVariable("SHARDFORGE_ROUNDS") ?? 2;
     private readonly int _seed = ReadVariable("SHARDFORGE_SEED") ?? Environment.TickCount & 0xFFFFFF;
 
+    /// <summary>An add-on engine to test in place of the LSM engine.</summary>
+    internal AddOnEngine? Engine { get; init; }
+
+    internal bool HasLog { get; init; } = true;
+
     public void Dispose()
     {
         if (TestContext.CurrentContext.Result.Outcome.Status == TestStatus.Failed)
@@ -36,11 +42,12 @@ internal sealed class LsmKillTests : IDisposable
         TestContext.Out.WriteLine(
             $"again: SHARDFORGE_SEED={_seed} SHARDFORGE_ROUNDS={_rounds} dotnet test --filter FullyQualifiedName~{nameof(LsmKillTests)}");
         Random random = new(_seed);
+        IStorageEngineFactory factory = Engine is null ? StorageEngines.Lsm(StorageLoad.Options(style)) : StorageEngines.Parse(Engine.Name);
         long before = 0;
         for (int round = 0; round < _rounds; round++)
         {
             (long acknowledged, long tried) = await RunAndKillAsync(style, before + random.Next(1, 4000));
-            await using IStorageEngine engine = await StorageEngines.Lsm(StorageLoad.Options(style)).OpenAsync(_directory);
+            await using IStorageEngine engine = await factory.OpenAsync(_directory);
             long last = StorageLoad.ReadCounter(engine);
             Assert.That(last, Is.InRange(acknowledged, Math.Max(acknowledged, tried)), $"round {round}: writes acknowledged and tried");
             Assert.That(StorageLoad.Compare(engine, last), Is.Null, $"round {round}, after write {last}");
@@ -54,8 +61,10 @@ internal sealed class LsmKillTests : IDisposable
     private async Task<(long Acknowledged, long Tried)> RunAndKillAsync(LsmCompactionStyle style, long killAt)
     {
         ProcessStartInfo start = new(DotnetPath()) { RedirectStandardOutput = true, RedirectStandardError = true, UseShellExecute = false };
-        foreach (string argument in new[] { "exec", Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"), "storage",
-            _directory, style.ToString() })
+        start.ArgumentList.Add("exec");
+        Engine?.AddTo(start);
+        foreach (string argument in new[] { Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"), "storage",
+            _directory, style.ToString(), HasLog.ToString() })
             start.ArgumentList.Add(argument);
         using Process process = Process.Start(start) ?? throw new InvalidOperationException("The process was not started.");
         try

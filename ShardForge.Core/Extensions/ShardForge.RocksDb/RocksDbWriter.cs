@@ -1,0 +1,228 @@
+using System.Diagnostics;
+using ShardForge.Storage;
+using static ShardForge.RocksDb.RocksDbNative;
+
+namespace ShardForge.RocksDb;
+
+/// <summary>Writes batches into RocksDB, one at a time, without ever making a pool thread wait for an fsync or a flush.</summary>
+/// <remarks>
+/// A write normally runs on its caller's thread. It goes through the queue of a <see cref="StorageWriter"/> if it has to wait for room, if
+/// a pool thread wants an fsync, or if earlier writes are still queued. The queue's thread does one fsync for a whole group.
+/// </remarks>
+internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
+{
+    /// <summary>The native batch is reused up to this size.</summary>
+    private const int KeptBatchBytesMax = 256 * 1024;
+
+    /// <summary>The headers of a batch and of its record in RocksDB's log.</summary>
+    private const int LogRecordBytes = 12 + 7;
+
+    private readonly RocksDbHandle _database;
+    private readonly RocksDbResources _resources;
+    private readonly StorageEngineContext _context;
+    private readonly StorageWriter _queue;
+    private readonly WriteHistory _history = new();
+    private readonly nint _options = rocksdb_writeoptions_create();
+
+    // Orders the writes, the conflict checks and the starts of transactions.
+    private readonly Lock _order = new();
+    private nint _batch = rocksdb_writebatch_create();
+    private long _sequence, _operations, _userBytes, _logBytes, _stallTicks;
+    private int _queued;
+
+    public RocksDbWriter(RocksDbHandle database, RocksDbResources resources, StorageEngineContext context)
+    {
+        _database = database;
+        _resources = resources;
+        _context = context;
+        _queue = new StorageWriter(context.Name, this);
+        rocksdb_writeoptions_disable_WAL(_options, context.WriteAheadLog ? 0 : 1);
+        rocksdb_writeoptions_set_no_slowdown(_options, 1);
+    }
+
+    /// <summary>Adds the counters of writes.</summary>
+    public StorageStatistics AddTo(StorageStatistics statistics) => statistics with
+    {
+        Writes = Volatile.Read(ref _operations),
+        UserBytesWritten = Volatile.Read(ref _userBytes),
+        DiskBytesWritten = statistics.DiskBytesWritten + Volatile.Read(ref _logBytes),
+        WriteStallTime = new TimeSpan(Volatile.Read(ref _stallTicks)),
+    };
+
+    public ValueTask WriteAsync(
+        StorageBatch batch, StorageDurability durability, TransactionStart? start, CancellationToken cancellationToken)
+    {
+        using RocksDbHandle.Call call = _database.Enter();
+        if (cancellationToken.IsCancellationRequested)
+            return ValueTask.FromCanceled(cancellationToken);
+        if (batch.Count == 0)
+            return default;
+        bool syncs = durability == StorageDurability.Flushed && _context.WriteAheadLog;
+        try
+        {
+            if (Volatile.Read(ref _queued) == 0 && _resources.HasRoom && !(syncs && Thread.CurrentThread.IsThreadPoolThread)
+                && TryWrite(batch.Encoded, start))
+                return syncs && SyncLog() is { } failure ? ValueTask.FromException(failure) : default;
+        }
+        catch (ShardForgeException error)
+        {
+            return ValueTask.FromException(error);
+        }
+
+        // A caller that cancels may reuse its batch while the write is still queued.
+        if (cancellationToken.CanBeCanceled)
+        {
+            StorageBatch copy = new();
+            copy.Append(batch.Encoded);
+            batch = copy;
+        }
+
+        return new(QueueAsync(batch, syncs ? StorageDurability.Flushed : StorageDurability.Buffered, start).WaitAsync(cancellationToken));
+    }
+
+    public TransactionStart BeginTransaction()
+    {
+        using RocksDbHandle.Call call = _database.Enter();
+        lock (_order)
+        {
+            TransactionStart start = new(new RocksDbSnapshot(_database), _sequence);
+            _history.Begin(_sequence);
+            return start;
+        }
+    }
+
+    public void EndTransaction(TransactionStart start)
+    {
+        _history.End(start.Sequence);
+        start.Snapshot.Dispose();
+    }
+
+    /// <summary>Fsyncs the write-ahead log, and returns the failure or null. A failure is final (R35).</summary>
+    public OutcomeUnknownException? SyncLog()
+    {
+        nint error = 0;
+        rocksdb_flush_wal(_database.Db, syncs: 1, ref error);
+        return RocksDbErrors.Take(error) is { } message ? _database.Events.LoseLog(message) : null;
+    }
+
+    public void Commit(IReadOnlyList<StorageWrite> group)
+    {
+        bool syncs = false;
+        foreach (StorageWrite write in group)
+        {
+            try
+            {
+                WriteWhenThereIsRoom(write);
+                syncs |= write.Durability == StorageDurability.Flushed;
+            }
+            catch (Exception error) when (error is ShardForgeException or ObjectDisposedException)
+            {
+                write.Refusal = error;
+            }
+        }
+
+        if (!syncs || SyncLog() is not { } failure)
+            return;
+        foreach (StorageWrite write in group)
+            write.Refusal ??= failure;
+    }
+
+    /// <summary>Finishes the queued writes. The database already refuses new calls, and the running ones have left.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        await _queue.DisposeAsync().ConfigureAwait(false);
+        rocksdb_writebatch_destroy(_batch);
+        rocksdb_writeoptions_destroy(_options);
+    }
+
+    private async Task QueueAsync(StorageBatch batch, StorageDurability durability, TransactionStart? start)
+    {
+        Interlocked.Increment(ref _queued);
+        try
+        {
+            await _queue.WriteAsync(batch, durability, start, CancellationToken.None).ConfigureAwait(false);
+        }
+        finally
+        {
+            Interlocked.Decrement(ref _queued);
+        }
+    }
+
+    private void WriteWhenThereIsRoom(StorageWrite write)
+    {
+        if (_resources.TryMakeRoom() && TryWrite(write.Encoded.Span, write.Start))
+            return;
+        long from = Stopwatch.GetTimestamp();
+        try
+        {
+            do
+            {
+                _database.ThrowIfClosing();
+                _database.Events.ThrowIfHindered();
+                Thread.Sleep(1);
+            }
+            while (!_resources.TryMakeRoom() || !TryWrite(write.Encoded.Span, write.Start));
+        }
+        finally
+        {
+            Interlocked.Add(ref _stallTicks, Stopwatch.GetElapsedTime(from).Ticks);
+            _context.Instruments.Stalled(from);
+        }
+    }
+
+    /// <returns>False if RocksDB has stopped writes until a flush or compaction ends. Nothing was written then.</returns>
+    private bool TryWrite(ReadOnlySpan<byte> encoded, TransactionStart? start)
+    {
+        nint error = 0;
+        lock (_order)
+        {
+            _database.Events.ThrowIfFailed();
+            if (start is not null && _history.TryFindConflict(encoded, start.Sequence, out TransactionConflictException? conflict))
+                throw conflict!;
+            (int operations, long bytes) = Fill(encoded);
+            rocksdb_write(_database.Db, _options, _batch, ref error);
+            if (encoded.Length > KeptBatchBytesMax)
+            {
+                rocksdb_writebatch_destroy(_batch);
+                _batch = rocksdb_writebatch_create();
+            }
+
+            if (error == 0)
+            {
+                _history.Record(encoded, ++_sequence);
+                _operations += operations;
+                _userBytes += bytes;
+                _logBytes += _context.WriteAheadLog ? LogRecordBytes + encoded.Length : 0;
+                return true;
+            }
+        }
+
+        string message = RocksDbErrors.Take(error)!;
+        if (message.StartsWith("Result incomplete", StringComparison.Ordinal))
+            return false;
+
+        // On a full disk the log's record is incomplete, and is never replayed. After any other error of the log it may be whole.
+        bool mayBeLogged = _context.WriteAheadLog && message.StartsWith("IO error", StringComparison.Ordinal)
+            && !RocksDbErrors.IsDiskFull(message);
+        throw mayBeLogged ? _database.Events.LoseLog(message) : _database.Events.Refuse(message);
+    }
+
+    private (int Operations, long Bytes) Fill(ReadOnlySpan<byte> encoded)
+    {
+        (int operations, long bytes) = (0, 0);
+        rocksdb_writebatch_clear(_batch);
+        for (StorageBatchReader reader = new(encoded); reader.MoveNext(); operations++)
+        {
+            ReadOnlySpan<byte> key = reader.Key, value = reader.Value;
+            bytes += key.Length + value.Length;
+            if (reader.Kind == StorageOperationKind.Put)
+                rocksdb_writebatch_put(_batch, key, (nuint)key.Length, value, (nuint)value.Length);
+            else if (reader.Kind == StorageOperationKind.Delete)
+                rocksdb_writebatch_delete(_batch, key, (nuint)key.Length);
+            else
+                rocksdb_writebatch_delete_range(_batch, key, (nuint)key.Length, value, (nuint)value.Length);
+        }
+
+        return (operations, bytes);
+    }
+}
