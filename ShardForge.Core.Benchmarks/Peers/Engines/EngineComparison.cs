@@ -5,7 +5,7 @@ using System.Text.Json;
 
 namespace ShardForge.Benchmarks.Peers.Engines;
 
-/// <summary>Runs the workloads on the LSM engine and its peers alternately, each in a new process, and prints medians and ratios.</summary>
+/// <summary>Runs the workloads on our engine and its peers alternately, each in a new process, and prints medians and ratios.</summary>
 /// <remarks>
 /// A read workload starts from a directory that another process has loaded in shuffled order, flushed and left until compactions
 /// ended. A workload that also writes gets a copy. A peer whose native library does not load is reported and skipped.
@@ -33,7 +33,7 @@ internal static class EngineComparison
             $"{RuntimeInformation.OSDescription}, {RuntimeInformation.FrameworkDescription}, {Environment.ProcessorCount} processors; "
             + $"{options.Keys:N0} keys ({options.Shape}) of {KeySource.KeyBytes} bytes, values of {ValueSource.ValueBytes}; medians of "
             + $"{options.Runs}{(options.Fresh ? "; read in the process that wrote" : "")}");
-        List<string> engines = [ShardForgePeer.Name, .. options.Peers];
+        List<string> engines = [options.Ours, .. options.Peers];
         Dictionary<string, string> templates = [];
         bool keeps = Directory.Exists(options.Directory);
         Directory.CreateDirectory(options.Directory);
@@ -58,7 +58,7 @@ internal static class EngineComparison
                     }
                 }
 
-                ResultTable.Print(workload, results);
+                ResultTable.Print(workload, options.Ours, results);
                 all.AddRange(results.Values.SelectMany(list => list));
             }
 

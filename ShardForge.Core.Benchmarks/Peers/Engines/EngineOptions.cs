@@ -8,11 +8,15 @@ internal sealed record EngineOptions
     public const string Usage = """
         engines [--peers rocksdb,sqlite,lmdb,zonetree] [--workloads fillseq,readrandom,...] [--runs 3] [--keys 1000000] [--ops 1000000]
                 [--seconds 20] [--shape binary|decimal|user|random] [--fresh] [--large] [--directory DIR] [--json FILE]
+                [--ours shardforge|shardforge-rocksdb]
+          --ours    the engine of ShardForge that is compared with the peers: the LSM engine, or that of ShardForge.RocksDb
           --fresh   read what the same process has just written (part of it still in memtables) instead of a directory that was closed and reopened
           --large   10 M keys, only the workloads that are asked for at that size
         """;
 
     private static readonly string[] s_large = ["fillrandom", "readrandom", "readrandom2", "seek50", "scan"];
+
+    public string Ours { get; private set; } = ShardForgePeer.Name;
 
     public string[] Peers { get; private set; } = ["rocksdb"];
 
@@ -60,6 +64,7 @@ internal sealed record EngineOptions
             string value = arguments[at];
             switch (name)
             {
+                case "--ours": options.Ours = value; break;
                 case "--peers": options.Peers = List(value); break;
                 case "--workloads": options.Workloads = List(value); namesWorkloads = true; break;
                 case "--runs": options.Runs = Number(value); break;

@@ -1,3 +1,6 @@
+using ShardForge.RocksDb;
+using ShardForge.Storage;
+
 namespace ShardForge.Benchmarks.Peers.Engines;
 
 /// <summary>Adapts a storage engine's public API to the benchmark.</summary>
@@ -11,14 +14,15 @@ internal abstract class PeerEngine : IDisposable
 
     public static PeerEngine Open(string name, string directory) => name switch
     {
-        ShardForgePeer.Name => new ShardForgePeer(directory),
+        ShardForgePeer.Name => new ShardForgePeer(directory, StorageEngines.Lsm()),
+        ShardForgePeer.RocksDbName => new ShardForgePeer(directory, RocksDbEngines.RocksDb()),
         RocksDbPeer.Name => new RocksDbPeer(directory),
         SqlitePeer.Name => new SqlitePeer(directory),
         LmdbPeer.Name => new LmdbPeer(directory),
         ZoneTreePeer.Name => new ZoneTreePeer(directory),
         _ => throw new FormatException(
             $"{name} is not an engine; there are {ShardForgePeer.Name}, {RocksDbPeer.Name}, {SqlitePeer.Name}, {LmdbPeer.Name}, "
-            + $"{ZoneTreePeer.Name}."),
+            + $"{ZoneTreePeer.Name}, {ShardForgePeer.RocksDbName}."),
     };
 
     /// <summary>Creates a session for use by one thread.</summary>

@@ -9,13 +9,13 @@ internal static class ResultTable
         $"{"workload",-18}{"peer",-10}{"ours op/s",12}{"peer op/s",12}{"ratio",7}  "
             + $"{"p50/p99/p99.9 us: ours",-24}{"peer",-24}{"disk MB",-12}{"write amp.",-12}{"peak MB",-11}{"B/op",-12}");
 
-    public static void Print(Workload workload, Dictionary<string, List<RunResult>> results)
+    public static void Print(Workload workload, string own, Dictionary<string, List<RunResult>> results)
     {
-        if (Median(results[ShardForgePeer.Name]) is not { } ours)
+        if (Median(results[own]) is not { } ours)
             return;
         foreach ((string engine, List<RunResult> list) in results)
         {
-            if (engine == ShardForgePeer.Name && results.Count > 1)
+            if (engine == own && results.Count > 1)
                 continue;
             if (Median(list) is not { } peer)
                 continue;

@@ -5,13 +5,13 @@ using ShardForge.Storage;
 namespace ShardForge.Benchmarks.Peers.Engines;
 
 /// <summary>
-/// The LSM engine with its defaults: 64 MiB memtables, a 256 MiB block cache, 10-bit Bloom filters, LZ4 and two background jobs.
+/// An engine of ShardForge with its defaults: 64 MiB memtables, a 256 MiB block cache, 10-bit Bloom filters, LZ4 and two background jobs.
 /// </summary>
-internal sealed class ShardForgePeer(string directory) : PeerEngine
+internal sealed class ShardForgePeer(string directory, IStorageEngineFactory factory) : PeerEngine
 {
-    public const string Name = "shardforge";
+    public const string Name = "shardforge", RocksDbName = "shardforge-rocksdb";
     private static readonly TimeSpan s_quiet = TimeSpan.FromMilliseconds(400), s_quietMax = TimeSpan.FromSeconds(60);
-    private readonly IStorageEngine _engine = StorageEngines.Lsm(new LsmOptions()).OpenAsync(directory).AsTask().GetAwaiter().GetResult();
+    private readonly IStorageEngine _engine = factory.OpenAsync(directory).AsTask().GetAwaiter().GetResult();
 
     public override bool WritesAsynchronously => true;
 
@@ -29,7 +29,7 @@ internal sealed class ShardForgePeer(string directory) : PeerEngine
         while (DateTime.UtcNow < limit)
         {
             StorageStatistics statistics = _engine.GetStatistics();
-            if (before == statistics.DiskBytesWritten)
+            if (before == statistics.DiskBytesWritten && statistics.CompactionsRunning == 0)
                 return;
             before = statistics.DiskBytesWritten;
             Thread.Sleep(s_quiet);
