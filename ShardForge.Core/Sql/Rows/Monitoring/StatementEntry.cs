@@ -1,42 +1,52 @@
-using System.Numerics;
+using System.Runtime.InteropServices;
 
 namespace ShardForge.Sql.Rows.Monitoring;
 
 /// <summary>The running totals of one statement and role on this node. Thread-safe.</summary>
 /// <remarks>
 /// A point read from local memory takes less than a microsecond, so a lock and two readings of the clock would be a large part of it.
-/// Such calls are only counted, in one word for each group of CPUs. Every 64th is timed, and its duration stands for the counted ones.
-/// <code>
-/// word   | calls 16 bits | rows read 24 bits | rows returned 24 bits |
-/// </code></remarks>
+/// Even an interlocked addition would show. So each thread only counts such calls, in a <see cref="Counter"/> that nobody else writes.
+/// Now and then a call is timed, and its duration stands for the counted ones.
+/// </remarks>
 internal sealed class StatementEntry(StatementTotals totals, NodeUsage usage)
 {
-    private const int UntimedMax = 63, CallsShift = 48, ReadShift = 24, RowsMask = (1 << ReadShift) - 1;
-
     // The first calls include planning and JIT compilation, so none of them may stand for others.
     private const int TimedFirst = 64;
 
-    // Words are 128 bytes apart, because CPUs fetch cache lines in pairs.
-    private const int WordDistance = 16;
+    // A timed call stands for at most a sixteenth of the calls so far, within these bounds.
+    private const int UntimedMin = 63, UntimedMax = 1_023, UntimedShare = 16;
 
-    private static readonly int s_wordCount = (int)Math.Min(16, BitOperations.RoundUpToPowerOf2((uint)Environment.ProcessorCount));
+    // The runtime reuses the ids of ended threads, so they are small. The calls of a thread with a higher id are all timed.
+    private const int ThreadIdsMax = 1_024;
 
     private readonly Lock _gate = new();
-    private Untimed? _untimed;
+    private Counter?[] _counters = [];
     private double _sample, _weight, _timeWeighed;
 
     public uint UserOid { get; } = totals.UserOid;
 
     /// <summary>Whether the entry was evicted or reset, so that those who have cached it must look it up again.</summary>
-    public bool IsRemoved { get; set; }
+    public bool IsRemoved { get; private set; }
 
-    /// <summary>Returns the word in which a fast-path call may be counted without being timed, or default if it must be timed.</summary>
-    public Counter FindCounter(UsageKey scanned)
+    /// <summary>The counters, by managed thread id. The array is replaced when another thread needs one.</summary>
+    public Counter?[] Counters => _counters;
+
+    /// <summary>Marks the entry as removed, and makes the next call of every thread a timed one, which finds the new entry.</summary>
+    public void Remove()
     {
-        if (_untimed is not { } untimed || untimed.Scanned != scanned)
-            return default;
-        int at = ((Thread.GetCurrentProcessorId() & (s_wordCount - 1)) + 1) * WordDistance;
-        return untimed.Words[at] >> CallsShift < UntimedMax ? new Counter(untimed.Words, at) : default;
+        lock (_gate)
+        {
+            IsRemoved = true;
+            foreach (Counter? counter in _counters)
+                counter?.Close();
+        }
+    }
+
+    /// <summary>Returns the calling thread's counter if its next fast-path call need not be timed, or else null.</summary>
+    public static Counter? FindCounter(Counter?[] counters, UsageKey scanned)
+    {
+        int thread = Environment.CurrentManagedThreadId;
+        return (uint)thread < (uint)counters.Length && counters[thread] is { } counter && counter.Takes(scanned) ? counter : null;
     }
 
     /// <summary>Adds an execution. <paramref name="scanned"/> is the index of a synchronous fast-path call, and otherwise null.</summary>
@@ -51,8 +61,12 @@ internal sealed class StatementEntry(StatementTotals totals, NodeUsage usage)
                 return;
             _sample = milliseconds;
             Collect();
-            if (totals.Calls >= TimedFirst && _untimed?.Scanned != index)
-                _untimed = new Untimed(index, new long[(s_wordCount + 2) * WordDistance]);
+            int thread = Environment.CurrentManagedThreadId;
+            if (IsRemoved || totals.Calls < TimedFirst || thread >= ThreadIdsMax)
+                return;
+            if (thread >= _counters.Length)
+                Array.Resize(ref _counters, thread + 1);
+            (_counters[thread] ??= new Counter()).Allow(index, Math.Clamp(totals.Calls / UntimedShare, UntimedMin, UntimedMax));
         }
     }
 
@@ -78,28 +92,55 @@ internal sealed class StatementEntry(StatementTotals totals, NodeUsage usage)
 
     private void Collect()
     {
-        if (_untimed is not { } untimed)
-            return;
-        long calls = 0, rows = 0, rowsRead = 0;
-        for (int at = WordDistance; at <= s_wordCount * WordDistance; at += WordDistance)
+        foreach (Counter? counter in _counters)
         {
-            long word = untimed.Words[at] == 0 ? 0 : Interlocked.Exchange(ref untimed.Words[at], 0);
-            (calls, rowsRead, rows) = (calls + (word >> CallsShift), rowsRead + ((word >> ReadShift) & RowsMask), rows + (word & RowsMask));
+            if (counter?.TakeNew() is not { } counted)
+                continue;
+            totals.Add(counted.Calls, _sample, counted.Rows, counted.RowsRead);
+            usage.Add(new RelationUsage { Key = counter.Scanned, Scans = counted.Calls, RowsRead = counted.RowsRead });
         }
-
-        if (calls == 0)
-            return;
-        totals.Add(calls, _sample, rows, rowsRead);
-        usage.Add(new RelationUsage { Key = untimed.Scanned, Scans = calls, RowsRead = rowsRead });
     }
 
-    private sealed record Untimed(UsageKey Scanned, long[] Words);
-
-    /// <summary>The word in which a call is counted.</summary>
-    internal readonly struct Counter(long[]? words, int at)
+    /// <summary>The untimed calls of one thread. Its counts only grow, so a reader never has to write them.</summary>
+    internal sealed class Counter
     {
-        public bool Exists => words is not null;
+        private Counts _counts;
+        private long _callsMax;
+        private (long Calls, long Rows, long RowsRead) _taken;      // guarded by the entry's gate
 
-        public void Add(long rows, long rowsRead) => Interlocked.Add(ref words![at], (1L << CallsShift) | (rowsRead << ReadShift) | rows);
+        public UsageKey Scanned { get; private set; }
+
+        public bool Takes(UsageKey scanned) => _counts.Calls < _callsMax && Scanned == scanned;
+
+        /// <summary>Counts a call. Only the counter's own thread may do that.</summary>
+        public void Add(long rows, long rowsRead)
+        {
+            _counts.Rows += rows;
+            _counts.RowsRead += rowsRead;
+            Volatile.Write(ref _counts.Calls, _counts.Calls + 1);
+        }
+
+        /// <summary>Lets more calls be counted. The counter's own thread calls this, after <see cref="TakeNew"/>.</summary>
+        public void Allow(UsageKey scanned, long calls) => (Scanned, _callsMax) = (scanned, _counts.Calls + calls);
+
+        public void Close() => _callsMax = 0;
+
+        /// <summary>Returns what was counted since the last call, or null if no call was.</summary>
+        public (long Calls, long Rows, long RowsRead)? TakeNew()
+        {
+            long calls = Volatile.Read(ref _counts.Calls);
+            if (calls == _taken.Calls)
+                return null;
+            (long Calls, long Rows, long RowsRead) before = _taken;
+            _taken = (calls, Volatile.Read(ref _counts.Rows), Volatile.Read(ref _counts.RowsRead));
+            return (calls - before.Calls, _taken.Rows - before.Rows, _taken.RowsRead - before.RowsRead);
+        }
+
+        // The padding keeps the counts of two threads out of one cache line.
+        [StructLayout(LayoutKind.Sequential, Size = 88)]
+        private struct Counts
+        {
+            public long Calls, Rows, RowsRead;
+        }
     }
 }

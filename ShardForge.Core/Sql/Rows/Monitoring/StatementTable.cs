@@ -61,7 +61,7 @@ internal sealed class StatementTable(NodeUsage usage, TimeProvider time)
     {
         foreach (KeyValuePair<(uint User, long QueryId), StatementEntry> each in entries)
         {
-            each.Value.IsRemoved = true;
+            each.Value.Remove();
             _entries.TryRemove(each);
             _count--;
 

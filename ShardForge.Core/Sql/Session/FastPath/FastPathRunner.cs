@@ -43,21 +43,11 @@ internal static class FastPathRunner
     {
         if (text.KeyQuery is not { } query || lender.TryBorrow() is not { } parameters)
             return null;
-        StatementShape shape = text.ShapeOf(0);
-        StatementEntry.Counter counter = StatementMeasure.FindCounter(session, shape, query.Scanned);
-        long begun = counter.Exists ? 0 : session.Engine.Client.Context.TimeProvider.GetTimestamp();
+        if (StatementEntry.FindCounter(query.Counters, query.Scanned) is not { } counter || StatementMeasure.TimesAll(session))
+            return TryRunTimed(session, query, text.ShapeOf(0), parameters, room) is { } timed ? (query.Columns, timed) : null;
         if (TryQuery(session, query, parameters, room) is not { } rows)
             return null;
-        if (counter.Exists)
-        {
-            counter.Add(rows.Count, session.FastPathRowsRead);
-        }
-        else
-        {
-            query.Count(session);
-            StatementMeasure.Record(session, shape, parameters, begun, query.Scanned, rows.Count);
-        }
-
+        counter.Add(rows.Count, session.FastPathRowsRead);
         return (query.Columns, rows);
     }
 
@@ -65,6 +55,19 @@ internal static class FastPathRunner
     public static ValueTask<StatementResult?> TryQueryAsync(SqlSession session, ScriptRun script) =>
         script.Text.KeyQuery is { } query && FindStore(session) is { } store && store.HasCommittedCatalog
             ? query.TryRunAsync(session, script.Parameters, store, script.Cancellation) : default;
+
+    private static List<SqlValue[]>? TryRunTimed(
+        SqlSession session, KeyQuery query, StatementShape shape, StatementParameter[] parameters, List<SqlValue[]> room)
+    {
+        long begun = session.Engine.Client.Context.TimeProvider.GetTimestamp();
+        if (TryQuery(session, query, parameters, room) is not { } rows)
+            return null;
+        query.Count(session);
+        StatementMeasure.Record(session, shape, parameters, begun, query.Scanned, rows.Count);
+        if (shape.FindEntry(session.Settings.Identity.CurrentUser)?.Counters is { } counters && counters != query.Counters)
+            query.Counters = counters;
+        return rows;
+    }
 
     private static List<SqlValue[]>? TryQuery(SqlSession session, KeyQuery query, StatementParameter[] parameters, List<SqlValue[]> room)
     {

@@ -39,14 +39,17 @@ internal sealed class KeyQuery
         (_plan, _givenTypes, _settings) = (plan, givenTypes, settings);
         _scan = FastPathPlanner.FindPureScan(plan)!.WithProjection([.. plan.Rows.Columns.Select(static column => column.Value)]);
         _range = new ShortScan(_scan);
-        Columns = ResultRows.Describe(plan);
+        (Columns, Scanned) = (ResultRows.Describe(plan), _scan.Scanned);
         _isOneRow = (plan.FastPaths & FastPaths.PointRead) != FastPaths.None;
         _mayReadClock = StatementParameter.MayReadClock(plan.ParameterTypes);
     }
 
     public ResultColumn[] Columns { get; }
 
-    public UsageKey Scanned => _scan.Scanned;
+    public UsageKey Scanned { get; }
+
+    /// <summary>The counters of the statement's statistics. The query runs for one role only, so they belong to one entry.</summary>
+    public StatementEntry.Counter?[] Counters { get; set; } = [];
 
     public bool IsOf(StatementPlan plan) => ReferenceEquals(plan, _plan);
 

@@ -56,10 +56,9 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
         return measure;
     }
 
-    /// <summary>Returns the counter for a synchronous fast-path call, or default if the call has to be timed.</summary>
-    public static StatementEntry.Counter FindCounter(SqlSession session, StatementShape shape, UsageKey scanned) =>
-        shape.FindEntry(session.Settings.Identity.CurrentUser) is { } entry && LogMinDurationOf(session) < 0
-        && !session.Engine.Client.Context.Instruments.Calls.WantsStatements ? entry.FindCounter(scanned) : default;
+    /// <summary>Whether the slow log, a metric or a trace needs the duration of every statement.</summary>
+    public static bool TimesAll(SqlSession session) =>
+        LogMinDurationOf(session) >= 0 || session.Engine.Client.Context.Instruments.Calls.WantsStatements;
 
     /// <summary>Records a synchronous fast-path call that has just succeeded.</summary>
     public static void Record(
