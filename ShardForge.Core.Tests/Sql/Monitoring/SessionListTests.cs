@@ -11,6 +11,16 @@ namespace ShardForge.Tests.Sql.Monitoring;
 public sealed class SessionListTests
 {
     [Test]
+    public async Task A_long_statement_hides_its_strings_if_it_mentions_a_password_after_the_cut()
+    {
+        await using ShardForgeTestCluster cluster = await TestSettings.StartHealthyClusterAsync(nodes: 1);
+        await using NpgsqlConnection client = await Wire.Connections.ConnectAsync(cluster[0]);
+        await Wire.Connections.AskAsync(client, $"select 'secret' {new string(' ', 1_100)} as password");
+        SessionOverview session = (await cluster[0].Admin.GetSessionsAsync()).Items.Single();
+        Assert.That(session.Query, Does.StartWith("select '***'"));
+    }
+
+    [Test]
     public async Task Any_node_shows_who_blocks_whom_and_can_cancel_or_terminate_them()
     {
         await using ShardForgeTestCluster cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);

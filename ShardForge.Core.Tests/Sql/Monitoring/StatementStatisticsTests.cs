@@ -183,13 +183,14 @@ public sealed class StatementStatisticsTests
         await RunWithAsync("select $1 as password", "secret");
         await session.RunAsync("create role ann password 'secret'; do $$ begin alter role ann password 'secret'; end $$");
         await session.RunAsync("select 1 / 0").StateAsync();
+        await session.RunAsync("-- orders\nselect 2 /* route=/cart */ ; select 3; -- last");
 
         ClusterListing<SlowStatement> slow = await db.Admin.GetSlowStatementsAsync();
         Assert.That(slow.Items.Select(static each => $"{each.Query}|{each.Parameters}|{each.SqlState}"),
             Is.SupersetOf(new[]
             {
                 "select $1||", "select $1|$1 = 'seco...'|", "select $1 as password||", "create role ann password '***'||", "do '***'||",
-                "select 1 / 0||22012",
+                "select 1 / 0||22012", "-- orders\nselect 2 /* route=/cart */||", "select 3; -- last||",
             }));
         await session.RunAsync("set log_min_duration_statement = '1h'");
         await session.RunAsync("select 'after'");

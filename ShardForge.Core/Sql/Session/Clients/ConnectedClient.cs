@@ -1,6 +1,5 @@
 using System.Net;
 using System.Security.Cryptography;
-using ShardForge.Common;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.PgCatalog;
 using ShardForge.Sql.Rows.Transactions;
@@ -34,7 +33,8 @@ internal sealed class ConnectedClient(SqlSession session, string database, IPEnd
 
     public void BeginQuery(string text)
     {
-        _query = ShortText.Cut(text, QueryLengthMax);
+        // The word "password" may be in the part that is cut off, so a long text is redacted first.
+        _query = text.Length <= QueryLengthMax ? text : StatementText.WithoutPasswords(text, QueryLengthMax);
         _stateAt = _queryAt = Now(session);
         _isActive = true;
     }

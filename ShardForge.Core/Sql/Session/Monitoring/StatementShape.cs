@@ -11,7 +11,10 @@ internal sealed class StatementShape(ParsedStatement parsed, IReadOnlyDictionary
 {
     private StatementEntry? _entry;
 
-    public string Text => parsed.Text;
+    /// <summary>The text as it was sent, with the comments around it, in which applications tag their statements.</summary>
+    public string Text => field ??=
+        parsed.Surrounded.Span.Trim().TrimEnd(';').TrimEnd() is var sent && sent.Length > parsed.Text.Length ? sent.ToString()
+            : parsed.Text;
 
     /// <summary>The parser has computed the fingerprint, except for the statement inside PREPARE.</summary>
     public long QueryId => parsed.Fingerprint != 0 ? parsed.Fingerprint : Normal.Fingerprint;

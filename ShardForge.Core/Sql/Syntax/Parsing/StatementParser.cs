@@ -24,7 +24,7 @@ internal sealed class StatementParser(Grammar grammar)
 
             if (_tokens.Current.Kind == TokenKind.End)
                 return statements;
-            (int start, int first) = (_tokens.Current.Start, _tokens.Index);
+            (int before, int start, int first) = (_tokens.EndOfPrevious, _tokens.Current.Start, _tokens.Index);
             _asOf = null;
             Statement statement = Parse();
             if (_asOf is not null && statement is not (Query or BeginTransaction or SetTransaction { OfSession: false }))
@@ -33,6 +33,8 @@ internal sealed class StatementParser(Grammar grammar)
             {
                 AsOf = _asOf,
                 Fingerprint = StatementText.Fingerprint(_tokens.TakenSince(first)),
+                Surrounded = _tokens.Text.AsMemory(
+                    before..(_tokens.Peek().Kind == TokenKind.End ? _tokens.Text.Length : _tokens.Current.Start)),
             });
             if (_tokens.Current.Kind != TokenKind.End && !_tokens.Is(";"))
                 throw _tokens.Unexpected();

@@ -14,4 +14,7 @@ internal sealed record ParsedStatement(Statement Statement, string Text)
 
     /// <summary>The hash of the statement without its constants, or 0 if it was not computed.</summary>
     internal long Fingerprint { get; init; }
+
+    /// <summary>The source with the comments and spaces around the statement, or empty for the statement inside PREPARE.</summary>
+    internal ReadOnlyMemory<char> Surrounded { get; init; }
 }
