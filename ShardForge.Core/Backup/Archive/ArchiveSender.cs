@@ -44,6 +44,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     private readonly TimeProvider _time;
     private readonly CancellationTokenSource _stop = new(), _ending = new();
     private readonly Task _running;
+    private readonly FailureStreak _streak;
     private ulong _sentUpTo;
     private volatile string? _problem;
     private volatile Unrestorable? _unrestorable;
@@ -64,6 +65,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         _lease = new ClusterLease(client, $"archive/{options.Chain}");
         _holds = new HistoryHolds(client);
         _time = client.Context.TimeProvider;
+        _streak = new FailureStreak(_time);
         _running = RunAsync();
     }
 
@@ -76,8 +78,11 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
 
     public string? Problem => _problem ?? _unrestorable?.Why;
 
-    /// <summary>Whether the only problem is that no backup leads up to the archived changes.</summary>
-    public bool IsWaitingForBackup => _problem is null && _unrestorable is not null;
+    /// <summary>Like <see cref="Problem"/>, but without transient errors, and until a segment is uploaded again.</summary>
+    public string? LastingProblem => _streak.Lasting ?? _unrestorable?.Why;
+
+    /// <summary>Whether the only lasting problem is that no backup leads up to the archived changes.</summary>
+    public bool IsWaitingForBackup => _streak.Lasting is null && _unrestorable is not null;
 
     public static async Task<ArchiveSender> StartAsync(
         StoreClient client, IObjectStore store, ArchiveOptions options, string cluster, ILogger logger, CancellationToken cancellationToken)
@@ -126,8 +131,9 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
             {
                 break;
             }
-            catch (ObjectDisposedException)
+            catch (ObjectDisposedException error)
             {
+                _streak.Note(error);
                 _problem = "The node has stopped, or the store was closed.";
                 break;
             }
@@ -135,6 +141,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
             {
                 // Catch whatever a store or key service throws, because an archive that stops silently is only missed at restore time.
                 _problem = error.Message;
+                _streak.Note(error);
                 LogFailed(_logger, _options.Chain, error);
                 bool isEnding = _ending.IsCancellationRequested;
                 if (error is ConfigurationException)
@@ -161,6 +168,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     private async Task FollowAsync()
     {
         (_problem, _unrestorable) = (null, null);
+        _streak.End();
         if (_lease.Told > 0)
             Interlocked.Exchange(ref _sentUpTo, _lease.Told);
         if (_ending.IsCancellationRequested)
@@ -199,6 +207,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
                     await HoldAsync(start).ConfigureAwait(false);
                     sent = _time.GetTimestamp();
                     _failures = 0;
+                    _streak.End();
                 }
 
                 if (isAtEnd)

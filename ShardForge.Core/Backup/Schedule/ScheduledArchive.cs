@@ -18,8 +18,8 @@ internal sealed class ScheduledArchive(StoreClient client, ILogger logger)
     // The changes that are not sent in this time are held in the cluster for the next sender.
     private static readonly TimeSpan s_flushLimit = TimeSpan.FromSeconds(3);
 
+    private readonly FailureStreak _starts = new(client.Context.TimeProvider);
     private volatile Running? _running;
-    private volatile string? _startError;
     private volatile bool _isEnded;
 
     private sealed record Running(ArchiveSender Sender, ScheduleRecord Record, DateTimeOffset Since);
@@ -32,7 +32,7 @@ internal sealed class ScheduledArchive(StoreClient client, ILogger logger)
             bool isWanted = record?.Store == running.Record.Store && record.Chain == running.Record.Chain;
 
             // A new backup may have closed a gap, which the sender itself would notice only at its next segment.
-            bool mayBeRepaired = running.Sender.Problem is not null && record?.LastBackup != running.Record.LastBackup;
+            bool mayBeRepaired = running.Sender.LastingProblem is not null && record?.LastBackup != running.Record.LastBackup;
             if (isWanted && !mayBeRepaired && !running.Sender.Ended.IsCompleted)
                 return;
             _running = null;
@@ -43,7 +43,7 @@ internal sealed class ScheduledArchive(StoreClient client, ILogger logger)
 
         if (store is null || record is null || _isEnded)
         {
-            _startError = null;
+            _starts.End();
             return;
         }
 
@@ -52,11 +52,12 @@ internal sealed class ScheduledArchive(StoreClient client, ILogger logger)
             ArchiveOptions options = new() { Chain = record.Chain, Encryption = store.Encryption };
             ArchiveSender sender = await ArchiveSender.StartAsync(client, store.Objects, options, cluster, logger, cancellationToken)
                 .ConfigureAwait(false);
-            (_running, _startError) = (new Running(sender, record, client.Context.TimeProvider.GetUtcNow()), null);
+            _running = new Running(sender, record, client.Context.TimeProvider.GetUtcNow());
+            _starts.End();
         }
         catch (Exception error) when (!cancellationToken.IsCancellationRequested)
         {
-            _startError = error.Message;
+            _starts.Note(error);
         }
     }
 
@@ -64,13 +65,13 @@ internal sealed class ScheduledArchive(StoreClient client, ILogger logger)
     public string? FindProblem(ScheduleRecord record, DateTimeOffset now)
     {
         if (_running is not { } running)
-            return _startError;
+            return _starts.Lasting;
 
         // Nothing can be restored before the first backup, and a first backup that does not come is reported as overdue.
         if (record.LastBackup is null || (running.Record.LastBackup is null && running.Sender.IsWaitingForBackup))
             return null;
         DateTimeOffset until = running.Sender.RestorableUntil.Time;
-        return running.Sender.Problem ?? (now - until > s_lagMax && now - running.Since > s_lagMax
+        return running.Sender.LastingProblem ?? (now - until > s_lagMax && now - running.Since > s_lagMax
             ? $"No node has uploaded changes since {(until > running.Since ? until : running.Since):u}." : null);
     }
 
