@@ -18,6 +18,12 @@ public sealed record BackupStoreOptions
     /// <summary>Any other store, such as S3 or Azure Blob Storage. The node does not dispose of it.</summary>
     public IObjectStore? Store { get; init; }
 
+    /// <summary>
+    /// The address of <see cref="Store"/>, such as <c>s3://bucket/prefix</c> or <c>azure://container/prefix</c>, for a settings file.
+    /// <c>shardforge serve</c> opens it, and an application calls <c>OpenBackupStores</c> on its configuration.
+    /// </summary>
+    public string? Address { get; init; }
+
     /// <summary>The passphrase that encrypts the backups. Without it or <see cref="Encryption"/>, they are not encrypted.</summary>
     public string? Passphrase { get; init; }
 
@@ -29,7 +35,9 @@ public sealed record BackupStoreOptions
 
     /// <summary>Describes what is wrong with the options, or returns null.</summary>
     internal string? FindError() =>
-        Folder is null == Store is null ? "needs either Folder or Store"
+        Address is not null && Folder is not null ? "has both Folder and Address"
+        : Address is not null && Store is null ? "has an Address that was not opened: call OpenBackupStores on the configuration"
+        : Folder is null == Store is null ? "needs either Folder or Store"
         : Folder is not null && !Path.IsPathFullyQualified(Folder) ? $"has the folder '{Folder}', which is not a full path"
         : Passphrase is not null && Encryption is not null ? "has both Passphrase and Encryption"
         : Passphrase is "" ? "has an empty Passphrase" : null;

@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Configuration;
+using ShardForge.Backup;
 
 namespace ShardForge.Hosting;
 
@@ -25,6 +26,22 @@ public static class ShardForgeConfigurationExtensions
         ShardForgeConfig config = SettingsReader.Read(configuration as IConfigurationSection ?? configuration.GetSection(DefaultSection));
         return configuration is IConfigurationRoot root && IsSetToNull(root, $"{DefaultSection}:{nameof(config.Postgres)}")
             ? config with { Postgres = null } : config;
+    }
+
+    /// <summary>Returns a configuration in which each backup store that has an <see cref="BackupStoreOptions.Address"/> is open.</summary>
+    /// <param name="config">The settings, usually from <see cref="GetShardForgeConfig"/>.</param>
+    /// <param name="open">Creates the store for an address. The node does not dispose of it.</param>
+    /// <example><code>configuration.GetShardForgeConfig().OpenBackupStores(address => new S3ObjectStore(address))</code></example>
+    public static ShardForgeConfig OpenBackupStores(this ShardForgeConfig config, Func<string, IObjectStore> open)
+    {
+        ArgumentNullException.ThrowIfNull(config);
+        ArgumentNullException.ThrowIfNull(open);
+        return config with
+        {
+            BackupStores = config.BackupStores.ToDictionary(static each => each.Key,
+                each => each.Value is { Address: { } address, Store: null } ? each.Value with { Store = open(address) } : each.Value,
+                StringComparer.Ordinal),
+        };
     }
 
     // A null in appsettings.Production.json does not hide the child keys in appsettings.json, so the providers are checked directly.

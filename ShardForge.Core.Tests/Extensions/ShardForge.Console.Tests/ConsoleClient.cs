@@ -6,11 +6,11 @@ using System.Text.Json.Nodes;
 namespace ShardForge.Tests.WebConsole;
 
 /// <summary>Sends the requests that the console's page sends, and keeps its cookie.</summary>
-internal sealed class ConsoleClient(Uri root) : IDisposable
+internal sealed class ConsoleClient(Uri root, HttpMessageHandler? handler = null) : IDisposable
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromMinutes(3);
 
-    public HttpClient Http { get; } = new() { BaseAddress = new Uri($"{root}/"), Timeout = s_limit };
+    public HttpClient Http { get; } = new(handler ?? new HttpClientHandler()) { BaseAddress = new Uri($"{root}/"), Timeout = s_limit };
 
     /// <summary>Asks again while the answer is an error or is not as wanted, as the page does.</summary>
     public async Task<JsonNode> ReadAsync(string question, Func<JsonNode, bool>? isWanted = null)

@@ -1,5 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
 using System.Text.Json.Nodes;
 using Npgsql;
 
@@ -56,12 +58,52 @@ public sealed class ServeTests
         Assert.That(await second.TerminateAsync(), Is.Zero, await second.Error);
     }
 
+    [Test]
+    public async Task A_second_node_joins_and_serves_its_console_by_HTTPS()
+    {
+        using ECDsa key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
+        SubjectAlternativeNameBuilder names = new();
+        names.AddIpAddress(IPAddress.Loopback);
+        CertificateRequest request = new("CN=orders", key, HashAlgorithmName.SHA256) { CertificateExtensions = { names.Build() } };
+        using X509Certificate2 certificate = request.CreateSelfSigned(DateTimeOffset.UtcNow.AddDays(-1), DateTimeOffset.UtcNow.AddDays(90));
+        await File.WriteAllTextAsync(Path.Combine(_folder, "sql.pem"), certificate.ExportCertificatePem());
+        await File.WriteAllTextAsync(Path.Combine(_folder, "sql.key"), key.ExportPkcs8PrivateKeyPem());
+        await File.WriteAllTextAsync(Path.Combine(_folder, "node.json"), """
+            { "ShardForge": { "ClusterSecret": "only the nodes of this test know it",
+              "Postgres": { "AdministratorPassword": "open sesame", "CertificateFile": "sql.pem", "KeyFile": "sql.key" } } }
+            """);
+        const string Common = "serve --settings node.json --postgres 127.0.0.1:0 --shards 2";
+        (string one, string two) = FreeAddresses();
+        await using ToolProcess first = new(_folder, $"{Common} --data n1 --node-id n1 --listen {one} --members n1={one}");
+        await first.WaitUntilReadyAsync();
+        await QueryAsync($"{first.ConnectionString};Password=open sesame", "create table t (n int primary key); insert into t values (17)");
+
+        // HTTPS is used on every address but loopback.
+        await using ToolProcess second = new(_folder, $"{Common} --data n2 --node-id n2 --listen {two} --join {one} --http 0.0.0.0:0");
+        await second.WaitUntilReadyAsync();
+        Assert.That(await QueryAsync($"{second.ConnectionString};Password=open sesame;SSL Mode=Require", "table t"), Is.EqualTo(17));
+        Assert.That(second.Console.ToString(), Does.StartWith($"https://{Dns.GetHostName()}:").IgnoreCase);
+        using SocketsHttpHandler trusting = new();
+        trusting.SslOptions.CertificateChainPolicy = new X509ChainPolicy
+        {
+            TrustMode = X509ChainTrustMode.CustomRootTrust,
+            CustomTrustStore = { certificate },
+            RevocationMode = X509RevocationMode.NoCheck,
+        };
+        using ConsoleClient client = new(new UriBuilder(second.Console) { Host = "127.0.0.1" }.Uri, trusting);
+        Assert.That(await client.GetStatusAsync("data"), Is.EqualTo(HttpStatusCode.Unauthorized));
+        client.Http.DefaultRequestHeaders.Authorization = new("Basic", Convert.ToBase64String("shardforge:open sesame"u8));
+        await client.ReadAsync("status", static status => status["overview"]!["nodes"]!.AsArray().Count == 2);
+        Assert.That(await second.TerminateAsync(), Is.Zero, await second.Error);
+    }
+
     [TestCase("serve", 64, "serve needs a data directory")]
     [TestCase("serve --data data --http 8080", 64, "--http needs an IP address and a port")]
     [TestCase("serve --data data --members n1", 64, "--members has the form")]
     [TestCase("serve --data data --settings broken.json", 2, "The settings in broken.json cannot be read")]
     [TestCase("serve --data data --settings typo.json", 2, "Did you mean ShardCount?")]
     [TestCase("serve --data data --shards 1 --postgres 127.0.0.1:0 --http TAKEN", 2, "--http cannot listen on")]
+    [TestCase("serve --data data --settings store.json", 64, "For a folder, set Folder.")]
     [TestCase("demo --data data", 64, "it takes no --data")]
     public async Task A_mistake_is_explained_without_a_stack_trace(string arguments, int code, string message)
     {
@@ -69,6 +111,8 @@ public sealed class ServeTests
         taken.Start();
         await File.WriteAllTextAsync(Path.Combine(_folder, "broken.json"), "{ \"ShardForge\": ");
         await File.WriteAllTextAsync(Path.Combine(_folder, "typo.json"), """{ "ShardForge": { "ShardCont": 4 } }""");
+        await File.WriteAllTextAsync(
+            Path.Combine(_folder, "store.json"), """{ "ShardForge": { "BackupStores": { "nas": { "Address": "/mnt/backup" } } } }""");
         await using ToolProcess tool = new(_folder, arguments.Replace("TAKEN", taken.LocalEndpoint.ToString(), StringComparison.Ordinal));
         Assert.That(await tool.WaitForExitAsync(), Is.EqualTo(code), await tool.Error);
         Assert.That(await tool.Error, Does.Contain(message).And.Not.Contain("at Microsoft.").And.Not.Contain("at ShardForge.Cli"));
@@ -85,6 +129,14 @@ public sealed class ServeTests
         Assert.That(Directory.GetDirectories(_folder, "shardforge-demo-*"), Has.Length.EqualTo(1));
         Assert.That(await demo.TerminateAsync(), Is.Zero, await demo.Error);
         Assert.That(Directory.GetDirectories(_folder, "shardforge-demo-*"), Is.Empty);
+    }
+
+    private static (string, string) FreeAddresses()
+    {
+        using TcpListener first = new(IPAddress.Loopback, 0), second = new(IPAddress.Loopback, 0);
+        first.Start();
+        second.Start();
+        return (first.LocalEndpoint.ToString()!, second.LocalEndpoint.ToString()!);
     }
 
     private static async Task<object?> QueryAsync(string connectionString, string text)

@@ -18,21 +18,21 @@ internal sealed class MetricHistory
     private volatile string? _problem;
 
     /// <summary>Samples until the host stops. It never throws: a failed round is a gap in the graphs, and the page says why.</summary>
-    public async Task RunAsync(Func<IClusterAdmin> admin, CancellationToken stopping)
+    public async Task RunAsync(Func<IClusterAdmin> admin, TimeProvider time, CancellationToken stopping)
     {
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-        using PeriodicTimer timer = new(s_interval);
+        using PeriodicTimer timer = new(s_interval, time);
         using CancellationTokenRegistration ending = stopping.Register(timer.Dispose);
         do
         {
             try
             {
-                Add(DateTimeOffset.UtcNow, await admin().GetMetricsAsync(stopping).ConfigureAwait(false));
+                Add(time.GetUtcNow(), await admin().GetMetricsAsync(stopping).ConfigureAwait(false));
                 _problem = null;
             }
             catch (Exception error)
             {
-                Add(DateTimeOffset.UtcNow, []);
+                Add(time.GetUtcNow(), []);
                 _problem = error.Message;
             }
         }

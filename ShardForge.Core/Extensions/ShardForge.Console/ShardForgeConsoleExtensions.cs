@@ -45,11 +45,12 @@ public static class ShardForgeConsoleExtensions
     {
         ILogger logger = endpoints.ServiceProvider.GetRequiredService<ILoggerFactory>().CreateLogger("ShardForge.Console");
         IHostApplicationLifetime lifetime = endpoints.ServiceProvider.GetRequiredService<IHostApplicationLifetime>();
+        TimeProvider time = endpoints.ServiceProvider.GetService<TimeProvider>() ?? TimeProvider.System;
         MetricHistory history = new();
-        lifetime.ApplicationStarted.Register(() => _ = history.RunAsync(admin, lifetime.ApplicationStopping));
+        lifetime.ApplicationStarted.Register(() => _ = history.RunAsync(admin, time, lifetime.ApplicationStopping));
         ConsoleQueries queries = new(admin, options, history);
         ConsoleActions actions = new(admin, options, logger);
-        SqlEditor editor = new(admin, options, actions);
+        SqlEditor editor = new(admin, options, actions, time);
 
         RouteGroupBuilder console = endpoints.MapGroup(pattern);
         console.AddEndpointFilter(static (context, next) =>

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using Microsoft.AspNetCore.Http;
 using ShardForge.Admin;
@@ -11,7 +10,7 @@ namespace ShardForge.WebConsole;
 /// The page first runs every text in the mode <c>read</c>. If that fails with SQLSTATE 25006, it asks the user, and then repeats the text
 /// in the mode <c>write</c>.
 /// </remarks>
-internal sealed class SqlEditor(Func<IClusterAdmin> admin, ShardForgeConsoleOptions options, ConsoleActions actions)
+internal sealed class SqlEditor(Func<IClusterAdmin> admin, ShardForgeConsoleOptions options, ConsoleActions actions, TimeProvider time)
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromMinutes(5);
 
@@ -37,7 +36,7 @@ internal sealed class SqlEditor(Func<IClusterAdmin> admin, ShardForgeConsoleOpti
     {
         IAdminSqlSession session = await admin().OpenSqlAsRoleAsync(role, !writes, cancellationToken).ConfigureAwait(false);
         await using ConfiguredAsyncDisposable closing = session.ConfigureAwait(false);
-        long begun = Stopwatch.GetTimestamp();
+        long begun = time.GetTimestamp();
         EditorAnswer answer = new();
         try
         {
@@ -55,7 +54,7 @@ internal sealed class SqlEditor(Func<IClusterAdmin> admin, ShardForgeConsoleOpti
             answer.Failure = new(error.SqlState, error.Message, error.Position, error.Detail, error.Hint);
         }
 
-        answer.Milliseconds = Stopwatch.GetElapsedTime(begun).TotalMilliseconds;
+        answer.Milliseconds = time.GetElapsedTime(begun).TotalMilliseconds;
         return answer;
     }
 }

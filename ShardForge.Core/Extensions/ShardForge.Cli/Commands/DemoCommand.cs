@@ -38,14 +38,14 @@ internal static class DemoCommand
                 await using NodeServer server = await NodeServer.StartAsync(nodes[0], configs[0], session.Get(http) ?? anyPort,
                     new ShardForgeConsoleOptions { AllowActions = true, ShowData = true });
                 await Task.WhenAll(nodes.Select(node => node.WaitUntilReadyAsync(token)));
-                await DemoShop.CreateAsync(nodes[0], token);
+                await DemoShop.CreateAsync(nodes[0], session.Console.Time, token);
                 await session.Output.WriteLineAsync("Three nodes are running, with the tables customers, products and orders.");
                 await ServeCommand.TellAddressesAsync(session, nodes[0], server);
                 await session.Output.WriteLineAsync($"Command:  shardforge status --data {configs[0].DataDirectory}");
                 await session.Output.WriteLineAsync("Ready. Ctrl+C stops the nodes and deletes their data.");
                 await session.Console.Output.FlushAsync(CancellationToken.None);
                 await (session.Get(noLoad) ? Task.Delay(Timeout.Infinite, token)
-                    : Task.WhenAll(nodes.Select(node => DemoShop.RunAsync(node, token))));
+                    : Task.WhenAll(nodes.Select((node, seed) => DemoShop.RunAsync(node, new Random(seed), session.Console.Time, token))));
             }
             catch (Exception error) when (token.IsCancellationRequested && error is OperationCanceledException or ShardForgeSqlException)
             {

@@ -3,6 +3,7 @@ using System.Net;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Logging;
 using ShardForge.Cli.Serving;
+using ShardForge.Hosting;
 using ShardForge.WebConsole;
 
 namespace ShardForge.Cli.Commands;
@@ -33,7 +34,8 @@ internal static class ServeCommand
                 throw new UsageException("serve runs a node and connects to none. Name it with --node-id, and give it --listen.");
             IConfiguration settings = flags.ReadSettings(session);
             using ILoggerFactory loggers = NodeServer.CreateLoggers(settings, LogLevel.Warning);
-            ShardForgeConfig config = flags.ReadConfig(session, settings) with { LoggerFactory = loggers };
+            using ServedStores stores = new();
+            ShardForgeConfig config = flags.ReadConfig(session, settings).OpenBackupStores(stores.Open) with { LoggerFactory = loggers };
             await using ShardForgeCluster node = await Task.Run(() => ShardForgeCluster.Open(config), CancellationToken.None);
             ShardForgeConsoleOptions console = new() { AllowActions = session.Get(allowActions), ShowData = session.Get(showData) };
             await using NodeServer? server = session.Get(http) is { } address ? await NodeServer.StartAsync(node, config, address, console)
@@ -66,7 +68,7 @@ internal static class ServeCommand
     public static async Task TellAddressesAsync(Session session, ShardForgeCluster node, NodeServer? server)
     {
         if (node.PostgresEndPoint is IPEndPoint sql)
-            await session.Output.WriteLineAsync($"SQL:      psql postgresql://{NodeServer.Administrator}@{sql}/postgres");
+            await session.Output.WriteLineAsync($"SQL:      psql postgresql://{NodeServer.Administrator}@{NodeServer.Show(sql)}/postgres");
         if (server is not null)
             await session.Output.WriteLineAsync($"Console:  {server.ConsoleAddress}");
     }

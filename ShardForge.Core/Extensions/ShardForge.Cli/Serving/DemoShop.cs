@@ -10,7 +10,7 @@ internal static class DemoShop
 
     private static readonly TimeSpan s_pause = TimeSpan.FromMilliseconds(50);
 
-    public static async Task CreateAsync(ShardForgeCluster node, CancellationToken cancellationToken)
+    public static async Task CreateAsync(ShardForgeCluster node, TimeProvider time, CancellationToken cancellationToken)
     {
         for (bool isDone = false; !isDone;)
         {
@@ -22,7 +22,7 @@ internal static class DemoShop
             catch (DbException error) when (error.IsTransient)
             {
                 // A leader has changed, and the transaction was rolled back.
-                await Task.Delay(s_pause, cancellationToken);
+                await Task.Delay(s_pause, time, cancellationToken);
             }
         }
     }
@@ -49,15 +49,15 @@ internal static class DemoShop
     }
 
     /// <summary>Runs statements until it is cancelled.</summary>
-    public static async Task RunAsync(ShardForgeCluster node, CancellationToken cancellationToken)
+    public static async Task RunAsync(ShardForgeCluster node, Random random, TimeProvider time, CancellationToken cancellationToken)
     {
         await using IAdminSqlSession session = await node.Admin.OpenSqlAsync(cancellationToken);
         while (true)
         {
-            await Task.Delay(s_pause, cancellationToken);
+            await Task.Delay(s_pause, time, cancellationToken);
             try
             {
-                await session.RunAsync(NextStatement(), cancellationToken).CountAsync(cancellationToken);
+                await session.RunAsync(NextStatement(random), cancellationToken).CountAsync(cancellationToken);
             }
             catch (Exception error) when (error is DbException or ShardForgeException)
             {
@@ -66,10 +66,10 @@ internal static class DemoShop
         }
     }
 
-    private static string NextStatement()
+    private static string NextStatement(Random random)
     {
-        int customer = Random.Shared.Next(1, Customers + 1), product = Random.Shared.Next(1, Products + 1);
-        return Random.Shared.Next(100) switch
+        int customer = random.Next(1, Customers + 1), product = random.Next(1, Products + 1);
+        return random.Next(100) switch
         {
             < 45 => $"select name, price from products where id = {product}",
             < 75 => $"select p.name, o.quantity from orders o join products p on p.id = o.product_id where o.customer_id = {customer}",

@@ -1,3 +1,4 @@
+using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
 using System.Security.Cryptography.X509Certificates;
@@ -25,7 +26,18 @@ internal sealed class NodeServer(WebApplication app) : IAsyncDisposable
 
     private static readonly TimeSpan s_stopLimit = TimeSpan.FromSeconds(2);
 
-    public string ConsoleAddress => app.Urls.First() + ConsolePath;
+    public string ConsoleAddress
+    {
+        get
+        {
+            Uri bound = new(app.Urls.First());
+            return $"{bound.Scheme}://{Show(new IPEndPoint(IPAddress.Parse(bound.Host), bound.Port))}{ConsolePath}";
+        }
+    }
+
+    /// <summary>Writes where clients reach a listener. Nobody can connect to 0.0.0.0, so it becomes the machine's name.</summary>
+    public static string Show(IPEndPoint listener) => listener.Address.Equals(IPAddress.Any) || listener.Address.Equals(IPAddress.IPv6Any)
+        ? string.Create(CultureInfo.InvariantCulture, $"{Dns.GetHostName()}:{listener.Port}") : listener.ToString();
 
     /// <summary>Creates loggers that write to standard error. The section <c>Logging</c> of the settings can change their levels.</summary>
     public static ILoggerFactory CreateLoggers(IConfiguration settings, LogLevel level) => LoggerFactory.Create(logging => logging
@@ -46,7 +58,7 @@ internal sealed class NodeServer(WebApplication app) : IAsyncDisposable
         WebApplicationBuilder builder = WebApplication.CreateEmptyBuilder(new() { ContentRootPath = AppContext.BaseDirectory });
         builder.WebHost.UseKestrel(kestrel => kestrel.Listen(address, listener => Secure(listener, config.Postgres!)));
         builder.Services.AddSingleton(node).AddSingleton(config.LoggerFactory!).AddSingleton<IHostLifetime, CommandLifetime>()
-            .AddRouting().AddAuthorization()
+            .AddSingleton(config.TimeProvider).AddRouting().AddAuthorization()
             .AddHealthChecks().AddShardForgeLiveness(tags: ["live"]).AddShardForge(tags: ["ready"]);
         WebApplication app = builder.Build();
         app.UseRouting();
