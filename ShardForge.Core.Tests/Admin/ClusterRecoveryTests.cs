@@ -100,6 +100,28 @@ public sealed class ClusterRecoveryTests
     }
 
     [Test]
+    public async Task A_single_directory_that_has_part_of_a_transaction_is_cut_before_it()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { Nodes = 3, ShardCount = 6 });
+        await RunAsync(cluster[0], "create table if not exists t (id int primary key, code int unique)");
+        await RunAsync(cluster[0], "insert into t select i, i from generate_series(1, 64) i on conflict do nothing");
+        Layout layout = await SettleAsync(cluster);
+
+        // The survivor misses the entries of the shards that the third node leads, and gets the others.
+        cluster.BlockLink(2, 0);
+        await RunAsync(cluster[1], "update t set code = id + 100");
+        await KillAllAsync(cluster);
+
+        using TempFolder root = new();
+        string target = Path.Combine(root, "new");
+        ToolRun run = await layout.RecoverAsync(target, [0]);
+        Assert.That(run.Error, Does.Contain(Whole));
+        Assert.That(await ToolRun.ReadAsync("sql", "select count(*), count(*) filter (where code > 100) from t", "--data", target),
+            Is.EqualTo("64\t0\n").Or.EqualTo("64\t64\n"), run.Error);
+        Assert.That(run.Code, Is.EqualTo(run.Error.Contains("are missing", StringComparison.Ordinal) ? 1 : 0), run.Error);
+    }
+
+    [Test]
     public async Task Shards_whose_histories_do_not_overlap_are_reported()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
@@ -239,12 +261,14 @@ public sealed class ClusterRecoveryTests
     private static Task RunAsync(ShardForgeCluster node, string text) =>
         SqlCalls.UntilAsync(async () => await node.RunAsync(text).StateAsync() == "done", text);
 
-    private static Task KillAllAsync(ShardForgeTestCluster cluster) => Task.WhenAll(Enumerable.Range(0, Nodes).Select(cluster.KillAsync));
+    private static Task KillAllAsync(ShardForgeTestCluster cluster) =>
+        Task.WhenAll(Enumerable.Range(0, cluster.Count).Select(cluster.KillAsync));
 
     /// <summary>Waits until every running replica has everything that was written.</summary>
     private static async Task<Layout> SettleAsync(ShardForgeTestCluster cluster, int except = -1)
     {
-        ShardForgeCluster[] nodes = [.. Enumerable.Range(0, Nodes).Where(node => node != except).Select(node => cluster[node])];
+        ShardForgeCluster[] nodes =
+            [.. Enumerable.Range(0, cluster.Count).Where(node => node != except).Select(node => cluster[node])];
         await TestData.UntilAsync(
             () => nodes.SelectMany(static node => node.Node.Replicas).GroupBy(static replica => replica.Shard).All(IsSettled),
             SqlCalls.Limit, "all replicas have caught up");
