@@ -31,7 +31,7 @@ internal sealed class ShardCommitTests
         Timestamp committed = await commit;
         Assert.That(
             world.Shards.Select(static shard => shard.Group.CommitIndex.Value), Is.EqualTo(before.Select(static index => index + 1)),
-            "one entry a shard, side by side, and the caller goes on");
+            "one entry a shard, in parallel, and the caller goes on");
         foreach (Replication.ScriptedShard shard in world.Shards)
         {
             shard.Group.HoldsCommits = false;

@@ -9,7 +9,7 @@ public static partial class StorageEngineConformance
     [
         Case("Readers and scans see whole batches only, while writers write and the engine flushes and compacts", ConcurrentBatchesAsync),
         Case("A reader never sees a key go back in time", MonotonicReadsAsync),
-        Case("Writes that run side by side are all there", ParallelWritesAsync),
+        Case("Writes that run in parallel are all there", ParallelWritesAsync),
         Case("Calls beside a dispose are answered or throw ObjectDisposedException", CallsBesideDisposeAsync),
     ];
 
@@ -169,6 +169,6 @@ public static partial class StorageEngineConformance
 
         await Task.WhenAll(writes).ConfigureAwait(false);
         for (int number = 0; number < Count; number++)
-            await run.ReadsAsync(engine, K(number), BitConverter.GetBytes(number), "written side by side").ConfigureAwait(false);
+            await run.ReadsAsync(engine, K(number), BitConverter.GetBytes(number), "written in parallel").ConfigureAwait(false);
     }
 }
