@@ -249,6 +249,15 @@ internal sealed class MetadataService : IAsyncDisposable
         return replica.Oracle.HistoryNeededFrom(state.Nodes, state.HistoryWindow);
     }
 
+    /// <summary>Like <see cref="HistoryNeededFrom"/>, but for the open snapshots alone.</summary>
+    public Timestamp OldestSnapshotInCluster()
+    {
+        if (Replica is not { } replica)
+            return Timestamp.Zero;
+        replica.Oracle.Report(NodeId, _forwarded.With(_timestamps.OldestOpenSnapshot()));
+        return replica.Oracle.OldestSnapshot(State.Nodes);
+    }
+
     /// <summary>Builds this node's handshake message.</summary>
     /// <param name="logEnd">The node log's durable position.</param>
     public HandshakeHello Hello(ulong logEnd) => new()

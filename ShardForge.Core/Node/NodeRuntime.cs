@@ -249,6 +249,8 @@ internal sealed class NodeRuntime
             Features = new ClusterFeatures(() => metadata.KnownFeatureLevel, () => metadata.State.FeatureLevel,
                 _core.RaiseFeatureLevelAsync),
             Holds = new HoldList(Config.NodeId, () => metadata.State, metadata.ProposeAsync, metadata.WaitForAsync),
+            OldestSnapshotInCluster = metadata.OldestSnapshotInCluster,
+            IsAnyDiskFull = () => Monitor.IsAnyDiskFull,
             NextId = _core.Random.NextOperationId,
             NextRandom = _core.Random.NextDouble,
             Snapshots = _snapshots,
@@ -313,6 +315,7 @@ internal sealed class NodeRuntime
         Task loops = Task.WhenAll(
             _core.Tasks.Watch(LogRelease.TaskName, _release.RunAsync()),
             _core.Tasks.Watch(IdleShardMaintenance.TaskName, _quiet.RunAsync(historyWindow)),
+            _core.Tasks.Watch(ErasedRangePurge.TaskName, new ErasedRangePurge(_core, _replicas, _release).RunAsync()),
             transactions.RunAsync(_core.Stopping),
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
             new NodeLabelPublisher(_core).RunAsync(),

@@ -155,6 +155,9 @@ public sealed record TransactionOptions
     /// </summary>
     internal bool FailsOnFullDisk { get => field || IsPatient; init; }
 
+    /// <summary>Whether the transaction is a small step of dropping data, which a full disk admits like a delete (R34).</summary>
+    internal bool MayUseReserve { get; init; }
+
     internal bool IsReadOnly => At is not null || AtTimestamp is not null;
 
     /// <summary>The longest <see cref="Timeout"/>, which is well below the time for which a commit's outcome is remembered (R18).</summary>

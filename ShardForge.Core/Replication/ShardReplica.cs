@@ -73,6 +73,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     private readonly VacancySurveyor _surveyor;
     private readonly ExpiredDeletes _expired;
     private readonly OperationSweep _operations;
+    private readonly RangeErasure _erasure;
     private readonly SplitCleanup _splitRemains;
     private readonly SplitPointSearch _splitPoint;
     private bool _disposed;
@@ -116,6 +117,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _snapshots = new ReplicaSnapshots(_core, _locks, _ended, _changes, _vacant, _expired, _splitRemains, _splits, _proposals);
         _versions = new VersionCollector(_core);
         _operations = new OperationSweep(_core, _proposals);
+        _erasure = new RangeErasure(_core, _proposals);
         _splitPoint = new SplitPointSearch(_core);
     }
 
@@ -276,6 +278,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         GetManyRequest many => _pointReads.GetManyAsync(many, call.Epoch, cancellationToken),
         WriteRequest write => _writes.WriteAsync(write, call.Epoch, cancellationToken),
         ValidateRequest validate => _validator.ValidateAsync(validate, call.Epoch, cancellationToken),
+        TransactionRequest { Question: TransactionRequestKind.Erase } erase => _erasure.AnswerAsync(erase, call.Epoch, cancellationToken),
         TransactionRequest transaction => _questions.AnswerAsync(transaction, call.Epoch, cancellationToken),
         PessimisticLockRequest wanted => _pessimisticLocks.LockAsync(wanted, call.Epoch, cancellationToken),
         RowLockRequest rows => _rowLocks.AnswerAsync(rows, call.Epoch, cancellationToken),
@@ -390,6 +393,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     /// <summary>Compacts the ranges in which every key is deleted.</summary>
     public ValueTask CollectVacantAsync(CancellationToken cancellationToken) => _surveyor.CollectAsync(cancellationToken);
+
+    /// <inheritdoc cref="RangeErasure.PurgeAsync"/>
+    public ValueTask<bool> PurgeErasedAsync(CancellationToken cancellationToken) => _erasure.PurgeAsync(cancellationToken);
 
     /// <summary>If this replica leads, searches a part of the shard for expired values and deletes them.</summary>
     public ValueTask DeleteExpiredAsync(Func<OperationId> nextId, CancellationToken cancellationToken) =>

@@ -99,6 +99,9 @@ internal sealed class ClientTransaction
     public bool IsOld =>
         _options.Timeout > TransactionOptions.TimeoutMax && _context.TimeProvider.GetElapsedTime(_begun) > TransactionOptions.TimeoutMax;
 
+    /// <summary>Like <see cref="TransactionOptions.MayUseReserve"/>, for a transaction that knows this only at its commit.</summary>
+    public bool MayUseReserve { get; set; }
+
     public bool IsOverdue => _context.TimeLeft(_options, _begun) == TimeSpan.Zero;
 
     /// <summary>
@@ -487,6 +490,7 @@ internal sealed class ClientTransaction
             Start = _start,
             Known = _known,
             IsPatient = _options.IsPatient,
+            MayUseReserve = (MayUseReserve || _options.MayUseReserve) && _context.Features.AreKnown(FeatureLevels.Locks),
             Writes = writes,
             LockedAt = lockedAt,
             Fence = Fence,

@@ -63,6 +63,12 @@ internal sealed class TransactionContext
     /// <summary>The cluster's holds on history, or null if this node does not support holds.</summary>
     public HoldList? Holds { get; init; }
 
+    /// <summary>Returns a lower bound of the open snapshots on all nodes, or zero unless this node leads the metadata group.</summary>
+    public Func<Timestamp> OldestSnapshotInCluster { get; init; } = static () => Timestamp.Zero;
+
+    /// <summary>Whether some node has reported a full disk.</summary>
+    public Func<bool> IsAnyDiskFull { get; init; } = static () => false;
+
 #if RULE_SWITCHES
     public TransactionRules Rules { get; set; } = TransactionRules.All;
 #endif

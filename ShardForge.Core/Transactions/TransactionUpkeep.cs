@@ -3,7 +3,7 @@ using ShardForge.Common;
 using ShardForge.Replication;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
-using ShardForge.Replication.Upkeep;
+using ShardForge.Transactions.History;
 using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Transactions;
@@ -170,24 +170,8 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         Timestamp now = await context.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
         ulong back = (ulong)historyWindow().TotalMilliseconds << Timestamp.CounterBits;
         Timestamp oldest = oldestOpenSnapshot();
-        if (oldest.IsZero || now.Value <= back || context.Router.Maps.Current is not { } map)
-            return;
-        Timestamp limit = Timestamp.Earlier(oldest, new(now.Value - back));
-        HeldHistory held = context.Holds?.Limit(now, ref limit) ?? default;
-        List<Task> raising = [];
-        foreach (Routing.ShardRoute shard in map.Shards)
-        {
-            TransactionRequest request = new()
-            {
-                Question = held.Number == 0 ? TransactionRequestKind.Limit : TransactionRequestKind.HeldLimit,
-                Transaction = held.Number == 0 ? default : new OperationId(held.Number, held.TombstoneLimit.Value),
-                Keys = [],
-                Timestamp = limit,
-            };
-            raising.Add(context.Router.ReadAsync(request, (_, map) => map.Find(shard.Shard), deadline).AsTask());
-        }
-
-        await Task.WhenAll(raising).ConfigureAwait(false);
+        if (!oldest.IsZero && now.Value > back)
+            await HistoryLimits.RaiseAsync(context, now, Timestamp.Earlier(oldest, new(now.Value - back)), deadline).ConfigureAwait(false);
     }
 
     [LoggerMessage(EventId = 8001, Level = LogLevel.Warning, Message = "Background transaction maintenance failed and will be retried")]

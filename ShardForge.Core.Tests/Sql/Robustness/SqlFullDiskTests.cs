@@ -28,9 +28,9 @@ public sealed class SqlFullDiskTests
         "create role r",
         "select pg_advisory_lock(1)",
         "create temporary table scratch (a int)",
-        "truncate emptied",
-        "drop table dropped",
-        "begin; drop view shown; commit",
+        "begin; truncate emptied; insert into emptied values (2); commit",
+        "begin; update t set v = 'i'; drop table dropped; commit",
+        "begin; drop view shown; create view shown as select 2; commit",
     ];
 
     [Category("Slow")]

@@ -123,6 +123,13 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
         }
     }
 
+    /// <summary>Like <see cref="HistoryNeededFrom"/>, but for the open snapshots alone.</summary>
+    public Timestamp OldestSnapshot(IReadOnlyList<NodeInfo> nodes)
+    {
+        lock (_gate)
+            return _group.TryGetServingTerm(out Term term) && term == _term ? _reports.Oldest(nodes) : Timestamp.Zero;
+    }
+
     private enum TakeResult
     {
         NotServing,

@@ -55,6 +55,10 @@ internal sealed class NodeMonitor
 
     public LeadershipEvacuation Evacuation { get; }
 
+    /// <summary>Whether the disk of this node is full, or that of a connected node as of its last report.</summary>
+    public bool IsAnyDiskFull => _disk.IsFull || _core.Metadata.State.Nodes.Any(node =>
+        Peers.Of(node.NodeId)?.Problems.Any(static problem => problem.Kind == HealthProblemKinds.DiskFull) == true);
+
     /// <summary>Runs a round every second of real time, until the node stops.</summary>
     public async Task RunAsync()
     {

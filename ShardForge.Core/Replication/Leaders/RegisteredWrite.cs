@@ -90,14 +90,19 @@ internal sealed class LimitCommand(TaskCreationOptions continuations) : PendingC
     public HeldHistory Held { get; init; }
 }
 
-/// <summary>A command that removes operation records older than the horizon (R18).</summary>
+/// <summary>A command that removes operation records older than the horizon (R18), or a dropped range (R49).</summary>
 internal sealed class SweepCommand(TaskCreationOptions continuations) : PendingCommand(new AwaitedCommandOutcome(continuations))
 {
     /// <summary>The engine keys of the records.</summary>
     public required IReadOnlyList<byte[]> EngineKeys { get; init; }
 
+    /// <summary>A range of engine keys that is removed too, or null.</summary>
+    public KeyRange? EngineRange { get; init; }
+
     public void Write(StorageBatch batch)
     {
+        if (EngineRange is { } range)
+            batch.DeleteRange(range.Start.Span, range.End.Span);
         foreach (byte[] key in EngineKeys)
             batch.Delete(key);
     }

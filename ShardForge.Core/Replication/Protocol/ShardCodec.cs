@@ -19,7 +19,7 @@ namespace ShardForge.Replication.Protocol;
 ///   row lock    | see RowLockRequest |
 ///   admission   | call 16 | over 1 | keys' hashes, a list of 8 |
 ///   wait        | waiter 16 | age 8 | holder 16 | key | over 1 |
-///     flags bit 0 IsRetry, bit 1 HasCondition, bit 2 locked at, bit 3 lives; bits 4-7 must be 0
+///     flags bit 0 IsRetry, bit 1 HasCondition, bit 2 locked at, bit 3 lives, bit 4 MayUseReserve; bits 5-7 must be 0
 ///     order     bit 0 reverse, bits 1-2 ScanContent, bit 3 has after, bit 4 has a pushdown; bits 5-7 must be 0
 ///     prewrite  | primary | others | explicit 1 |
 ///     locked at for each write, the timestamp (8) at which its pessimistic lock was taken; only if flag bit 2 is set
@@ -40,6 +40,7 @@ namespace ShardForge.Replication.Protocol;
 internal static class ShardCodec
 {
     private const byte Version = 1, RetryFlag = 1, ConditionFlag = 2, LockedAtFlag = 4, LifeFlag = 8, AfterFlag = 8, ProgramFlag = 16;
+    private const byte ReserveFlag = 16;
 
     private enum Kind : byte
     {
@@ -323,7 +324,7 @@ internal static class ShardCodec
         writer.Id(write.Id);
         writer.UInt64(write.KnownTimestamp.Value);
         writer.Byte((byte)((write.IsRetry ? RetryFlag : 0) | (write.HasCondition ? ConditionFlag : 0) | (write.LockedAt.Count > 0
-            ? LockedAtFlag : 0) | (hasLives ? LifeFlag : 0)));
+            ? LockedAtFlag : 0) | (hasLives ? LifeFlag : 0) | (write.MayUseReserve ? ReserveFlag : 0)));
         writer.Byte((byte)write.Step);
         writer.Byte((byte)write.Change);
         writer.UInt64(write.Age.Value);
@@ -384,7 +385,7 @@ internal static class ShardCodec
     private static TransactionRequest ReadTransaction(ref ShardReader reader)
     {
         TransactionRequestKind question = (TransactionRequestKind)reader.Byte();
-        if (question is TransactionRequestKind.None or > TransactionRequestKind.HeldLimit)
+        if (question == TransactionRequestKind.None || !Enum.IsDefined(question))
             throw new InvalidDataException($"Unknown transaction request kind {(byte)question}.");
         TransactionRequest request = new() { Question = question, Transaction = reader.Id(), Timestamp = reader.Timestamp(), Keys = reader.Keys() };
         return request.Keys.Count > 0
@@ -398,7 +399,7 @@ internal static class ShardCodec
         OperationId id = reader.Id();
         Timestamp known = reader.Timestamp();
         byte flags = reader.Byte();
-        if ((flags & ~(RetryFlag | ConditionFlag | LockedAtFlag | LifeFlag)) != 0)
+        if ((flags & ~(RetryFlag | ConditionFlag | LockedAtFlag | LifeFlag | ReserveFlag)) != 0)
             throw new InvalidDataException($"A write request has the unknown flags 0x{flags:X2}.");
         WriteStep step = (WriteStep)reader.Byte();
         ValueChange change = (ValueChange)reader.Byte();
@@ -434,6 +435,7 @@ internal static class ShardCodec
             Id = id,
             KnownTimestamp = known,
             IsRetry = (flags & RetryFlag) != 0,
+            MayUseReserve = (flags & ReserveFlag) != 0,
             Step = step,
             Change = change,
             Age = age,

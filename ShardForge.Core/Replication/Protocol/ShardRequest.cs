@@ -306,6 +306,12 @@ internal enum TransactionRequestKind : byte
     /// feature level for holds.
     /// </summary>
     HeldLimit = 7,
+
+    /// <summary>
+    /// Removes all versions of the keys that start with the only key, if the history limit has reached the timestamp (R49). The response
+    /// carries the history limit, and so tells whether that was done. Requires the feature level for locks.
+    /// </summary>
+    Erase = 18,
 }
 
 /// <summary>The step of a commit that a write request performs. The numbers are on the wire.</summary>
@@ -395,6 +401,9 @@ internal sealed record WriteRequest : ShardRequest
     /// The writes, with each key once. The shard uses their memory until the write has ended, which may be long after the response (R09).
     /// </summary>
     public required KeyWrite[] Writes { get; init; }
+
+    /// <summary>Whether the write is part of dropping data, so that a full disk admits it like a delete (R34).</summary>
+    public bool MayUseReserve { get; init; }
 
     /// <summary>Whether this is a compare-and-set, whose single key must hold <see cref="ExpectedValue"/>.</summary>
     public bool HasCondition { get; init; }

@@ -160,11 +160,11 @@ internal sealed class ShardWrites(
         return null;
     }
 
-    // When the disk is full, deletes may use the reserve, until the apply loop has failed several times even with it (R34).
+    // When the disk is full, deletes and drops may use the reserve, until the apply loop has failed several times even with it (R34).
     private ShardResponse? RefuseForRoom(RegisteredWrite write)
     {
         Exception? stalledBy = stall.Cause;
-        if (write.OnlyDeletes)
+        if (write.OnlyDeletes || write.Request.MayUseReserve)
             return stalledBy is not null && stall.Count > StallsForDeletesMax ? NoRoom(stalledBy.Message) : null;
         return stalledBy is not null || !Core.Group!.HasRoom ? NoRoom(stalledBy?.Message ?? "deletes still work") : null;
     }

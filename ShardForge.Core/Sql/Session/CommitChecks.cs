@@ -86,6 +86,7 @@ internal readonly struct CommitChecks(TransactionStore store)
     /// <summary>Publishes the catalog changes, and starts a new epoch for each table whose writers were locked out (R47).</summary>
     private async ValueTask PrepareDdlAsync(CancellationToken cancellationToken)
     {
+        Transaction.MayUseReserve = store.DropWriteCount > 0 && Transaction.Writes.Count <= store.DropWriteCount;
         if (store.Schema is TransactionDdl schema)
             await schema.PublishAsync(cancellationToken).ConfigureAwait(false);
         List<(Table Table, Timestamp Since)> exclusive = store.Tables!.FindExclusive();

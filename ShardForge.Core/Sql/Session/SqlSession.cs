@@ -380,9 +380,12 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             return await new DatabaseRunner(this, store, evaluation, cancellationToken).RunAsync(statement).ConfigureAwait(false);
         if (DdlRunner.CanRun(statement))
         {
+            bool onlyDrops = statement is Drop or Truncate or DropOwned && store.Transaction.Writes.Count <= store.DropWriteCount;
             StatementResult done = await RunDdlAsync(statement, script, new DdlContext(store, catalog, evaluation, cancellationToken))
                 .ConfigureAwait(false);
             DdlEvents.Write(this, script.Text.Statements[index], catalog, store);
+            if (onlyDrops)
+                store.DropWriteCount = store.Transaction.Writes.Count;
             return done;
         }
 

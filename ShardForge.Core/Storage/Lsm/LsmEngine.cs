@@ -47,6 +47,7 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
     private readonly CompactionScheduler _compactions;
     private readonly TableIngestion _ingestion;
     private readonly LsmCheckpoint _checkpoint;
+    private readonly DeletedRangePurge _purge;
     private IDisposable? _directoryLock;
 
     private LsmEngine(StorageEngineContext context, LsmOptions options)
@@ -62,6 +63,7 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
         _reads = new ReadPath(_environment, _contents, _compactions);
         _ingestion = new TableIngestion(_environment, _contents, _outputs, _flusher, _writes, _compactions, _health);
         _checkpoint = new LsmCheckpoint(_environment, _contents, _writes, _health);
+        _purge = new DeletedRangePurge(_environment, _contents, _outputs, _writes, _compactions, _health);
         _health.Watch(_flusher, _compactions);
     }
 
@@ -183,6 +185,9 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
             ? ValueTask.FromCanceled(cancellationToken)
             : new(_compactions.CompactAsync(range, progress, cancellationToken));
     }
+
+    /// <inheritdoc cref="DeletedRangePurge.RunAsync"/>
+    public Task<bool> PurgeDeletedRangesAsync(CancellationToken cancellationToken) => _purge.RunAsync(cancellationToken);
 
     public ValueTask IngestAsync(IReadOnlyList<string> paths, CancellationToken cancellationToken = default)
     {

@@ -14,6 +14,9 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
 {
     private readonly LsmFiles _files = environment.Files;
 
+    /// <summary>The range tombstones of a <see cref="DeletedRangePurge"/> in progress, which every flush and compaction applies.</summary>
+    public RangeTombstoneSet Deleted { get; set; } = RangeTombstoneSet.Empty;
+
     /// <summary>Writes a memtable to a level 0 SSTable and adds it to the edit. The file is fsynced; the directory is not.</summary>
     public void WriteMemtable(Memtable memtable, VersionEdit edit)
     {
@@ -44,7 +47,7 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
         TableBuffers buffers = environment.Shared.TableBuffers.Rent();
         try
         {
-            TableMerge merge = new(task, () =>
+            TableMerge merge = new(task with { Deleted = Deleted }, () =>
             {
                 ulong number = contents.Versions.NewFileNumber();
                 file = environment.FileSystem.Open(_files.TablePath(number), FileOpenMode.CreateNew);

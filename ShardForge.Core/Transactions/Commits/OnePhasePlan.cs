@@ -28,6 +28,7 @@ internal static class OnePhasePlan
                 Id = spec.Id,
                 Age = spec.Age,
                 KnownTimestamp = spec.Known,
+                MayUseReserve = spec.MayUseReserve,
                 Start = spec.Start,
                 Writes = share.Writes,
                 LockedAt = share.LockedAt,

@@ -98,7 +98,7 @@ internal static class DdlCompletion
             Sequence sequence = context.Change.GetSequence(id) with { StateId = state };
             context.Change.Put(sequence);
             await context.Schema.Session.Sequences.CreateAsync(sequence, first ?? new SequenceState(sequence.Start, IsCalled: false),
-                context.Store.Transaction, context.Cancellation).ConfigureAwait(false);
+                context.Store.Transaction, isOfTruncate: context.Command == "TRUNCATE", context.Cancellation).ConfigureAwait(false);
         }
 
         context.Change.NewStates.Clear();

@@ -1,27 +1,36 @@
 using System.Buffers;
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Transactions;
+using ShardForge.Transactions.History;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
 /// <summary>Deletes the key ranges of dropped tables and indexes in the background.</summary>
 /// <remarks><code>
-/// note    22 | 1 | due, in milliseconds | length 1 | prefix of the range
+/// note        22 | 1 | due, in milliseconds | length 1 | prefix of the range
+/// erasure     22 | 2 | timestamp            | length 1 | prefix of the range
 /// </code>
-/// The transaction that drops a range writes a note that is due immediately. The first sweep deletes the range, and writes a second note
-/// that is due when no older transaction can still be open. The second sweep deletes late writes and the table's epoch keys. Prefixes are
-/// never reused, so it is safe for several nodes to sweep one range.
+/// <para>The transaction that drops a range writes a note that is due immediately. The first sweep deletes the range, and writes a second
+/// note that is due when no older transaction can still be open. The second sweep deletes late writes and the table's epoch keys. Prefixes
+/// are never reused, so it is safe for several nodes to sweep one range.</para>
+/// <para>Deleting key by key needs time and disk space in proportion to the range. So a sweep stops early in a large range, and writes an
+/// erasure instead. The shards remove that range as a whole, once their history limit has passed its timestamp. Backups do not need
+/// the tombstones, because a restore copies only the ranges that its catalog names.</para>
 /// </remarks>
 internal sealed class DroppedRangeSweeper(SchemaChangeService service)
 {
     public const string TaskName = "dropped table cleanup";
 
-    private const int TableId = 22;
+    private const int TableId = 22, ErasuresId = 2;
     private const int NotesAtOnce = 256, KeysAtOnce = 4_000;
+
+    // The size from which a range is erased instead of deleted, and the same while a disk is full.
+    private const long LargeBytes = 16 * 1024 * 1024, LargeBytesOnFullDisk = 64 * 1024;
 
     private static readonly TimeSpan s_secondSweepAfter = TransactionOptions.PatientTimeoutMax + TimeSpan.FromHours(1);
 
@@ -42,13 +51,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
             await _woken.Task.WaitAsync(4 * service.Round, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             try
             {
-                if (_woken.Task.IsCompleted || service.LeadsCatalogShard)
-                {
-                    _woken = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-                    await SweepAsync((await _client.TakeTimestampAsync(stopping).ConfigureAwait(false)).Milliseconds, stopping)
-                        .ConfigureAwait(false);
-                }
-
+                await RunRoundAsync(stopping).ConfigureAwait(false);
                 _client.Context.Tasks.NoteSuccess(TaskName);
             }
             catch (Exception error)
@@ -59,61 +62,127 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
         }
     }
 
+    private async Task RunRoundAsync(CancellationToken stopping)
+    {
+        try
+        {
+            if (!_woken.Task.IsCompleted && !service.LeadsCatalogShard)
+                return;
+            _woken = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            await SweepAsync((await _client.TakeTimestampAsync(stopping).ConfigureAwait(false)).Milliseconds, stopping)
+                .ConfigureAwait(false);
+        }
+        finally
+        {
+            // If the sweep has failed for lack of space, an erasure is what frees some.
+            await EraseAsync(stopping).ConfigureAwait(false);
+        }
+    }
+
     /// <summary>Deletes the ranges whose notes are due at the given cluster time.</summary>
     public async Task SweepAsync(long nowMilliseconds, CancellationToken cancellationToken)
     {
-        PlacedRange due = SystemTables.RangeOf(TableId, TableId) with
-        {
-            Keys = NamespaceKey.Between(KeyNamespace.Tables, HeadOf(0), HeadOf(nowMilliseconds)),
-        };
-        List<KeyValuePair<byte[], byte[]>> notes = await _client.ScanAsync(due, new ScanOptions { Limit = NotesAtOnce }, cancellationToken)
-            .ToListAsync(cancellationToken).ConfigureAwait(false);
+        List<KeyValuePair<byte[], byte[]>> notes =
+            await ReadAsync(TableIndex.PrimaryId, nowMilliseconds, cancellationToken).ConfigureAwait(false);
         if (notes.Count == 0)
             return;
         foreach ((byte[] note, byte[] prefix) in notes)
         {
             bool isFirst = note.AsSpan().SequenceEqual(NoteOf(prefix));
-            await DeleteAsync(prefix, cancellationToken).ConfigureAwait(false);
+            byte[]? erasure = await TryDeleteAsync(prefix, cancellationToken).ConfigureAwait(false) ? null
+                : KeyOf(ErasuresId, (long)(await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value, prefix);
             if (!isFirst && TableEpoch.PrefixOfEpochs(prefix) is { } epochs)
-                await DeleteAsync(epochs, cancellationToken).ConfigureAwait(false);
+                await TryDeleteAsync(epochs, cancellationToken).ConfigureAwait(false);
             await _client.RunSystemTransactionAsync(
                 (transaction, _) =>
                 {
                     transaction.Put(note, null);
                     if (isFirst)
                         transaction.Put(NoteOf(prefix, nowMilliseconds + (long)s_secondSweepAfter.TotalMilliseconds), prefix);
+                    if (erasure is not null)
+                        transaction.Put(erasure, prefix);
                     return Task.FromResult(true);
                 },
-                SystemTransactions.Options, cancellationToken).ConfigureAwait(false);
+                SystemTransactions.ForDrops, cancellationToken).ConfigureAwait(false);
         }
 
         Wake();
     }
 
-    private async Task DeleteAsync(byte[] prefix, CancellationToken cancellationToken)
+    /// <summary>Erases the large ranges that nobody can read any more, if this node leads the metadata group.</summary>
+    public async Task EraseAsync(CancellationToken cancellationToken)
     {
+        TransactionContext context = _client.Context;
+        if (!context.Features.IsAgreed(FeatureLevels.Namespaces) || !context.Features.AreKnown(FeatureLevels.Locks)
+            || context.OldestSnapshotInCluster().IsZero)
+            return;
+        foreach ((byte[] key, byte[] prefix) in await ReadAsync(ErasuresId, long.MaxValue, cancellationToken).ConfigureAwait(false))
+        {
+            // The erasures are ordered by timestamp, so the later ones have to wait too.
+            if (!await HistoryLimits.TryEraseAsync(context, RowSnapshot.RangeOf(prefix).Keys.Start, TimestampOf(key)).ConfigureAwait(false))
+                return;
+            await _client.RunSystemTransactionAsync(
+                (transaction, _) =>
+                {
+                    transaction.Put(key, null);
+                    return Task.FromResult(true);
+                },
+                SystemTransactions.ForDrops, cancellationToken).ConfigureAwait(false);
+        }
+    }
+
+    private ValueTask<List<KeyValuePair<byte[], byte[]>>> ReadAsync(int kind, long before, CancellationToken cancellationToken)
+    {
+        PlacedRange range = SystemTables.RangeOf(TableId, TableId) with
+        {
+            Keys = NamespaceKey.Between(KeyNamespace.Tables, HeadOf(kind, 0), HeadOf(kind, before)),
+        };
+        return _client.ScanAsync(range, new ScanOptions { Limit = NotesAtOnce }, cancellationToken).ToListAsync(cancellationToken);
+    }
+
+    /// <returns>False if the range has turned out to be large, so that the rest of it is to be erased.</returns>
+    private async Task<bool> TryDeleteAsync(byte[] prefix, CancellationToken cancellationToken)
+    {
+        TransactionContext context = _client.Context;
         EntryBuffer keys = new();
-        await foreach ((byte[] key, _) in _client.ScanAsync(RowSnapshot.RangeOf(prefix), new ScanOptions(), cancellationToken)
+        long bytes = 0, bytesMax = FindBytesMax();
+        await foreach ((byte[] key, byte[] value) in _client.ScanAsync(RowSnapshot.RangeOf(prefix), new ScanOptions(), cancellationToken)
             .ConfigureAwait(false))
         {
+            if ((bytes += key.Length + value.Length) > bytesMax)
+                return false;
             keys.Add(key, []);
             if (keys.Count < KeysAtOnce)
                 continue;
-            await BulkEntries.WriteAsync(_client.Context, keys, deletes: true, cancellationToken).ConfigureAwait(false);
-            keys = new EntryBuffer();
+            await BulkEntries.WriteAsync(context, keys, deletes: true, cancellationToken).ConfigureAwait(false);
+            (keys, bytesMax) = (new EntryBuffer(), FindBytesMax());
         }
 
-        await BulkEntries.WriteAsync(_client.Context, keys, deletes: true, cancellationToken).ConfigureAwait(false);
+        await BulkEntries.WriteAsync(context, keys, deletes: true, cancellationToken).ConfigureAwait(false);
+        return true;
+
+        long FindBytesMax() =>
+            !context.Features.AreKnown(FeatureLevels.Locks) ? long.MaxValue : context.IsAnyDiskFull() ? LargeBytesOnFullDisk : LargeBytes;
     }
 
-    private static byte[] NoteOf(byte[] prefix, long dueMilliseconds) =>
-        NamespaceKey.Create(KeyNamespace.Tables, [.. HeadOf(dueMilliseconds), (byte)prefix.Length, .. prefix], SystemTables.Slot);
+    private static byte[] NoteOf(byte[] prefix, long dueMilliseconds) => KeyOf(TableIndex.PrimaryId, dueMilliseconds, prefix);
 
-    private static byte[] HeadOf(long dueMilliseconds)
+    private static byte[] KeyOf(int kind, long time, byte[] prefix) =>
+        NamespaceKey.Create(KeyNamespace.Tables, [.. HeadOf(kind, time), (byte)prefix.Length, .. prefix], SystemTables.Slot);
+
+    private static Timestamp TimestampOf(byte[] erasure)
+    {
+        ReadOnlySpan<byte> rest = NamespaceKey.BytesOf(erasure);
+        KeyEncoding.ReadInteger(ref rest);
+        KeyEncoding.ReadInteger(ref rest);
+        return new Timestamp((ulong)KeyEncoding.ReadInteger(ref rest));
+    }
+
+    private static byte[] HeadOf(int kind, long time)
     {
         ArrayBufferWriter<byte> head = new(32);
-        TableKey.AppendPrefix(head, TableId, TableIndex.PrimaryId);
-        KeyEncoding.AppendInteger(head, dueMilliseconds);
+        TableKey.AppendPrefix(head, TableId, kind);
+        KeyEncoding.AppendInteger(head, time);
         return head.WrittenSpan.ToArray();
     }
 }

@@ -62,7 +62,7 @@ internal sealed class SchemaChangeService
     {
         bool wasRunning = await Client.RunSystemTransactionAsync(
             (transaction, cancellation) =>
-                JobRows.EndAsync(transaction, job, cancellation), SystemTransactions.Options, Client.Context.Stopping)
+                JobRows.EndAsync(transaction, job, cancellation), SystemTransactions.ForDrops, Client.Context.Stopping)
             .ConfigureAwait(false);
         Dropped.Wake();
         return wasRunning;

@@ -10,7 +10,8 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// <summary>Allocates ids for key ranges that are written outside a transaction. There is one per node. Thread-safe.</summary>
 /// <remarks>
 /// The ids are allocated in a separate transaction, so none is reused, even after a rollback (R43). They cannot collide with object ids:
-/// those of tables are negative, and those of indexes are above any index id that CREATE TABLE assigns.
+/// those of tables are negative, and those of indexes are above any index id that CREATE TABLE assigns. DROP and TRUNCATE need ids
+/// too, so a block of them can be allocated on a full disk.
 /// </remarks>
 internal sealed class StorageIds(StoreClient client)
 {
@@ -52,5 +53,5 @@ internal sealed class StorageIds(StoreClient client)
             transaction.Put(key, s_counter.ValueOf([default, SqlValue.From(first + count)], transaction: 0));
             return first;
         },
-        SystemTransactions.Options, cancellationToken);
+        SystemTransactions.ForDrops, cancellationToken);
 }

@@ -105,7 +105,11 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
     }
 
     /// <summary>Stores a new state, which invalidates the block of whichever node has one.</summary>
-    public Task SetAsync(long stateId, SequenceState state, CancellationToken cancellationToken)
+    public Task SetAsync(long stateId, SequenceState state, CancellationToken cancellationToken) =>
+        SetAsync(stateId, state, SystemTransactions.Options, cancellationToken);
+
+    /// <inheritdoc cref="SetAsync(long, SequenceState, CancellationToken)"/>
+    public Task SetAsync(long stateId, SequenceState state, TransactionOptions options, CancellationToken cancellationToken)
     {
         _blocks.GetValueOrDefault(stateId)?.Discard();
         return client.RunSystemTransactionAsync(
@@ -116,7 +120,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
                 transaction.Put(key, state.Write());
                 return true;
             },
-            SystemTransactions.Options, cancellationToken);
+            options, cancellationToken);
     }
 
     /// <summary>Gives the unused numbers back when the node stops gracefully, so that a restart leaves no gap.</summary>

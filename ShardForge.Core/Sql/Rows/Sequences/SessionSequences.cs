@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
@@ -53,12 +54,14 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
     }
 
     /// <summary>Stores the state of a sequence that the transaction creates or restarts.</summary>
-    public Task CreateAsync(Sequence sequence, SequenceState first, ClientTransaction transaction, CancellationToken cancellationToken)
+    public Task CreateAsync(
+        Sequence sequence, SequenceState first, ClientTransaction transaction, bool isOfTruncate, CancellationToken cancellationToken)
     {
         if (_private.Count == 0)
             transaction.OnEnd += _private.Clear;
         _private.Add(sequence.StateId);
-        return Cluster.Server.SetAsync(sequence.StateId, first, cancellationToken);
+        return Cluster.Server.SetAsync(
+            sequence.StateId, first, isOfTruncate ? SystemTransactions.ForDrops : SystemTransactions.Options, cancellationToken);
     }
 
     public async ValueTask SetAsync(Sequence sequence, SequenceState state, CancellationToken cancellationToken)

@@ -9,6 +9,9 @@ internal static class SystemTransactions
     /// <summary>The options of the small internal transactions that run alongside a user's transaction.</summary>
     public static TransactionOptions Options { get; } = new() { MaxAttempts = 100, Timeout = TimeSpan.FromSeconds(30), IsPatient = true };
 
+    /// <summary>The options of those that a DROP or TRUNCATE needs, which also commit on a full disk.</summary>
+    public static TransactionOptions ForDrops { get; } = Options with { MayUseReserve = true };
+
     /// <summary>Whether the error means that the store is unavailable or that the node is stopping.</summary>
     public static bool IsOutage(Exception error) => error is ShardForgeException or OperationCanceledException or ObjectDisposedException;
 

@@ -93,6 +93,12 @@ internal sealed class TransactionStore : StoreView
     /// </summary>
     public List<byte[]> DroppedKeys => field ??= [];
 
+    /// <summary>
+    /// The number of keys that the transaction had written after its last DROP or TRUNCATE, if it had written nothing else before. While
+    /// it has no more than these, it may commit on a full disk.
+    /// </summary>
+    public int DropWriteCount { get; set; }
+
     /// <summary>The keys that were freed after the snapshot and that the transaction has asked for, or null if there are none.</summary>
     public FreedKeys? FreedKeys { get; set; }
 

@@ -153,8 +153,11 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     /// <summary>Whether a running compaction or ingestion writes into the key range of an SSTable. The caller holds the gate.</summary>
     public bool OverlapsLocked(TableFile table) => _running.Exists(pick => pick.Overlaps(table.GroupStart, table.GroupEnd));
 
+    /// <summary>Whether a pick conflicts with no running compaction. The caller holds the gate.</summary>
+    public bool CanRunLocked(CompactionPick pick) => CompactionPicker.CanRun(pick, _running);
+
     /// <summary>
-    /// Keeps compactions out of the levels and key ranges that ingested SSTables are about to occupy. The caller holds the gate.
+    /// Keeps compactions out of the levels and key ranges that an ingestion or a purge is about to change. The caller holds the gate.
     /// </summary>
     public void ReserveLocked(List<CompactionPick> places) => _running.AddRange(places);
 

@@ -29,6 +29,9 @@ internal sealed record MergeTask
     /// <summary>See <see cref="KeyGroup"/>.</summary>
     public required int VersionSuffixBytes { get; init; }
 
+    /// <summary>Range tombstones from outside the merge that every reader sees. The entries that they hide are dropped.</summary>
+    public RangeTombstoneSet Deleted { get; init; } = RangeTombstoneSet.Empty;
+
     /// <summary>The owner's compaction filter, or null.</summary>
     public ICompactionFilter? Filter { get; init; }
 

@@ -73,7 +73,7 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, SstWriter W
         _lastStripe = stripe;
 
         // A newer range tombstone in the same stripe hides this entry from every reader.
-        if (tombstones.NewestOver(key, stripe) > sequence)
+        if (tombstones.NewestOver(key, stripe) > sequence || (!task.Deleted.IsEmpty && task.Deleted.NewestOver(key, stripe) > sequence))
             return false;
         if (!IsOldestStripe(sequence) || !task.DropsDeletes || HasDeeper(key))
             return true;

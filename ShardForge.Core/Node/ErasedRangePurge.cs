@@ -1,0 +1,48 @@
+using ShardForge.Replication;
+
+namespace ShardForge.Node;
+
+/// <summary>Gives the space of dropped tables back to the file system, once their shards have erased them.</summary>
+internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, LogRelease release)
+{
+    public const string TaskName = "dropped table purge";
+
+    private static readonly TimeSpan s_round = TimeSpan.FromSeconds(1);
+
+    /// <summary>Runs a round every second of real time, until the node stops.</summary>
+    public async Task RunAsync()
+    {
+        while (true)
+        {
+            await Task.Delay(s_round, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (core.Stopping.IsCancellationRequested)
+                return;
+            bool hasPurged = false;
+            Exception? failure = null;
+            foreach (ShardReplica replica in replicas.Shards)
+            {
+                try
+                {
+                    hasPurged |= await replica.PurgeErasedAsync(core.Stopping).ConfigureAwait(false);
+                }
+                catch (Exception error) when (error is ObjectDisposedException or OperationCanceledException)
+                {
+                    // The replica has closed, or a snapshot has replaced its engine.
+                }
+                catch (Exception error)
+                {
+                    // A replica that has no room to flush may get it from the next one.
+                    failure = error;
+                }
+            }
+
+            // The node log may hold the dropped rows too. All replicas share its files, so all of them have to let go.
+            if (hasPurged && !core.Directory.HasRoom)
+                release.WantAll();
+            if (failure is null)
+                core.Tasks.NoteSuccess(TaskName);
+            else
+                core.Tasks.NoteFailure(TaskName, failure);
+        }
+    }
+}

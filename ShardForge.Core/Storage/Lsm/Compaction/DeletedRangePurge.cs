@@ -1,0 +1,196 @@
+using ShardForge.Common;
+using ShardForge.Storage.Lsm.Manifest;
+using ShardForge.Storage.Lsm.Reads;
+
+namespace ShardForge.Storage.Lsm.Compaction;
+
+/// <summary>Frees the space of deleted key ranges without the free space that a compaction needs, so it works on a full disk.</summary>
+/// <remarks>
+/// <para>A compaction merges many SSTables at once, and can start only when the range tombstone has been flushed. A purge instead does
+/// this:</para>
+/// <list type="number">
+/// <item>It deletes the SSTables that lie wholly in a deleted range, which needs no space.</item>
+/// <item>It rewrites, one at a time and in place, each SSTable that has some deleted entries.</item>
+/// <item>It flushes the memtables, without their deleted entries.</item>
+/// <item>It removes the range tombstones, which hide nothing any more but would slow down every point read.</item>
+/// </list>
+/// <para>The first two steps act on tombstones that may exist only in memory, so a crash can leave a range deleted in part. Only an owner
+/// that replays its own log after a crash, and that never uses a deleted range again, may purge. One caller at a time.</para>
+/// </remarks>
+internal sealed class DeletedRangePurge(
+    LsmEnvironment environment, LsmContents contents, TableOutputs outputs, WritePath writes, CompactionScheduler compactions,
+    LsmHealth health)
+{
+    /// <summary>Does as much as it can. A later call continues with what a running compaction or a lack of space has left.</summary>
+    /// <returns>False if there was nothing to do, or if an open snapshot still sees the deleted entries.</returns>
+    /// <exception cref="OverloadedException">The memtables cannot be flushed yet.</exception>
+    public async Task<bool> RunAsync(CancellationToken cancellationToken)
+    {
+        (RangeTombstoneSet deleted, bool needsFlush) = FindTombstones();
+        if (!deleted.IsEmpty && environment.Snapshots.ToArray() is [ulong oldest, ..] && oldest < deleted.BySequence[^1].Sequence)
+            return false;
+        outputs.Deleted = deleted;
+        if (deleted.IsEmpty)
+            return false;
+        health.ThrowIfFailed();
+        using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(environment.Stop.Token, cancellationToken);
+        string thread = $"{environment.Name} purge";
+        if (needsFlush)
+        {
+            await environment.Threads.RunAsync(thread, () => RemoveEntries(deleted, stop.Token)).ConfigureAwait(false);
+            await writes.FlushMemtableAsync(stop.Token).ConfigureAwait(false);
+        }
+
+        await environment.Threads.RunAsync(thread, () => Finish(deleted, stop.Token)).ConfigureAwait(false);
+        return true;
+    }
+
+    private (RangeTombstoneSet Deleted, bool NeedsFlush) FindTombstones()
+    {
+        ReadState state = contents.AcquireState();
+        try
+        {
+            if (state.TombstoneSets().Length == 0)
+                return (RangeTombstoneSet.Empty, false);
+            ulong visible = Volatile.Read(ref contents.VisibleSequence);
+            List<RangeTombstone> all = [.. state.Memtables.Where(static memtable => memtable.HasTombstones)
+                .SelectMany(static memtable => memtable.GetWholeTombstones().BySequence.ToArray())
+                .Where(tombstone => tombstone.Sequence <= visible)];
+            bool needsFlush = all.Count > 0;
+            all.AddRange(state.Version.Tombstones.BySequence);
+            return (RangeTombstoneSet.Build(all), needsFlush);
+        }
+        finally
+        {
+            state.Release();
+        }
+    }
+
+    private void Finish(RangeTombstoneSet deleted, CancellationToken stop)
+    {
+        // All older entries are in SSTables by now, so a tombstone hides nothing once no SSTable has an entry below it.
+        if (!RemoveEntries(deleted, stop))
+            return;
+        ulong newest = deleted.BySequence[^1].Sequence;
+        ReplaceAll(table => table.HasTombstones && table.Summary.SmallestSequence <= newest,
+            (table, edit) => Rewrite(table, edit, keptAbove: newest, stop), stop);
+    }
+
+    /// <returns>Whether no SSTable has a deleted entry any more.</returns>
+    private bool RemoveEntries(RangeTombstoneSet deleted, CancellationToken stop)
+    {
+        RangeTombstone[] ranges = RangeTombstoneSet.Fragment(deleted.BySequence);
+        ReplaceAll(table => Array.Exists(ranges, range => IsWithin(table, range)), static (_, _) => { }, stop);
+        return ReplaceAll(table => Array.Exists(ranges, range => HasEntryBelow(table, range)),
+            (table, edit) => Rewrite(table, edit, keptAbove: 0, stop), stop);
+    }
+
+    private static bool IsWithin(TableFile table, RangeTombstone range) => table.Summary.LargestSequence < range.Sequence
+        && range.Start.AsSpan().SequenceCompareTo(table.Smallest) <= 0 && table.End.AsSpan().SequenceCompareTo(range.End) <= 0;
+
+    private static bool HasEntryBelow(TableFile table, RangeTombstone range)
+    {
+        if (table.Summary.SmallestSequence >= range.Sequence || !table.OverlapsGroups(range.Start, range.End))
+            return false;
+        using LevelCursor cursor = new(new TableRun([table]), fillCache: false);
+        for (cursor.Seek(range.Start, EntryTrailer.Newest); cursor.IsValid; cursor.MoveNext())
+        {
+            if (cursor.Key.SequenceCompareTo(range.End) >= 0)
+                break;
+            if (EntryTrailer.Sequence(cursor.Trailer) < range.Sequence)
+                return true;
+        }
+
+        return false;
+    }
+
+    /// <returns>Whether every SSTable that matches was replaced.</returns>
+    private bool ReplaceAll(Func<TableFile, bool> matches, Action<PlacedTable, VersionEdit> write, CancellationToken stop)
+    {
+        // Only the numbers are kept, because holding a version would keep the replaced files on disk.
+        List<(int Level, ulong Number)> found = [];
+        ReadState state = contents.AcquireState();
+        try
+        {
+            foreach ((int level, TableFile[] tables) in state.Version.Levels.Index())
+                found.AddRange(tables.Where(matches).OrderBy(static table => table.Bytes).Select(table => (level, table.Number)));
+        }
+        finally
+        {
+            state.Release();
+        }
+
+        bool areAllReplaced = true;
+        foreach ((int level, ulong number) in found)
+        {
+            stop.ThrowIfCancellationRequested();
+            areAllReplaced &= TryReplace(level, number, write);
+        }
+
+        return areAllReplaced;
+    }
+
+    /// <returns>False if a compaction has taken the SSTable, or if its replacement does not fit on the disk.</returns>
+    private bool TryReplace(int level, ulong number, Action<PlacedTable, VersionEdit> write)
+    {
+        TableFile? table;
+        List<CompactionPick> reserved;
+        lock (environment.Gate)
+        {
+            if ((table = Array.Find(contents.Versions.Current.Levels[level], each => each.Number == number)) is null)
+                return false;
+            reserved = [new([new(level, [table])], level, [], IsMove: false)];
+            if (!compactions.CanRunLocked(reserved[0]))
+                return false;
+            compactions.ReserveLocked(reserved);
+        }
+
+        VersionEdit edit = new();
+        try
+        {
+            edit.Removed.Add((level, number));
+            write(new PlacedTable(level, table), edit);
+            outputs.Apply(edit, Install);
+        }
+        catch (Exception error)
+        {
+            outputs.Delete(edit);
+            if (!DiskErrors.IsDiskFull(error) || health.IsEditInDoubt)
+                throw;
+            return false;
+        }
+        finally
+        {
+            compactions.GiveBack(reserved);
+        }
+
+        health.OnProgress();
+        return true;
+    }
+
+    // The output has a subset of the input's keys and sequence numbers, so it can take the input's place in any level.
+    private void Rewrite(PlacedTable input, VersionEdit edit, ulong keptAbove, CancellationToken stop)
+    {
+        MergeTask task = new()
+        {
+            Snapshots = environment.Snapshots.ToArray(),
+            TableBytes = long.MaxValue,
+            VersionSuffixBytes = contents.SuffixBytes,
+        };
+        RangeTombstoneSet kept = RangeTombstoneSet.Build([.. input.Table.Reader.Tombstones.Where(each => each.Sequence > keptAbove)]);
+        using LevelCursor entries = new(new TableRun([input.Table]), fillCache: false);
+        outputs.Write(task, entries, kept, edit, input.Level, environment.Counters.AddDiskBytesOf, stop);
+        outputs.SyncDirectory();
+    }
+
+    private void Install(LsmVersion version)
+    {
+        ReadState? old;
+        lock (environment.Gate)
+            old = contents.InstallLocked();
+        old?.Release();
+        version.Release();
+    }
+
+    private readonly record struct PlacedTable(int Level, TableFile Table);
+}

@@ -1,0 +1,69 @@
+using ShardForge.Common;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Upkeep;
+using ShardForge.Routing;
+
+namespace ShardForge.Transactions.History;
+
+/// <summary>The requests that make all shards give up history. Only the leader of the metadata group knows when that is safe.</summary>
+internal static class HistoryLimits
+{
+    /// <summary>Lets the history limit of every shard rise to <paramref name="limit"/>, as far as the holds allow (R28, R54).</summary>
+    public static Task RaiseAsync(TransactionContext context, Timestamp now, Timestamp limit, Deadline deadline)
+    {
+        HeldHistory held = context.Holds?.Limit(now, ref limit) ?? default;
+        List<Task> raising = [];
+        foreach (ShardRoute shard in context.Router.Maps.Current?.Shards ?? [])
+        {
+            TransactionRequest request = new()
+            {
+                Question = held.Number == 0 ? TransactionRequestKind.Limit : TransactionRequestKind.HeldLimit,
+                Transaction = held.Number == 0 ? default : new OperationId(held.Number, held.TombstoneLimit.Value),
+                Keys = [],
+                Timestamp = limit,
+            };
+            raising.Add(context.Router.ReadAsync(request, (_, map) => map.Find(shard.Shard), deadline).AsTask());
+        }
+
+        return Task.WhenAll(raising);
+    }
+
+    /// <summary>Erases the keys with a prefix that nobody reads at or after <paramref name="droppedAt"/> (R49).</summary>
+    /// <remarks>While a disk is full, the history window does not delay this. Open snapshots and holds still do.</remarks>
+    /// <returns>False if a shard still keeps history from before that timestamp, or has just split.</returns>
+    public static async Task<bool> TryEraseAsync(TransactionContext context, ReadOnlyMemory<byte> prefix, Timestamp droppedAt)
+    {
+        if (context.IsAnyDiskFull())
+        {
+            using Deadline deadline = context.StartBackground();
+            Timestamp now = await context.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
+            if (context.OldestSnapshotInCluster() >= droppedAt)
+                await RaiseAsync(context, now, droppedAt, deadline).ConfigureAwait(false);
+        }
+
+        TransactionRequest request = new()
+        {
+            Question = TransactionRequestKind.Erase,
+            Transaction = default,
+            Keys = [prefix],
+            Timestamp = droppedAt,
+        };
+        try
+        {
+            foreach (ShardRoute shard in context.Router.Maps.Current!.Shards)
+            {
+                using Deadline deadline = context.StartBackground();
+                ShardResponse response = await context.Router.ReadAsync(request, (_, map) => map.Find(shard.Shard, shard.Epoch), deadline)
+                    .ConfigureAwait(false);
+                if (response.Timestamp < droppedAt)
+                    return false;
+            }
+        }
+        catch (ShardChangedException)
+        {
+            return false;
+        }
+
+        return true;
+    }
+}
