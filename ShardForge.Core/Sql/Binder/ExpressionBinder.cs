@@ -68,7 +68,11 @@ internal sealed class ExpressionBinder
         AllFields all => Bind(all.Operand, scope),
         ParameterReference parameter => BindParameter(parameter.Number, parameter.Position),
         NamedParameter parameter => BindParameter(_plan.Parameters.NumberOf(parameter.Name, parameter.Position), parameter.Position),
-        StringLiteral literal => new ConstantValue(SqlTypes.Unknown, SqlValue.From(literal.Value)) { Position = literal.Position },
+        StringLiteral literal => new ConstantValue(SqlTypes.Unknown, SqlValue.From(literal.Value))
+        {
+            Position = literal.Position,
+            IsStored = literal.IsStored,
+        },
         NumberLiteral literal => BindNumber(literal),
         NullLiteral => new ConstantValue(SqlTypes.Unknown, SqlValue.Null),
         BooleanLiteral literal => new ConstantValue(SqlTypes.Boolean, SqlValue.From(literal.Value)),

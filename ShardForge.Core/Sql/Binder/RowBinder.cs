@@ -90,6 +90,44 @@ internal sealed class RowBinder(BindContext plan)
             (then, now) => new OutputColumn(relation.Kind == 'c' ? now.Item.Name : then.Name, FieldAt(row, now.Index)));
     }
 
+    /// <summary>
+    /// Notes that the text spells out a value of a row type. For each field that the type had when the view being bound was created, this
+    /// returns its position now, or -1 if it was dropped. It returns null if the fields are the same, or the view did not record them.
+    /// </summary>
+    private int[]? FindShapeOfView(SqlType type)
+    {
+        if (type is not { IsUserDefined: true, Fields: not null })
+            return null;
+        plan.Names?.Fields.Add(new UsedField(0, 0, type, ""));
+        uint oid = CatalogTypes.SourceOf(type.Oid);
+        if (plan.View is not { } view || !plan.Catalog.Objects.TryGetRelation(oid, out RelationEntry? relation))
+            return null;
+        int[] ids = [.. relation.Columns.Select(static column => column.Id)];
+        int[] places = [.. view.Reads.Where(each => Oids.Of(each.Relation) == oid).Select(each => Array.IndexOf(ids, each.Column))];
+        return places.Length == 0 || places.SequenceEqual(Enumerable.Range(0, ids.Length)) ? null : places;
+    }
+
+    /// <summary>Parses a view's literal of a table's row type, or of its array type, if the table has gained or lost columns.</summary>
+    /// <remarks>The literals of a composite type are rewritten when that type changes.</remarks>
+    public SqlValue? TryParseOfView(string text, SqlType type, EvaluationContext context)
+    {
+        SqlType row = type.Element ?? type;
+        if ((row.Oid & CatalogTypes.RowBit) == 0 || FindShapeOfView(row) is not { } known)
+            return null;
+        IReadOnlyList<TypeField> fields = row.Fields!;
+        SqlType then = UserTypes.CreateComposite(row.Schema, row.Name, row.Oid,
+            Array.ConvertAll(known, at => at < 0 ? new TypeField("", SqlTypes.Text, TypeModifier.None) : fields[at]));
+        SqlValue parsed = (type.IsArray ? then.Array : then).Format.Parse(text, context);
+        return !type.IsArray ? Reshape(parsed)
+            : SqlValue.From(parsed.Array with { ElementType = row, Elements = Array.ConvertAll(parsed.Array.Elements, Reshape) });
+
+        SqlValue Reshape(SqlValue old) => old.IsNull ? old : SqlValue.From(new SqlRecord([.. fields.Select(static field => field.Type)],
+            [.. fields.Select((_, i) => Array.IndexOf(known, i) is >= 0 and int at ? old.Record.Values[at] : SqlValue.Null)])
+        {
+            Names = [.. fields.Select(static field => field.Name)],
+        });
+    }
+
     /// <summary>Returns an expression for each field of a composite value.</summary>
     public static IEnumerable<OutputColumn> Expand(BoundExpression row, int position) =>
         row.Type.Fields?.Select((field, i) => new OutputColumn(field.Name, FieldAt(row, i)))
@@ -114,6 +152,13 @@ internal sealed class RowBinder(BindContext plan)
         IReadOnlyList<BoundExpression> given = row is RowValue written ? written.Written ?? written.Operands
             : [.. row.Type.Fields!.Select(static (field, i) => new SlotValue(field.Type, field.Modifier, i))];
         IReadOnlyList<TypeField> fields = type.Fields!;
+        if (FindShapeOfView(type) is { } known && known.Length == given.Count)
+        {
+            IReadOnlyList<BoundExpression> then = given;
+            given = [.. fields.Select((field, i) => Array.IndexOf(known, i) is >= 0 and int at
+                ? then[at] : new ConstantValue(field.Type, SqlValue.Null))];
+        }
+
         if (given.Count != fields.Count)
             throw CannotCast($"Input has too {(given.Count < fields.Count ? "few" : "many")} columns.");
         RowValue converted = new([.. fields.Select((field, i) => plan.Types.Convert(given[i], field.Type, field.Modifier, context, position)

@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder;
@@ -121,7 +122,16 @@ internal sealed class TypeBinder(BindContext plan)
             return new ConstantValue(type, SqlValue.Null, modifier);
         try
         {
-            SqlValue value = type.Format.Parse(literal.Value.Text, modifier, ForLiterals);
+            if (new RowBinder(plan).TryParseOfView(literal.Value.Text, type, ForLiterals) is { } reshaped)
+            {
+                plan.Objects.Add(new UsedObject(type.Oid, type.Schema, type.Name, literal.Position) { LiteralType = type });
+                return new ConstantValue(type, reshaped, modifier);
+            }
+
+            // PostgreSQL stores the oid for a literal such as 's.t'::regclass, so using a definition needs no privilege on that schema.
+            bool isStored = literal.IsStored || plan is not { View: null, Parameters.Variables: null };
+            SqlValue value = type.Format.Parse(literal.Value.Text, modifier, isStored && (type.Element ?? type).Format is ObjectNameFormat
+                ? ForLiterals with { SkipsPrivilegeChecks = true } : ForLiterals);
             NoteLiteral(literal, type, value);
             return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier);
         }

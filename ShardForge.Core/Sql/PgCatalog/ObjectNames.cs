@@ -27,33 +27,64 @@ internal readonly struct ObjectNames(CatalogObjects objects)
     };
 
     /// <returns>The oid, or null if no object has that name.</returns>
+    /// <exception cref="SqlException">42602: the text is not a name. 42501: the user lacks USAGE on the schema in it.</exception>
     public uint? Find(NamedKind kind, string text, EvaluationContext context)
     {
         if (kind == NamedKind.Type)
-            return CreatePlan(context).Types.Find(SqlParser.ParseType(text))?.Oid;
-        if (kind is NamedKind.Procedure or NamedKind.Function && FindRoutine(text, context) is { } routine)
-            return routine.Oid;
+        {
+            TypeReference type = SqlParser.ParseType(text);
+            CheckUsage(type.Name, context);
+            return CreatePlan(context).Types.Find(type)?.Oid;
+        }
+
         if (kind == NamedKind.Procedure)
-            return BuiltInFunction.Find(text)?.Oid;
-        if (SqlParser.ParseExpression(text) is not ColumnReference { Parts: { Count: <= 2 } parts })
-            throw new SqlException(SqlState.InvalidName, "invalid name syntax");
-        string name = parts[^1];
+        {
+            uint? defined = context.Server!.Catalog.Defined.Routines.Count == 0 ? null
+                : FindRoutine(new Grammar(text, null).Routines.ParseNameOf(ObjectKind.Routine), context);
+            return defined ?? BuiltInFunction.Find(text)?.Oid;
+        }
+
+        ObjectName name = Parse(text, isQualified: kind is not (NamedKind.Schema or NamedKind.Role), context);
+        if (kind == NamedKind.Function)
+            return FindRoutine(name, context) ?? BuiltInFunction.Find(name.Name)?.Oid;
+        CheckUsage(name, context);
         return kind switch
         {
-            NamedKind.Relation => objects.FindRelation(parts, context)?.Oid,
-            NamedKind.Schema => objects.FindSchema(name)?.Oid,
-            NamedKind.Role => context.Server!.Catalog.Security.Find(name)?.Oid,
-            NamedKind.Collation => Collation.All.FirstOrDefault(collation => collation.Name == name)?.Oid,
-            _ => BuiltInFunction.Find(name)?.Oid,
+            NamedKind.Relation => objects.FindRelation(name.Schema is null ? [name.Name] : [name.Schema, name.Name], context)?.Oid,
+            NamedKind.Schema => objects.FindSchema(name.Name)?.Oid,
+            NamedKind.Role => context.Server!.Catalog.Security.Find(name.Name)?.Oid,
+            _ => Collation.All.FirstOrDefault(collation => collation.Name == name.Name)?.Oid,
         };
+    }
+
+    private static ObjectName Parse(string text, bool isQualified, EvaluationContext context) => Identifiers.Split(text) switch
+    {
+        [var name] => new ObjectName(0, null, name),
+        var parts when parts is null || !isQualified => throw new SqlException(SqlState.InvalidName, "invalid name syntax"),
+        [var schema, var name] => new ObjectName(0, schema, name),
+        [var database, var schema, var name] => database == context.DatabaseName ? new ObjectName(0, schema, name)
+            : throw new SqlException(SqlState.FeatureNotSupported, $"cross-database references are not implemented: \"{text}\""),
+        _ => throw new SqlException(SqlState.SyntaxError, $"improper qualified name (too many dotted names): {text}"),
+    };
+
+    // The search path has only schemas that the user may use, so an unqualified name needs no check.
+    private void CheckUsage(ObjectName name, EvaluationContext context)
+    {
+        if (name.Schema is { } written && !SchemaNames.IsTemporary(written) && objects.FindSchema(written) is { } schema
+            && !CatalogObjects.IsSystem(schema))
+        {
+            Authorization.Check(context, NamedObject.Of(schema), Privileges.Usage);
+        }
     }
 
     private static PlanContext CreatePlan(EvaluationContext context) =>
         new(context.Server!.Catalog, context, new ParameterTable([], names: null));
 
-    private static NamedObject? FindRoutine(string text, EvaluationContext context) =>
-        context.Server!.Catalog.Defined.Routines.Count == 0 ? null
-        : new ObjectFinder(CreatePlan(context)).Find(ObjectKind.Routine, new Grammar(text, null).Routines.ParseNameOf(ObjectKind.Routine));
+    private uint? FindRoutine(ObjectName name, EvaluationContext context)
+    {
+        CheckUsage(name, context);
+        return new ObjectFinder(CreatePlan(context)).Find(ObjectKind.Routine, name)?.Oid;
+    }
 
     /// <returns>The object's name, or null if no object has the oid.</returns>
     public string? Write(NamedKind kind, uint oid, EvaluationContext context) => kind switch

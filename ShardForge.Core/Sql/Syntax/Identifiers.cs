@@ -1,11 +1,12 @@
 using System.Text;
+using System.Text.RegularExpressions;
 
 namespace ShardForge.Sql.Syntax;
 
 /// <summary>
 /// Converts between identifiers as written in SQL and names as stored in the catalog: case folding, truncation and quoting.
 /// </summary>
-internal static class Identifiers
+internal static partial class Identifiers
 {
     /// <summary>
     /// The maximum length of a name in UTF-8 bytes. PostgreSQL truncates longer names, and tools rely on finding an object under its first
@@ -53,6 +54,17 @@ internal static class Identifiers
             return name;
         return $"\"{name.Replace("\"", "\"\"", StringComparison.Ordinal)}\"";
     }
+
+    /// <summary>
+    /// Splits a dotted name in a string, as in <c>'app."Users"'::regclass</c>. Key words and punctuation need no quotes there.
+    /// </summary>
+    /// <returns>Null if the text is not such a name.</returns>
+    public static string[]? Split(string text) => DottedName().Match(text) is not { Success: true } match ? null
+        : [.. match.Groups["part"].Captures.Select(static part => part.Value is ['"', .. string quoted, '"']
+            ? Truncate(quoted.Replace("\"\"", "\"", StringComparison.Ordinal)) : Fold(part.Value))];
+
+    [GeneratedRegex("""\A(?>[ \t-\r]*(?<part>(?:"[^"]*")+|[^ \t-\r."][^ \t-\r.]*)[ \t-\r]*(?:\.(?!\z)|\z))+\z""")]
+    private static partial Regex DottedName();
 
     public static bool IsStart(char c) => char.IsAsciiLetter(c) || c == '_' || c >= 0x80;
 

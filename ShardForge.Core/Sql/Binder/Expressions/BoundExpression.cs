@@ -120,6 +120,9 @@ internal sealed class ConstantValue(SqlType type, SqlValue value, int modifier =
     /// <summary>The position of a string literal in the statement's text, for error messages.</summary>
     public int Position { get; init; }
 
+    /// <summary>Whether this is a string literal of an expression that the catalog stores.</summary>
+    public bool IsStored { get; init; }
+
     /// <summary>
     /// The type modifier of the branch that this constant was folded from (see <see cref="ConstantFoldingEffects"/>), or null if it was not
     /// folded from a conditional expression.

@@ -9,6 +9,7 @@ using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Ddl.Tables;
 
@@ -45,7 +46,8 @@ internal sealed class ViewBuilder(DdlContext context)
         UsedNames bound = plan.Names = new UsedNames();
         QueryPlan query = plan.Queries.Plan((Query)SqlParser.Parse(text)[0].Statement, outer: null);
         foreach (string schema in plan.Relations.Select(static used => used.Schema)
-            .Concat(plan.Objects.Where(static used => used.LiteralType is null).Select(static used => used.Schema)))
+            .Concat(plan.Objects.Where(static used => used.LiteralType is null || used.LiteralType.Format is ObjectNameFormat)
+                .Select(static used => used.Schema)))
             Authorization.CheckSchema(context.Evaluation, schema, Privileges.Usage);
         foreach (OutputColumn column in query.Columns)
             Authorization.CheckType(context.Evaluation, column.Value.DeclaredType);

@@ -314,7 +314,7 @@ internal sealed class ExpressionParser(Grammar grammar)
                 return new NumberLiteral(token.Position, token.Text);
             case TokenKind.String:
                 _tokens.Take();
-                return new StringLiteral(token.Position, token.Text);
+                return new StringLiteral(token.Position, token.Text) { IsStored = _grammar.IsStored };
             case TokenKind.BitString or TokenKind.HexString:
                 _tokens.Take();
                 return new BitStringLiteral(token.Position, token.Text, token.Kind == TokenKind.HexString);

@@ -19,7 +19,11 @@ internal sealed record BooleanLiteral(int Position, bool Value) : Expression(Pos
 internal sealed record NumberLiteral(int Position, string Text) : Expression(Position);
 
 /// <summary>A string literal. Its type is <c>unknown</c> until the context determines it.</summary>
-internal sealed record StringLiteral(int Position, string Value) : Expression(Position);
+internal sealed record StringLiteral(int Position, string Value) : Expression(Position)
+{
+    /// <summary>Whether the literal is in a stored expression, where it may name an object in a schema that the user cannot use.</summary>
+    internal bool IsStored { get; init; }
+}
 
 internal sealed record BitStringLiteral(int Position, string Digits, bool IsHexadecimal) : Expression(Position);
 

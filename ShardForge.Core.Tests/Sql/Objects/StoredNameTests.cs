@@ -1,0 +1,64 @@
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.Objects;
+
+/// <summary>Tests names and rows that are spelled out in literals and casts. The expected results are PostgreSQL's.</summary>
+public sealed class StoredNameTests
+{
+    private ShardForgeCluster _node = null!;
+
+    [OneTimeSetUp]
+    public async Task StartAsync()
+    {
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await _node.RunAsync("""
+            create role reader; create schema s; create table s.t (a int); create type s.e as enum ('a'); create sequence s.q;
+            create function s.f() returns int return 1; grant usage on s.q to reader; create table "order" (); create table "a-b" ();
+            create table numbered (n int default nextval('s.q') check ('s.t'::regclass is not null)); grant all on numbered to reader;
+            create view named as select 's.t'::regclass; grant select on named to reader;
+            create function g() returns regclass return 's.t'::regclass
+            """);
+    }
+
+    [OneTimeTearDown]
+    public async Task StopAsync() => await _node.DisposeAsync();
+
+    [TestCase("select 's.t'::regclass", "42501")]
+    [TestCase("select 's.t'::text::regclass", "42501")]
+    [TestCase("select to_regclass('s.missing')", "42501")]
+    [TestCase("select 's.e'::regtype", "42501")]
+    [TestCase("select to_regtype('s.e')", "42501")]
+    [TestCase("select 's.f'::regproc", "42501")]
+    [TestCase("select to_regprocedure('s.f()')", "42501")]
+    [TestCase("select nextval('s.q')", "42501")]
+    [TestCase("select has_table_privilege('s.t', 'select')", "42501")]
+    [TestCase("select 's'::regnamespace, 'pg_catalog.pg_class'::regclass, 'public.numbered'::regclass", "done")]
+    [TestCase("insert into numbered default values; table named; select g(), pg_get_viewdef('named')", "done")]
+    public async Task A_name_in_a_string_needs_usage_on_its_schema_unless_it_is_stored(string statement, string expected) =>
+        Assert.That(await _node.RunAsync($"set role reader; {statement}").StateAsync(), Is.EqualTo(expected));
+
+    [TestCase("to_regclass('Mi x')", "42602")]
+    [TestCase("''::regclass", "42602")]
+    [TestCase("to_regclass('s.')", "42602")]
+    [TestCase("to_regclass('\"t')", "42602")]
+    [TestCase("to_regproc('Mi x')", "42602")]
+    [TestCase("to_regnamespace('a.b')", "42602")]
+    [TestCase("to_regclass('a.b.c')", "0A000")]
+    [TestCase("to_regclass('a.b.c.d')", "42601")]
+    [TestCase("'Order'::regclass, 'a-b'::regclass, ' S . \"t\" '::regclass, (current_database() || '.s.t')::regclass", "done")]
+    public async Task A_name_in_a_string_is_split_at_its_dots(string value, string expected) =>
+        Assert.That(await _node.RunAsync($"select {value}").StateAsync(), Is.EqualTo(expected));
+
+    [Test]
+    public async Task A_view_that_casts_to_a_row_type_follows_its_columns()
+    {
+        await _node.RunAsync("""
+            create table r (a int, b text); create type pair as (a int);
+            create view v as select row(1, 'a')::r::text x, '(2,b)'::r::text y, '{"(3,c)"}'::r[]::text z, row(4)::pair::text p
+            """);
+        Assert.That(await _node.RunAsync("alter table r add c int; alter type pair add attribute b int; table v"),
+            Is.EqualTo("(1,a,)|(2,b,)|{\"(3,c,)\"}|(4,)"));
+        Assert.That(await _node.RunAsync("alter table r drop a; alter table r rename to renamed; table v"),
+            Is.EqualTo("(a,)|(b,)|{\"(c,)\"}|(4,)"));
+    }
+}
