@@ -41,6 +41,23 @@ public sealed class ClusterLockTests
     }
 
     [Test]
+    public async Task Exactly_one_of_several_simultaneous_nowait_requests_gets_the_table()
+    {
+        await _cluster[0].RunAsync("create table contended (id int)");
+        await using ShardForgeConnection a = await _cluster[0].OpenAsync("select 1"), b = await _cluster[1].OpenAsync("select 1");
+        await using ShardForgeConnection c = await _cluster[2].OpenAsync("select 1");
+        ShardForgeConnection[] sessions = [a, b, c];
+        for (int round = 0; round < 30; round++)
+        {
+            string[] states =
+                await Task.WhenAll(sessions.Select(static each => each.RunAsync("begin; lock contended nowait").StateAsync()));
+            Assert.That(string.Join(' ', states.Order(StringComparer.Ordinal)), Is.EqualTo("55P03 55P03 done"));
+            await Task.WhenAll(sessions.Select(static each => each.RunAsync("rollback")));
+            await Task.WhenAll(sessions.Select(static each => each.Session.TableLocks.Released));
+        }
+    }
+
+    [Test]
     public async Task Skip_locked_passes_a_thousand_locked_rows_with_one_request_for_each_shard()
     {
         await _cluster[0].RunAsync("create table job (id int primary key); insert into job select generate_series(1, 1100)");
@@ -58,8 +75,8 @@ public sealed class ClusterLockTests
         }
 
         TestContext.Out.WriteLine($"requests: {string.Join(' ', counts)}");
-        Assert.That(counts.Min(), Is.InRange(1, _cluster[1].GetStatus().Shards.Count + 2),
-            "one tries the first row, one for each shard looks at the others, and one locks the free row");
+        Assert.That(counts.Min(), Is.InRange(1, _cluster[1].GetStatus().Shards.Count + 1),
+            "one for each shard passes its locked rows, and one locks the free row");
     }
 
     [Test]

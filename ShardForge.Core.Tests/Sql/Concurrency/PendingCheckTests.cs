@@ -17,7 +17,8 @@ public sealed class PendingCheckTests
         await _node.RunAsync("""
             create table p (id int primary key, n int); insert into p values (1, 0), (2, 0);
             create table c (id int primary key, p int constraint fk references p deferrable initially deferred, n int);
-            create index ci on c (n); insert into c values (9, 1, 0); create table immediate (p int references p)
+            create index ci on c (n); insert into c values (9, 1, 0); create table immediate (p int references p);
+            create table u (id int primary key, n int unique deferrable initially deferred); insert into u values (1, 1)
             """);
     }
 
@@ -41,6 +42,16 @@ public sealed class PendingCheckTests
     [TestCase("insert into c values (1, null, 0)", "alter table c alter n set default 1", "55006")]
     [TestCase("update c set p = null", "alter table c add m int", "done")]
     [TestCase($"{NewChild}; set constraints all immediate", "drop table c", "done")]
+    [TestCase(NewChild, "alter table p alter n type text; set constraints all immediate", "done")]
+    [TestCase("insert into c values (1, 7, 0)", "alter table p alter n type text; set constraints all immediate", "23503")]
+    [TestCase(NewChild, "reindex table c; set constraints all immediate", "done")]
+    [TestCase("insert into c values (1, 7, 0)", "reindex table c; update c set id = -id; set constraints all immediate", "23503")]
+    [TestCase("delete from p where id = 1", "truncate c; set constraints all immediate", "done")]
+    [TestCase("delete from p where id = 1", "alter table c alter n type text; set constraints all immediate", "23503")]
+    [TestCase("insert into u values (2, 2)", "truncate u; set constraints all immediate", "done")]
+    [TestCase("insert into u values (2, 2)", "alter table u alter id type text; set constraints all immediate", "done")]
+    [TestCase("insert into u values (2, 1)", "alter table u add m int", "55006")]
+    [TestCase("insert into u values (2, 2)", "reindex table u; update u set n = 2; set constraints all immediate", "23505")]
     public async Task A_table_with_a_pending_check_cannot_be_changed(string write, string change, string expected)
     {
         await using ShardForgeConnection session = await _node.OpenAsync($"begin; {write}");

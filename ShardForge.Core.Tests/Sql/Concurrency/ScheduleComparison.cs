@@ -19,12 +19,6 @@ internal enum Verdict
 
     /// <summary>The runs diverged at a point that depends on the order in which a statement locks its rows.</summary>
     RowOrder,
-
-    /// <summary>A statement used a table that PostgreSQL shows as empty, because it was rewritten after the snapshot.</summary>
-    RewrittenTable,
-
-    /// <summary>PostgreSQL waited for a row in spite of <c>KEY SHARE</c> with <c>NOWAIT</c> or <c>SKIP LOCKED</c>.</summary>
-    KeyShareWait,
 }
 
 /// <summary>Compares a run on PostgreSQL with its replay, up to the first round in which they diverge.</summary>
@@ -84,9 +78,6 @@ internal sealed class ScheduleComparison
             && expected.Answers.Any(static answer => answer.Text == Answer.Deadlock)
             && actual.Answers.Any(static answer => answer.Text == Answer.Deadlock))
             return Verdict.DeadlockVictim;
-
-        if (differing.Count > 0 && differing.TrueForAll(static pair => pair.Expected.Anomaly is not null))
-            return differing[0].Expected.Anomaly!.Value;
 
         // The winner of a race may not show until the final tables are read, so a race excuses every later round.
         List<Round> sofar = [.. _expected.Take(SameRounds + 1)];

@@ -9,7 +9,6 @@ namespace ShardForge.Tests.Sql.Concurrency;
 internal sealed class ScheduleRecorder
 {
     private readonly ScheduleServer _postgres;
-    private readonly PostgresAnomalies _anomalies;
     private readonly bool _hasTableLocks;
     private readonly Dictionary<int, Transaction> _transactions = [];
     private readonly List<Round> _rounds = [];
@@ -19,7 +18,7 @@ internal sealed class ScheduleRecorder
 
     private ScheduleRecorder(ScheduleServer postgres, IReadOnlyList<Step> schedule)
     {
-        (_postgres, _anomalies) = (postgres, new PostgresAnomalies(postgres));
+        _postgres = postgres;
         _hasTableLocks = schedule.Any(static step => step.Kind is StepKind.SchemaChange or StepKind.LockTable);
     }
 
@@ -99,7 +98,7 @@ internal sealed class ScheduleRecorder
         bool hasOtherVictim = round.Answers.Any(answer => answer.Text == Answer.Deadlock && answer.Step.Session != step.Session);
         int ran = round.Answers.Count(answer => answer.Step.Session == step.Session
             ? hasOtherVictim : answer.Text != Answer.Deadlock && (!answer.IsWaiting || HasNewWait(_postgres.Pids[answer.Step.Session])));
-        _rounds.Add(await _anomalies.MarkAsync(round with { HasRace = ran > 1 }));
+        _rounds.Add(round with { HasRace = ran > 1 });
         Track(round);
 
         bool HasNewWait(string pid) => before.GetValueOrDefault(pid) != _waitStarts.GetValueOrDefault(pid);

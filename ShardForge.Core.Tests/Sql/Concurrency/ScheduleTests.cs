@@ -18,67 +18,122 @@ public sealed class ScheduleTests
     [Test]
     public Task Schedules_on_three_nodes_run_as_on_PostgreSQL() => CompareClusterAsync(nodes: 3);
 
+    /// <summary>For long runs, in which PostgreSQL then runs each schedule only once.</summary>
+    [Explicit]
+    [Test]
+    public async Task Schedules_on_both_cluster_sizes_run_as_on_PostgreSQL()
+    {
+        await using ShardForgeTestCluster one = await TestSettings.StartHealthyClusterAsync(nodes: 1);
+        await using ShardForgeTestCluster three = await TestSettings.StartHealthyClusterAsync(nodes: 3);
+        await CompareAsync(_ => [one.ConnectionStrings(), three.ConnectionStrings()], 200);
+    }
+
     [Test]
     public Task Schedules_on_external_servers_run_as_on_PostgreSQL()
     {
         if (TestSettings.ExternalServers.Length == 0)
             Assert.Ignore("SHARDFORGE_SERVERS names no servers.");
-        return CompareAsync(static _ => TestSettings.ExternalServers, 200);
+        return CompareAsync(static _ => [TestSettings.ExternalServers], 200);
     }
 
     /// <summary>A difference here is nondeterminism of PostgreSQL that the comparison does not know yet.</summary>
     [Category("Slow")]
     [Test]
-    public Task PostgreSQL_does_not_differ_from_itself() => CompareAsync(static postgres => [postgres.ConnectionString], 30);
+    public Task PostgreSQL_does_not_differ_from_itself() => CompareAsync(static postgres => [[postgres.ConnectionString]], 30);
 
     private static async Task CompareClusterAsync(int nodes)
     {
         await using ShardForgeTestCluster cluster = await TestSettings.StartHealthyClusterAsync(nodes);
-        await CompareAsync(_ => cluster.ConnectionStrings(), 200);
+        await CompareAsync(_ => [cluster.ConnectionStrings()], 200);
     }
 
-    private static async Task CompareAsync(Func<PostgresServer, string[]> nodesOf, int usualCount)
+    private static async Task CompareAsync(Func<PostgresServer, string[][]> clustersOf, int usualCount)
     {
         using PostgresServer? postgres = PostgresServer.TryStart();
         if (postgres is null)
             Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
         await using ScheduleServer reference = await ScheduleServer.ConnectAsync([postgres!.ConnectionString], deadlockTimeout: "1ms");
-        await using ScheduleServer tested = await ScheduleServer.ConnectAsync(nodesOf(postgres), deadlockTimeout: "5ms");
-        string[] workloads = TestSettings.List("SHARDFORGE_WORKLOADS");
+        List<Tally> tallies = [];
+        try
+        {
+            foreach (string[] nodes in clustersOf(postgres))
+                tallies.Add(new Tally(await ScheduleServer.ConnectAsync(nodes, deadlockTimeout: "5ms"), nodes.Length));
+            await CompareAsync(reference, tallies, usualCount);
+        }
+        finally
+        {
+            foreach (Tally tally in tallies)
+                await tally.Server.DisposeAsync();
+        }
+    }
+
+    private static async Task CompareAsync(ScheduleServer reference, List<Tally> tallies, int usualCount)
+    {
+        string[] workloads = TestSettings.List("SHARDFORGE_WORKLOADS"), named = TestSettings.List("SHARDFORGE_SEED_LIST");
         int first = TestSettings.Number("SHARDFORGE_FIRST_SEED", 1), count = TestSettings.Number("SHARDFORGE_SCHEDULES", usualCount);
-        int differencesMax = TestSettings.Number("SHARDFORGE_DIFFERENCES", 3), steps = 0, waits = 0, deadlocks = 0, selectsLeftOut = 0;
-        int[] seeds = TestSettings.List("SHARDFORGE_SEED_LIST") is [_, ..] named
+        int differencesMax = TestSettings.Number("SHARDFORGE_DIFFERENCES", 3), selectsLeftOut = 0;
+        int[] seeds = named.Length > 0
             ? Array.ConvertAll(named, static seed => int.Parse(seed, CultureInfo.InvariantCulture)) : [.. Enumerable.Range(first, count)];
-        List<Verdict> verdicts = [];
-        List<int> differing = [];
+        HashSet<int> differing = [];
         long begun = Stopwatch.GetTimestamp();
         foreach (int seed in seeds.TakeWhile(_ => differing.Count < differencesMax))
         {
             List<Step> schedule = ScheduleGenerator.Generate(seed, workloads);
             ScheduleRecorder recorded = await ScheduleRecorder.RecordAsync(reference, schedule);
-            ScheduleComparison comparison = new(recorded.Rounds, await tested.ReplayAsync(recorded.Rounds));
-            verdicts.Add(comparison.Verdict);
             selectsLeftOut += recorded.SelectsLeftOut;
-            foreach (Round round in recorded.Rounds.Take(comparison.SameRounds))
+            List<Round>[] replays = await Task.WhenAll(tallies.Select(tally => tally.Server.ReplayAsync(recorded.Rounds)));
+            foreach ((Tally tally, List<Round> replay) in tallies.Zip(replays))
             {
-                steps++;
-                waits += round.Answers.Count(answer => answer.IsWaiting && answer.Step.Session == round.Step.Session);
-                deadlocks += round.Answers.Count(static answer => answer.Text == Answer.Deadlock);
+                ScheduleComparison comparison = new(recorded.Rounds, replay);
+                tally.Add(seed, comparison, recorded.Rounds);
+                if (named.Length > 0 && comparison.Verdict is not (Verdict.Same or Verdict.Different))
+                    Report($"-- The seed {seed} ends with {comparison.Verdict} on {tally.Nodes} node(s).\n{comparison}");
+                if (comparison.Verdict != Verdict.Different)
+                    continue;
+                differing.Add(seed);
+                comparison = await ShrinkAsync(reference, tally.Server, schedule, comparison);
+                Report($"-- Seed {seed} differs{(comparison.HasOtherData ? " in its data" : "")} on {tally.Nodes} node(s): "
+                    + $"SHARDFORGE_SEED_LIST={seed} {(workloads.Length > 0 ? $"SHARDFORGE_WORKLOADS={string.Join(',', workloads)} " : "")}"
+                    + $"dotnet test ShardForge.Core.Tests --filter Name={TestContext.CurrentContext.Test.Name}\n{comparison}");
             }
-
-            if (comparison.Verdict != Verdict.Different)
-                continue;
-            differing.Add(seed);
-            comparison = await ShrinkAsync(reference, tested, schedule, comparison);
-            Report($"-- Seed {seed} differs{(comparison.HasOtherData ? " in its data" : "")}: SHARDFORGE_FIRST_SEED={seed} "
-                + $"SHARDFORGE_SCHEDULES=1 {(workloads.Length > 0 ? $"SHARDFORGE_WORKLOADS={string.Join(',', workloads)} " : "")}"
-                + $"dotnet test ShardForge.Core.Tests --filter Name={TestContext.CurrentContext.Test.Name}\n{comparison}");
         }
 
-        Report($"{TestContext.CurrentContext.Test.Name}: {verdicts.Count} schedules from seed {seeds[0]} in "
-            + $"{Stopwatch.GetElapsedTime(begun).TotalSeconds:0} s: {string.Join(' ', verdicts.Order().CountBy(static each => each))}. "
-            + $"{steps} steps were the same, with {waits} waits and {deadlocks} deadlocks; {selectsLeftOut} plain SELECTs were left out.");
+        foreach (Tally tally in tallies)
+        {
+            Report($"Schedules from seed {seeds[0]} in {Stopwatch.GetElapsedTime(begun).TotalSeconds:0} s, "
+                + $"with {selectsLeftOut} plain SELECTs left out, {tally}");
+        }
+
         Assert.That(differing, Is.Empty, "These seeds differ. The output has their schedules.");
+    }
+
+    /// <summary>A server under test, and how its schedules have ended.</summary>
+    private sealed class Tally(ScheduleServer server, int nodes)
+    {
+        private readonly List<Verdict> _verdicts = [];
+        private readonly List<string> _others = [];
+        private int _steps, _waits, _deadlocks;
+
+        public ScheduleServer Server => server;
+
+        public int Nodes => nodes;
+
+        public void Add(int seed, ScheduleComparison comparison, IReadOnlyList<Round> rounds)
+        {
+            _verdicts.Add(comparison.Verdict);
+            if (comparison.Verdict != Verdict.Same)
+                _others.Add($"{seed} {comparison.Verdict}");
+            foreach (Round round in rounds.Take(comparison.SameRounds))
+            {
+                _steps++;
+                _waits += round.Answers.Count(answer => answer.IsWaiting && answer.Step.Session == round.Step.Session);
+                _deadlocks += round.Answers.Count(static answer => answer.Text == Answer.Deadlock);
+            }
+        }
+
+        public override string ToString() =>
+            $"{_verdicts.Count} on {nodes} node(s): {string.Join(' ', _verdicts.Order().CountBy(static each => each))}. "
+            + $"{_steps} steps were the same, with {_waits} waits and {_deadlocks} deadlocks. Other seeds: {string.Join(", ", _others)}.";
     }
 
     /// <summary>Long runs can be watched in the file that <c>SHARDFORGE_REPORT</c> names.</summary>

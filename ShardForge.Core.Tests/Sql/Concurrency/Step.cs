@@ -43,9 +43,6 @@ internal sealed record Answer(Step Step, string Text, string? Message = null)
 {
     public const string Waits = "waits", Hangs = "hangs", Deadlock = "ERROR 40P01", SerializationFailure = "ERROR 40001";
 
-    /// <summary>The known anomaly of PostgreSQL that this answer is subject to, if any.</summary>
-    public Verdict? Anomaly { get; init; }
-
     public bool IsWaiting => Text == Waits;
 
     public bool IsError => Text.StartsWith("ERROR", StringComparison.Ordinal);

@@ -16,6 +16,9 @@ internal enum RowLockOutcome : byte
 
     /// <summary>The response was full, so the key must be requested again.</summary>
     Postponed = 3,
+
+    /// <summary>A KEY SHARE request is blocked by a lock that <see cref="RowLockLevel.FollowsUpdate"/>.</summary>
+    BlockedOnLaterVersion = 4,
 }
 
 /// <summary>The newest committed version of a key, read under its lock. <paramref name="Written"/> is its commit timestamp.</summary>
@@ -29,7 +32,7 @@ internal readonly record struct RowLockResult(RowLockOutcome Outcome, byte[]? Va
     /// <summary>The key that an UPDATE of the primary key gave the row at <see cref="EndedAt"/>, or null if it was deleted.</summary>
     public byte[]? MovedTo { get; init; }
 
-    public bool IsBlocked => Outcome == RowLockOutcome.Blocked;
+    public bool IsBlocked => Outcome is RowLockOutcome.Blocked or RowLockOutcome.BlockedOnLaterVersion;
 
     /// <summary>Whether the row that the snapshot had is still at this key.</summary>
     public bool IsPresent => Outcome == RowLockOutcome.Present && EndedAt.IsZero;
@@ -37,11 +40,14 @@ internal readonly record struct RowLockResult(RowLockOutcome Outcome, byte[]? Va
 
 /// <summary>The answer to a <see cref="RowLockRequest"/>.</summary>
 /// <remarks><code>
-/// | locks in the shard 4 | results | blockers, 16 each |
+/// | locks in the shard 4 | results | blockers, 16 each | locked keys? |
 /// result  | outcome 1 | value? | written 8 | ended at 8 | moved to? |
 /// </code></remarks>
 internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Blockers, int LockCount)
 {
+    /// <summary>The list that <see cref="RowLockRequest.ListedPrefix"/> has asked for, or null if the leader has made none.</summary>
+    public ReadOnlyMemory<byte>[]? LockedKeys { get; init; }
+
     public static RowLockAnswer Of(ShardResponse response) => response.RowLocks ?? Decode(response.Value);
 
     public byte[] Encode()
@@ -62,6 +68,9 @@ internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Bloc
         writer.Count(Blockers.Length);
         foreach (OperationId blocker in Blockers)
             writer.Id(blocker);
+        writer.Byte(LockedKeys is null ? (byte)0 : (byte)1);
+        if (LockedKeys is not null)
+            writer.Keys(LockedKeys);
         return bytes.WrittenSpan.ToArray();
     }
 
@@ -82,7 +91,8 @@ internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Bloc
         OperationId[] blockers = new OperationId[reader.Count(elementBytesMin: 16)];
         for (int i = 0; i < blockers.Length; i++)
             blockers[i] = reader.Id();
+        ReadOnlyMemory<byte>[]? lockedKeys = reader.Boolean() ? reader.Keys() : null;
         reader.End();
-        return new RowLockAnswer(results, blockers, lockCount);
+        return new RowLockAnswer(results, blockers, lockCount) { LockedKeys = lockedKeys };
     }
 }

@@ -18,17 +18,22 @@ internal enum RowLockMode : byte
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct RowLockLevel(RowLockMode Mode, bool Writes = false)
 {
-    private const byte WritesFlag = 8;
+    private const byte WritesFlag = 8, FollowsUpdateFlag = 16, Flags = WritesFlag | FollowsUpdateFlag;
+
+    /// <summary>
+    /// Whether the mode FOR UPDATE was taken after the holder had updated the row, and so is on a version that others cannot see (R45).
+    /// </summary>
+    public bool FollowsUpdate { get; init; }
 
     /// <summary>The level for a new row, and for an entry of a unique index. It conflicts with other writers only.</summary>
     public static RowLockLevel Writer => new(RowLockMode.None, Writes: true);
 
     public bool IsNone => this == default;
 
-    public byte Encoded => (byte)((byte)Mode | (Writes ? WritesFlag : 0));
+    public byte Encoded => (byte)((byte)Mode | (Writes ? WritesFlag : 0) | (FollowsUpdate ? FollowsUpdateFlag : 0));
 
-    public static RowLockLevel Decode(byte encoded) => (encoded & ~WritesFlag) <= (byte)RowLockMode.Update
-        ? new((RowLockMode)(encoded & ~WritesFlag), (encoded & WritesFlag) != 0)
+    public static RowLockLevel Decode(byte encoded) => (encoded & ~Flags) <= (byte)RowLockMode.Update
+        ? new((RowLockMode)(encoded & ~Flags), (encoded & WritesFlag) != 0) { FollowsUpdate = (encoded & FollowsUpdateFlag) != 0 }
         : throw new InvalidDataException($"A row lock has the unknown mode {encoded}.");
 
     /// <summary>Two modes conflict exactly when their numbers add up to more than four, which gives PostgreSQL's conflict table.</summary>
@@ -36,7 +41,10 @@ internal readonly record struct RowLockLevel(RowLockMode Mode, bool Writes = fal
 
     public bool Covers(RowLockLevel other) => Mode >= other.Mode && (Writes || !other.Writes);
 
-    public RowLockLevel With(RowLockLevel other) => new(Mode > other.Mode ? Mode : other.Mode, Writes || other.Writes);
+    public RowLockLevel With(RowLockLevel other) => new(Mode > other.Mode ? Mode : other.Mode, Writes || other.Writes)
+    {
+        FollowsUpdate = FollowsUpdate || other.FollowsUpdate,
+    };
 }
 
 /// <summary>When a granted lock is kept, which depends on whether its key has a value. The numbers are on the wire.</summary>

@@ -58,8 +58,11 @@ internal sealed record RowLockRequest : ReadRequest
 
     public int WaitMilliseconds { get; init; }
 
+    /// <summary>For SKIP LOCKED: if a key is blocked, the response lists all keys with this prefix that would be blocked too.</summary>
+    public byte[]? ListedPrefix { get; init; }
+
     /// <remarks><code>
-    /// | step 1 | id 16 | number 4 | overtaken 1 | start 8 | snapshot 8 | knows values 1 | milliseconds 4 | items | decided |
+    /// | step 1 | id 16 | number 4 | overtaken 1 | start 8 | snapshot 8 | knows values 1 | milliseconds 4 | prefix? | items | decided |
     /// item    | key | level 1 | keep 1 | held 1 |
     /// </code></remarks>
     public void Write(ref ShardWriter writer)
@@ -72,6 +75,7 @@ internal sealed record RowLockRequest : ReadRequest
         writer.UInt64(Snapshot.Value);
         writer.Byte(KnowsValues ? (byte)1 : (byte)0);
         writer.Int32(WaitMilliseconds);
+        writer.OptionalBytes(ListedPrefix);
         writer.Count(Items.Count);
         foreach (RowLockItem item in Items)
         {
@@ -96,6 +100,7 @@ internal sealed record RowLockRequest : ReadRequest
             Snapshot = reader.Timestamp(),
             KnowsValues = reader.Boolean(),
             WaitMilliseconds = reader.NotNegative(),
+            ListedPrefix = reader.OptionalBytes(),
             Items = ReadItems(ref reader),
             Decided = reader.Decided(),
         };

@@ -142,7 +142,12 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
             Options.Instruments.WaitedForLocks(Options.TimeProvider.GetElapsedTime(begun));
         }
 
-        return refusal ?? await ConfirmAsync(leader, table, new(results, [], table.Count), cancellationToken).ConfigureAwait(false);
+        RowLockAnswer answer = new(results, [], table.Count)
+        {
+            LockedKeys = request.ListedPrefix is not null && Array.Exists(results, static result => result.IsBlocked)
+                ? table.ListBlocked(request) : null,
+        };
+        return refusal ?? await ConfirmAsync(leader, table, answer, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Reads the keys that were granted, and releases the locks that are not to be kept.</summary>
@@ -159,11 +164,14 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         for (int i = 0; i < results.Length && bytes < AnswerBytesMax; i++)
         {
             RowLockItem item = request.Items[i];
-            bool isBlocked = results[i].IsBlocked;
+            (bool isBlocked, RowLockOutcome outcome) = (results[i].IsBlocked, results[i].Outcome);
+
+            // What a blocked KEY SHARE does next depends on the newest version (R45).
+            bool needsVersion = request.Step == RowLockStep.Try && item.Level.Mode == RowLockMode.KeyShare;
 
             // A statement without a snapshot has not read the row yet, so a blocked key is still read below. If the key has no committed
             // value, the statement must not wait for the transaction that is inserting it.
-            if (isBlocked && (item.Keep != RowLockKeep.IfPresent || request.Snapshot != Timestamp.Max))
+            if (isBlocked && (item.Keep != RowLockKeep.IfPresent || (request.Snapshot != Timestamp.Max && !needsVersion)))
             {
                 results[i] = new RowLockResult(RowLockOutcome.Blocked, Written: request.Snapshot);
                 continue;
@@ -184,7 +192,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
                 return refusal;
             bytes += results[i].Value?.Length ?? 0;
             if (isBlocked && results[i].IsPresent)
-                results[i] = new RowLockResult(RowLockOutcome.Blocked, Written: results[i].Written);
+                results[i] = new RowLockResult(outcome, needsVersion ? results[i].Value : null, results[i].Written);
             else if (!item.IsKeptFor(results[i].IsPresent))
                 (unwanted ??= []).Add(item);
         }

@@ -9,10 +9,13 @@ namespace ShardForge.Replication.RowLocks;
 /// </remarks>
 internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, TimeSpan ownerLife, TaskCreationOptions continuations)
 {
+    private const int ListedKeysMax = 4_096;
+
     private readonly Lock _gate = new();
     private readonly Dictionary<byte[], LockedKey> _keys = new(KeyComparer.Instance);
     private readonly Dictionary<OperationId, Owner> _owners = [];
     private long _sweptAt = timeProvider.GetTimestamp();
+    private long _lastGrant;
     private int _count;
     private bool _isLost;
 
@@ -25,8 +28,10 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         public List<Waiter>? Waiters { get; set; }
     }
 
-    private sealed class Grant(LockedKey key, Owner owner)
+    private sealed class Grant(LockedKey key, Owner owner, long number)
     {
+        public long Number { get; } = number;
+
         public LockedKey Key { get; } = key;
 
         public Owner Owner { get; } = owner;
@@ -37,13 +42,20 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         public Grant? Next { get; set; }
     }
 
-    private sealed record Waiter(LockedKey Key, Owner Owner, RowLockLevel Level, TaskCompletionSource Ended);
+    private sealed record Waiter(LockedKey Key, Owner Owner, RowLockLevel Level, TaskCompletionSource Ended)
+    {
+        /// <summary>The waiter is waiting for the grants up to this number. It meets later ones when all of those are released.</summary>
+        public long LastGrant { get; set; }
+    }
 
     private sealed class Owner(OperationId id)
     {
         public OperationId Id { get; } = id;
 
         public long HeardAt { get; set; }
+
+        /// <summary>The start of the transaction, or zero if it has not asked this leader for a lock.</summary>
+        public Timestamp Start { get; set; }
 
         /// <summary>
         /// The lowest request number that is still accepted. A lock request with a lower number arrived after its own release.
@@ -79,12 +91,22 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         lock (_gate)
         {
             Owner owner = HearLocked(request.Transaction);
+            owner.Start = request.Start;
             for (int i = 0; i < results.Length && request.Number >= owner.NumberMin && !_isLost; i++)
             {
                 RowLockItem item = request.Items[i];
                 if (IsBlockedLocked(item.Key, owner.Id, item.Level, ref woken)
                     || (request.Step == RowLockStep.Wait && owner.Waiter?.Key.Key.AsSpan().SequenceEqual(item.Key) == true))
+                {
+                    if (item.Level.Mode == RowLockMode.KeyShare
+                        && FindConflict(_keys[item.Key], owner.Id, item.Level) is { Level.FollowsUpdate: true })
+                    {
+                        results[i] = new RowLockResult(RowLockOutcome.BlockedOnLaterVersion);
+                    }
+
                     continue;
+                }
+
                 results[i] = new RowLockResult(request.Step == RowLockStep.Peek ? RowLockOutcome.Present : RowLockOutcome.Postponed);
                 if (request.Step != RowLockStep.Peek)
                     GrantLocked(FindOrAddLocked(item.Key), owner, item.Level);
@@ -94,6 +116,21 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         }
 
         Wake(woken);
+    }
+
+    /// <summary>Returns the keys under the request's prefix that SKIP LOCKED passes, or null if the shard has too many locks.</summary>
+    public ReadOnlyMemory<byte>[]? ListBlocked(RowLockRequest request)
+    {
+        RowLockLevel level = request.Items[0].Level;
+        long now = timeProvider.GetTimestamp();
+        lock (_gate)
+        {
+            if (_keys.Count > ListedKeysMax)
+                return null;
+            return [.. _keys.Values.Where(key => key.Key.AsSpan().StartsWith(request.ListedPrefix)
+                && FindConflict(key, request.Transaction, level) is { } conflict && !IsSilent(conflict.Owner, now)
+                && !(level.Mode == RowLockMode.KeyShare && conflict.Level.FollowsUpdate)).Select(static key => key.Key)];
+        }
     }
 
     /// <summary>Joins the queue of a key, or finds the position that the transaction has there.</summary>
@@ -108,7 +145,11 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             if (owner.Waiter is { } stale && (stale.Level != level || !stale.Key.Key.AsSpan().SequenceEqual(key)))
                 DequeueLocked(owner, ref woken);
             if (owner.Waiter is null && number >= owner.NumberMin && !_isLost && IsBlockedLocked(key, transaction, level, ref woken))
-                (_keys[key].Waiters ??= []).Add(owner.Waiter = new Waiter(_keys[key], owner, level, new(continuations)));
+            {
+                owner.Waiter = new Waiter(_keys[key], owner, level, new(continuations)) { LastGrant = _lastGrant };
+                (_keys[key].Waiters ??= []).Add(owner.Waiter);
+            }
+
             ended = owner.Waiter?.Ended.Task ?? Task.CompletedTask;
             ForgetIfIdleLocked(owner);
         }
@@ -229,23 +270,38 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     }
 
     /// <summary>
-    /// Returns the transactions that a transaction waits for. As in PostgreSQL, these are the waiters ahead of it, or else the holders.
+    /// Returns the transactions that a transaction waits for. As in PostgreSQL, these are the waiters ahead of it, or else one holder.
     /// </summary>
+    /// <remarks>
+    /// PostgreSQL waits for the holders that it found, one at a time and the oldest first, and then looks at the row again. A deadlock with
+    /// another holder is therefore not a deadlock yet: either of its members may still be cancelled or time out.
+    /// </remarks>
     public OperationId[] FindBlockers(OperationId transaction)
     {
         lock (_gate)
         {
             if (_owners.GetValueOrDefault(transaction)?.Waiter is not { } waiter)
                 return [];
-            List<OperationId> blockers = [.. WaitersAhead(waiter).Select(static ahead => ahead.Owner.Id)];
-            for (Grant? grant = blockers.Count == 0 ? waiter.Key.First : null; grant is not null; grant = grant.Next)
-            {
-                if (grant.Owner != waiter.Owner && grant.Level.ConflictsWith(waiter.Level))
-                    blockers.Add(grant.Owner.Id);
-            }
-
-            return [.. blockers];
+            OperationId[] queued = [.. WaitersAhead(waiter).Select(static ahead => ahead.Owner.Id)];
+            return queued.Length == 0 && FindAwaited(waiter) is { } grant ? [grant.Owner.Id] : queued;
         }
+    }
+
+    private static Grant? FindAwaited(Waiter waiter)
+    {
+        Grant? first = null;
+        for (Grant? grant = waiter.Key.First; grant is not null; grant = grant.Next)
+        {
+            if (grant.Owner != waiter.Owner && grant.Level.ConflictsWith(waiter.Level)
+                && (first is null || RankOf(grant).CompareTo(RankOf(first)) <= 0))
+            {
+                first = grant;
+            }
+        }
+
+        return first;
+
+        (bool, ulong) RankOf(Grant each) => (each.Number > waiter.LastGrant, each.Owner.Start.Value);
     }
 
     private static IEnumerable<Waiter> WaitersAhead(Waiter waiter) =>
@@ -329,10 +385,10 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         return locked;
     }
 
-    private static void GrantLocked(LockedKey key, Owner owner, RowLockLevel level)
+    private void GrantLocked(LockedKey key, Owner owner, RowLockLevel level)
     {
         if (FindGrant(key, owner.Id) is not { } grant)
-            owner.Grants.Add(key.First = grant = new Grant(key, owner) { Next = key.First });
+            owner.Grants.Add(key.First = grant = new Grant(key, owner, ++_lastGrant) { Next = key.First });
         grant.Level = grant.Level.With(level);
         if (owner.Waiter is { } waiter && waiter.Key == key)
         {
@@ -384,7 +440,10 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         for (int at = 0; at < key.Waiters?.Count; at++)
         {
             Waiter waiter = key.Waiters[at];
-            if (FindConflict(key, waiter.Owner.Id, waiter.Level) is not null || (at > 0 && WaitersAhead(waiter).Any()))
+            Grant? awaited = FindAwaited(waiter);
+            if (awaited?.Number > waiter.LastGrant)
+                waiter.LastGrant = _lastGrant;
+            if (awaited is not null || (at > 0 && WaitersAhead(waiter).Any()))
                 continue;
             GrantLocked(key, waiter.Owner, waiter.Level);
             (woken ??= []).Add(waiter);

@@ -34,11 +34,14 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
         DrawId = lowest => Schema.DrawId(lowest),
         Qualify = text => BoundText.Qualify(text, new PlanContext(Catalog, Evaluation, new ParameterTable([], names: null))),
         FixLiterals = (text, columns, type) => text.Contains('\'', StringComparison.Ordinal)
+            || (Catalog.Defined.Types.Definitions.Any() && text.Contains("::", StringComparison.Ordinal))
             || (Catalog.Defined.Routines.Count > 0 && text.Contains('(', StringComparison.Ordinal))
             ? Use(new StoredTexts(this).Bind(text, columns, type)).FixLiterals() : text,
     };
 
     public DdlLocks Locks => new(this);
+
+    public ObjectLocks ObjectLocks => new(this);
 
     /// <summary>
     /// Whether the statement only validates constraints that all writers already enforce, so that writers need not be blocked.
@@ -47,13 +50,14 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
 
     public ObjectFinder Finder => new(CreatePlan());
 
-    /// <summary>Notes the relations and routines in a text that is about to be stored, so that they are locked until the commit.</summary>
+    /// <summary>Notes the objects in a text that is about to be stored, so that they are locked until the commit.</summary>
     /// <remarks>A transaction that renames a sequence or overloads a function cannot see an uncommitted text, so it would neither rewrite
     /// nor check it. Afterwards, <c>nextval('s')</c> or <c>f(1)</c> would mean another object.</remarks>
     public BoundText Use(BoundText text)
     {
         foreach (uint oid in text.Needs)
         {
+            Change.UsedObjects.Add(oid);
             if (Catalog.Defined.Routines.TryGetValue(oid, out Routine? routine))
                 Change.CalledNames.Add((routine.Schema, routine.Name));
             else if (Catalog.Objects.TryGetRelation(oid, out RelationEntry? relation)

@@ -20,6 +20,9 @@ namespace ShardForge.Sql.Ddl;
 /// </remarks>
 internal sealed class DdlLocks(DdlContext context)
 {
+    private static readonly int s_modesAgainstDdl = TableLockMode.ShareUpdateExclusive.Bit() | TableLockMode.ShareRowExclusive.Bit()
+        | TableLockMode.Exclusive.Bit() | TableLockMode.AccessExclusive.Bit();
+
     private TransactionTableLocks Tables => context.Store.Tables!;
 
     private CatalogImage Catalog => context.Catalog;
@@ -31,17 +34,18 @@ internal sealed class DdlLocks(DdlContext context)
         TableLockMode ofCatalog = ConcernsAnyObject(statement) ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
         if (!IsOfTemporaryTable(statement))
             await TakeAsync(new TableLock(0, ofCatalog, LockTargetKind.Catalog)).ConfigureAwait(false);
+        await context.ObjectLocks.TakeBeforeAsync(statement).ConfigureAwait(false);
         foreach ((long? relation, TableLockMode mode) in FindNamed(statement))
         {
             if (relation is { } id)
-                await TakeAsync(id, mode).ConfigureAwait(false);
+                await TakeAsync(id, mode, addsIndex: statement is CreateIndex && !context.Schema.HasOlderNodes).ConfigureAwait(false);
 
             // Two changes to the privileges on one relation are serialized.
             if (statement is Grant && relation is { } granted)
-                await TakeAsync(DefinitionOf(granted)).ConfigureAwait(false);
+                await TakeAsync(new TableLock(Oids.Of(granted), TableLockMode.Exclusive, LockTargetKind.Privileges)).ConfigureAwait(false);
         }
 
-        RefuseTablesInUse(statement);
+        await RefuseTablesInUseAsync(statement).ConfigureAwait(false);
         if (statement is CreateIndex { Name: { } name } create && context.CreatePlan().FindTable(create.Table) is { } table)
             await TakeNameAsync(table.Schema, name).ConfigureAwait(false);
         await context.Schema.BeginAsync(Catalog, context.Cancellation).ConfigureAwait(false);
@@ -53,7 +57,7 @@ internal sealed class DdlLocks(DdlContext context)
             each => each.Relation is { } id && Catalog.FindTable(id) is { } table && SchemaNames.IsTemporary(table.Schema)));
 
     /// <summary>Refuses DDL on a table that an open cursor or a deferred check of this session still needs.</summary>
-    private void RefuseTablesInUse(Statement statement)
+    private async ValueTask RefuseTablesInUseAsync(Statement statement)
     {
         (IEnumerable<ObjectName> names, string command) = statement switch
         {
@@ -77,33 +81,29 @@ internal sealed class DdlLocks(DdlContext context)
             return;
         foreach (Table table in names.Select(name => Find(name) is { } id ? Catalog.FindTable(id) : null).OfType<Table>())
         {
-            RefusePendingEvents(table, command);
+            await RefusePendingEventsAsync(table, command).ConfigureAwait(false);
 
             // A foreign key's pending checks may belong to the table that it references.
             foreach (DropConstraint drop in (statement as Alter)?.Actions.OfType<DropConstraint>() ?? [])
             {
                 if (table.ForeignKeys.FirstOrDefault(key => key.Name == drop.Constraint) is { } dropped)
-                    RefusePendingEvents(Catalog.GetTable(dropped.ReferencedTable), command);
+                    await RefusePendingEventsAsync(Catalog.GetTable(dropped.ReferencedTable), command).ConfigureAwait(false);
             }
         }
     }
 
-    private void RefusePendingEvents(Table table, string command)
+    public async ValueTask RefusePendingEventsAsync(Table table, string command)
     {
-        if (context.Store.Deferred.HasEventsOf(table.Id))
+        if (context.Store.Deferred.Count > 0 && await context.Store.Deferred
+            .HasEventsOfAsync(table.Id, Catalog, context.CreateRun(context.CreatePlan())).ConfigureAwait(false))
+        {
             throw new SqlException(SqlState.ObjectInUse, $"cannot {command} \"{table.Name}\" because it has pending trigger events");
+        }
     }
 
-    /// <summary>
-    /// Whether the statement drops or alters an object, such as a type, that tables, views and functions use without locking it.
-    /// </summary>
-    private static bool ConcernsAnyObject(Statement statement) => statement switch
-    {
-        Drop { Kind: ObjectKind.Schema, Names: [var only] } => !SchemaNames.IsTemporary(only.Name),
-        Drop drop => !IsRelation(drop.Kind),
-        Alter alter => !IsRelation(alter.Kind),
-        _ => statement is DropOwned or ReassignOwned or RenameEnumLabel,
-    };
+    /// <summary>Whether the statement concerns the owners or privileges of all objects, which other DDL sets without a lock.</summary>
+    private static bool ConcernsAnyObject(Statement statement) =>
+        statement is Drop { Kind: ObjectKind.Role } or Alter { Kind: ObjectKind.Role or ObjectKind.Database } or DropOwned or ReassignOwned;
 
     private static bool IsRelation(ObjectKind kind) =>
         kind is ObjectKind.Table or ObjectKind.Index or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence;
@@ -178,6 +178,7 @@ internal sealed class DdlLocks(DdlContext context)
     public async ValueTask TakeForChangeAsync()
     {
         CatalogChange change = context.Change;
+        await context.ObjectLocks.TakeForChangeAsync().ConfigureAwait(false);
         foreach ((long id, Table? table) in change.ChangedTables)
         {
             if (Catalog.FindTable(id) is not { } old)
@@ -205,7 +206,7 @@ internal sealed class DdlLocks(DdlContext context)
     {
         if (table is null)
         {
-            RefusePendingEvents(old, "DROP TABLE");
+            await RefusePendingEventsAsync(old, "DROP TABLE").ConfigureAwait(false);
             await TakeAsync(old.Id, TableLockMode.AccessExclusive).ConfigureAwait(false);
         }
         else if (!HoldsLockAgainstDdl(old))
@@ -222,11 +223,36 @@ internal sealed class DdlLocks(DdlContext context)
     /// <summary>Waits for the transactions that have called a sequence, and keeps new calls out until this transaction ends.</summary>
     public ValueTask KeepCallersOutAsync(Sequence sequence) => TakeAsync(sequence.Id, TableLockMode.ShareRowExclusive);
 
-    private bool HoldsLockAgainstDdl(Table table) =>
-        (Tables.ModesOn(table.Id) & ~TableLockMode.Share.Bit()) >= TableLockMode.ShareUpdateExclusive.Bit()
-        || context.Schema.Session.TableLocks.Holds(DefinitionOf(table.Id));
+    private bool HoldsLockAgainstDdl(Table table) => (Tables.ModesOn(table.Id) & s_modesAgainstDdl) != 0
+        || context.Change.SharedTable == table.Id || context.Schema.Session.TableLocks.Holds(DefinitionOf(table.Id));
 
-    private static TableLock DefinitionOf(long table) => new(table, TableLockMode.Exclusive, LockTargetKind.Definition);
+    private static TableLock DefinitionOf(long table, bool addsIndex = false) =>
+        new(table, addsIndex ? TableLockMode.RowShare : TableLockMode.Exclusive, LockTargetKind.Definition);
+
+    /// <summary>Chooses the id of a new index, while other transactions may be adding indexes to the same table (R43).</summary>
+    /// <remarks>
+    /// Each of them then writes only the catalog row of its own index. All other DDL rewrites the row of the primary key, which is
+    /// validated in case the table lock is lost.
+    /// </remarks>
+    public async ValueTask<int> TakeIndexIdAsync(Table table)
+    {
+        if (!HoldsLockAgainstDdl(table) && context.Schema.Session.TableLocks.Holds(DefinitionOf(table.Id, addsIndex: true))
+            && !Tables.IsOwn(table))
+        {
+            context.Change.SharedTable = table.Id;
+            context.Store.Transaction.Rows
+                .ValidateFrom(CatalogRows.Of(table.Id, table.PrimaryKey).Key, context.Store.CatalogAt, evenUnwritten: true);
+        }
+
+        int id = table.NextPartId;
+        while (!await TryTakeIndexAsync(table, id).ConfigureAwait(false))
+            id++;
+        return id;
+    }
+
+    /// <returns>False if another transaction is creating or naming the table's index with this id.</returns>
+    public ValueTask<bool> TryTakeIndexAsync(Table table, int id) => context.Change.SharedTable != table.Id ? new(result: true)
+        : Tables.TakeAsync(NameLock("", $"\0{table.Id}\0{id}", TableLockMode.Exclusive), waits: false, context.Cancellation);
 
     /// <summary>
     /// Blocks other writers of the table from now on, and advances the statement's snapshot so that it sees all their commits.
@@ -280,7 +306,7 @@ internal sealed class DdlLocks(DdlContext context)
         return true;
     }
 
-    private async ValueTask TakeAsync(long relation, TableLockMode mode)
+    private async ValueTask TakeAsync(long relation, TableLockMode mode, bool addsIndex = false)
     {
         Table? table = Catalog.FindTable(relation);
         if (table is not null ? Tables.IsOwn(table) : SchemaNames.IsTemporary(
@@ -289,19 +315,21 @@ internal sealed class DdlLocks(DdlContext context)
             return;
         await TakeAsync(new TableLock(relation, mode)).ConfigureAwait(false);
 
-        // Two sessions may hold SHARE at once, but only one of them may change the table's rows in the catalog.
+        // Two sessions may hold SHARE at once, but they may both change the table's definition only by adding indexes.
         if (mode == TableLockMode.Share)
-            await TakeAsync(DefinitionOf(relation)).ConfigureAwait(false);
+            await TakeAsync(DefinitionOf(relation, addsIndex)).ConfigureAwait(false);
         if (table is not null)
             await Tables.NoteLockedAsync(table, context.Cancellation).ConfigureAwait(false);
     }
 
     private async ValueTask TakeNameAsync(string schema, string name, TableLockMode mode = TableLockMode.Exclusive)
     {
-        long hash = (long)(XxHash3.HashToUInt64(Encoding.UTF8.GetBytes($"{schema}\0{name}")) >> 1);
         if (!SchemaNames.IsTemporary(schema) && !(schema.Length == 0 && SchemaNames.IsTemporary(name)))
-            await TakeAsync(new TableLock(hash, mode, LockTargetKind.Name)).ConfigureAwait(false);
+            await TakeAsync(NameLock(schema, name, mode)).ConfigureAwait(false);
     }
+
+    private static TableLock NameLock(string schema, string name, TableLockMode mode) =>
+        new((long)(XxHash3.HashToUInt64(Encoding.UTF8.GetBytes($"{schema}\0{name}")) >> 1), mode, LockTargetKind.Name);
 
     private async ValueTask TakeAsync(TableLock wanted) =>
         await Tables.TakeAsync(wanted, waits: true, context.Cancellation).ConfigureAwait(false);

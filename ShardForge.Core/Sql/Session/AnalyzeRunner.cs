@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -23,30 +24,69 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
         if (statement.IsVacuum
             && _server.SessionAs<IPlannerSession>().Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false })
             throw new SqlException(SqlState.ActiveTransaction, "VACUUM cannot run inside a transaction block");
-        foreach ((Table table, IReadOnlyList<Column> columns) in FindTables().ToArray())
+        foreach ((Table planned, IReadOnlyList<Column> columns) in FindTables().ToArray())
         {
-            if (!plan.Catalog.Security.Owns(_server.User, Oids.Of(table.Id)))
+            if (!plan.Catalog.Security.Owns(_server.User, Oids.Of(planned.Id)))
             {
-                Skip(table.Name, "only its owner can");
+                Skip(planned.Name, "only its owner can");
                 continue;
             }
 
-            // This lock serializes sessions that analyze the same table.
-            await store.Rows.LockSystemKeyAsync(StoredStatistics.KeyOf(table), cancellationToken).ConfigureAwait(false);
-            await store.RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
-            long now = plan.Evaluation.StatementStart;
-            TableStatistics found = await new TableSampler(table, store.ScanAsync, cancellationToken)
-                .AnalyzeAsync(new SessionRandom((ulong)table.Id)).ConfigureAwait(false);
-            EvaluationContext asOwner = plan.Evaluation.As(plan.Catalog.Security.GetOwner(Oids.Of(table.Id)));
-            if (describesColumns && found.Rows > 0 && Authorization.FindIndexDenial(asOwner, table, table.Indexes) is { } denial)
-                throw denial;
-            found = found with { AnalyzedAt = now };
-            StoredStatistics.Write(store, table, found, describesColumns ? columns : []);
-            _server.SessionAs<IPlannerSession>().Statistics.Get(table).Set(found, now);
+            Action release = store.Tables!.SetSavepoint();
+            if (await LockAsync(planned, cancellationToken).ConfigureAwait(false) is { } table)
+            {
+                Column[] described = [.. table.Columns.Where(now => describesColumns && columns.Any(then => then.Id == now.Id))];
+                await AnalyzeAsync(table, described, cancellationToken).ConfigureAwait(false);
+            }
+
+            // Outside a transaction block, PostgreSQL gives each table a transaction of its own, and so holds one lock at a time.
+            if (_server.SessionAs<IPlannerSession>().Transaction.Status == TransactionStatus.Idle)
+                release();
         }
 
         return SessionStatements.Done(Tag);
     }
+
+    /// <returns>The table's definition under the lock, or null if the table is skipped or was dropped meanwhile.</returns>
+    private async ValueTask<Table?> LockAsync(Table table, CancellationToken cancellationToken)
+    {
+        if (store.Tables!.IsOwn(table))
+            return table;
+        TableLock wanted = new(table.Id, IsOn("full") ? TableLockMode.AccessExclusive : TableLockMode.ShareUpdateExclusive);
+        if (!await store.Session!.TableLocks.TakeAsync(wanted, waits: !IsOn("skip_locked"), cancellationToken).ConfigureAwait(false))
+            return Omit(table, SqlState.LockNotAvailable, "lock not available");
+        await store.RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
+        store.Advance(store.CatalogAt);
+        CatalogImage catalog =
+            await store.ReadCatalogAsync(store.Session.Engine.Catalogs, onlyReads: false, cancellationToken).ConfigureAwait(false);
+        return catalog.FindTable(table.Id) ?? Omit(table, SqlState.UndefinedTable, "relation no longer exists");
+    }
+
+    /// <summary>Warns of a table that is left out, if the statement has named it.</summary>
+    private Table? Omit(Table table, string state, string reason)
+    {
+        if (statement.Tables.Count > 0)
+            _server.Session.Notices.Add("WARNING", state, $"skipping {Tag.ToLowerInvariant()} of \"{table.Name}\" --- {reason}");
+        return null;
+    }
+
+    private async ValueTask AnalyzeAsync(Table table, Column[] columns, CancellationToken cancellationToken)
+    {
+        // The table lock may be released before the commit, so a row lock serializes the sessions that write these statistics.
+        await store.Rows.LockSystemKeyAsync(StoredStatistics.KeyOf(table), cancellationToken).ConfigureAwait(false);
+        await store.RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
+        long now = plan.Evaluation.StatementStart;
+        TableStatistics found = await new TableSampler(table, store.ScanAsync, cancellationToken)
+            .AnalyzeAsync(new SessionRandom((ulong)table.Id)).ConfigureAwait(false);
+        EvaluationContext asOwner = plan.Evaluation.As(plan.Catalog.Security.GetOwner(Oids.Of(table.Id)));
+        if (columns.Length > 0 && found.Rows > 0 && Authorization.FindIndexDenial(asOwner, table, table.Indexes) is { } denial)
+            throw denial;
+        found = found with { AnalyzedAt = now };
+        StoredStatistics.Write(store, table, found, columns);
+        _server.SessionAs<IPlannerSession>().Statistics.Get(table).Set(found, now);
+    }
+
+    private bool IsOn(string name) => statement.Options.Any(option => option.Name == name && option.Value is not ("false" or "off" or "0"));
 
     /// <summary>Validates the options, and returns whether column statistics are to be stored.</summary>
     private bool ReadOptions()
@@ -59,8 +99,7 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
                 throw new SqlException(SqlState.SyntaxError, $"unrecognized {Tag} option \"{option.Name}\"", option.Position);
         }
 
-        bool analyzes = !statement.IsVacuum
-            || statement.Options.Any(static option => option is { Name: "analyze" or "analyse", Value: not ("false" or "off" or "0") });
+        bool analyzes = !statement.IsVacuum || IsOn("analyze") || IsOn("analyse");
         return analyzes || statement.Tables.All(static table => table.Columns.Count == 0) ? analyzes
             : throw new SqlException(SqlState.FeatureNotSupported, "ANALYZE option must be specified when a column list is provided");
     }

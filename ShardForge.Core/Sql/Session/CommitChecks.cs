@@ -1,6 +1,7 @@
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax.Tree;
@@ -112,6 +113,14 @@ internal readonly struct CommitChecks(TransactionStore store)
             store.UnchangedRanges.Add((RowSnapshot.RowsOf(table), since));
             if (catalog.FindTable(table.Id) is { } moved && moved.StorageId != table.StorageId && catalog.ReferencesTo(table.Id).Any())
                 Retire(table);
+
+            // CREATE INDEX has left the table's own row, with its next id, until now, because others may have added indexes too (R43).
+            if (Transaction.Rows.Find(CatalogRows.Of(table.Id, table.PrimaryKey).Key).IsValidatedUnwritten
+                && catalog.FindTable(table.Id) is { } indexed)
+            {
+                StoredEntry row = CatalogRows.Of(indexed).First();
+                store.Write(row.Key, row.Value);
+            }
         }
     }
 

@@ -72,6 +72,8 @@ internal sealed class RowLockCalls(
         if (await TrySendAsync(part, route, deadline).ConfigureAwait(false) is not { } answer)
             return;
         LocksSeen = answer.LockCount;
+        if (answer.LockedKeys is { } locked)
+            owner.Listing?.Add(route.Slots, locked);
         for (int i = 0; i < part.Items.Count; i++)
             results[places?[i] ?? i] = request.Step == RowLockStep.Lower ? new RowLockResult(RowLockOutcome.Absent) : answer.Results[i];
     }

@@ -46,6 +46,9 @@ internal sealed class TransactionRowLocks
     /// <summary>The number of locks in the shard that answered last, which tells how many rows SKIP LOCKED may have to pass.</summary>
     public int LocksSeen => _calls.LocksSeen;
 
+    /// <summary>While this is set, a shard that blocks a request lists its other locked rows here.</summary>
+    public LockListing? Listing { get; set; }
+
     public bool IsEmpty => _lockedBytes == 0;
 
     /// <summary>The estimated memory of the locks, here and on the leaders.</summary>
@@ -113,6 +116,12 @@ internal sealed class TransactionRowLocks
         {
             _context.CheckAnyKey(items[i].Key);
             items[i] = items[i] with { Held = Find(items[i].Key).Level };
+            if (items[i] is { Level.Mode: RowLockMode.Update, Held.Mode: RowLockMode.NoKeyUpdate } stronger
+                && _transaction.Writes.Contains(stronger.Key))
+            {
+                items[i] = stronger with { Level = stronger.Level with { FollowsUpdate = true } };
+            }
+
             bytes += items[i].Held.IsNone ? items[i].Key.Length + OverheadBytes : 0;
         }
 
@@ -129,6 +138,7 @@ internal sealed class TransactionRowLocks
             Snapshot = snapshot,
             KnowsValues = knowsValues,
             WaitMilliseconds = (int)patience.TotalMilliseconds,
+            ListedPrefix = step == RowLockStep.Try ? Listing?.Prefix : null,
         };
         try
         {

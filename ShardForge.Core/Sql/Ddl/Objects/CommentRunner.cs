@@ -24,6 +24,7 @@ internal sealed class CommentRunner(DdlContext context)
             _ => new CommentKey("pg_constraint", FindConstraint(target, comment.Column)
                 ?? throw new SqlException(SqlState.UndefinedObject, $"constraint \"{comment.Column}\" for {target} does not exist")),
         };
+        context.Change.Use(target);
         StoredEntry row = ObjectTables.RowOf(key, comment.Text);
         context.Store.Put(row.Key, string.IsNullOrEmpty(comment.Text) ? null : row.Value);
     }

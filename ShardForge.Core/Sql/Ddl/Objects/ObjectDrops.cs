@@ -53,6 +53,8 @@ internal sealed class ObjectDrops(DdlContext context)
     {
         if (targets.Count == 0)
             return;
+        foreach (NamedObject target in targets)
+            await context.ObjectLocks.TakeExclusiveAsync(target).ConfigureAwait(false);
         DependencyGraph graph = new(context);
         List<(Dependent Item, string Source)> dependents = graph.FindDependents(targets);
         (Dependent Item, string Source)[] listed =
@@ -67,6 +69,8 @@ internal sealed class ObjectDrops(DdlContext context)
             .OrderBy(static removal => removal is Alter { Actions: [DropColumn] })];
         if (parts.Any(static removal => removal is Alter { Kind: ObjectKind.Type }))
             throw SqlException.NotSupported("DROP … CASCADE of the type of a field in a composite type");
+        foreach ((Dependent item, _) in dependents.Where(static each => each.Item.Removal is null))
+            await context.ObjectLocks.TakeExclusiveAsync(item.Whole).ConfigureAwait(false);
         if (listed.Length > 0)
             context.Notice($"drop cascades to {(listed is [var one] ? one.Item.Description : $"{listed.Length} other objects")}");
         await RemoveAsync([.. targets.DistinctBy(static each => each.Oid), .. dependents.Where(static each => each.Item.Removal is null)

@@ -33,7 +33,7 @@ internal sealed class ObjectRunner(DdlContext context)
         string tag = await ApplyAsync(statement).ConfigureAwait(false);
         if (context.Catalog.Defined.Routines.Count > 0
             && context.Catalog.Tables.Any(static table => table.Indexes.Any(static index => index.Expressions.Any())))
-            StoredTexts.VerifyIndexes(await context.ReloadAsync().ConfigureAwait(false));
+            StoredTexts.VerifyIndexes((await context.ReloadAsync().ConfigureAwait(false)).Catalog);
         return tag;
     }
 
@@ -66,6 +66,8 @@ internal sealed class ObjectRunner(DdlContext context)
                 context.Change.Finish();
                 return "CREATE EXTENSION";
             default:
+                if (statement is RenameEnumLabel label)
+                    await context.ObjectLocks.TakeExclusiveAsync(context.Finder.GetOwn(ObjectKind.Type, label.Type)).ConfigureAwait(false);
                 string tag = Define(statement);
                 context.Change.Finish();
                 return tag;
@@ -127,6 +129,7 @@ internal sealed class ObjectRunner(DdlContext context)
         if (alter.IfExists && context.Finder.Find(alter.Kind, alter.Name) is null)
             return;
         NamedObject target = context.Finder.GetOwn(alter.Kind, alter.Name);
+        await context.ObjectLocks.TakeExclusiveAsync(target).ConfigureAwait(false);
         switch (target.Definition, alter.Actions[0])
         {
             case (Extension, _):
@@ -170,6 +173,8 @@ internal sealed class ObjectRunner(DdlContext context)
         if (moved is Routine { Extension: not null } member && context.Catalog.Defined.Routines[member.Oid].Name != member.Name)
             throw SqlException.NotSupported("A new name for a function of an extension");
         RequireFree(moved);
+        if (moved is Routine)
+            context.Change.OverloadedNames.Add((moved.Schema, moved.Name));
         new StoredTexts(context).ApplyRenames(new NewName(moved.Oid, moved.Schema, moved.Name));
         if (moved is Routine { BodyKind: not RoutineBodyKind.Text } routine)
         {

@@ -191,9 +191,9 @@ internal sealed class StoredTexts(DdlContext context)
     /// Checks that all index expressions still bind, because their tables would otherwise be unusable. This is needed because the
     /// dependencies of a function's body are not tracked.
     /// </summary>
-    public static void VerifyIndexes(DdlContext after)
+    public static void VerifyIndexes(CatalogImage after)
     {
-        foreach (Table table in after.Catalog.Tables)
+        foreach (Table table in after.Tables)
         {
             foreach (string text in table.Indexes.SelectMany(static index => index.Expressions))
                 _ = RowExpression.Bind(table, text, isCondition: false);

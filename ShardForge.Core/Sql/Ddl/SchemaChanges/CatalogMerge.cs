@@ -1,7 +1,9 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -43,8 +45,13 @@ internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalog
             CatalogImage merged = await catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
             if (!IsConsistent(merged) || old.Tables.Any(table => HasNewDependents(table, old, present, merged)))
                 throw Conflict(cause: null);
+
+            // No lock covers what the body of a function calls, and a table is unusable if one of its index expressions does not bind.
+            if (!old.Defined.IsKeptBy(merged.Defined))
+                StoredTexts.VerifyIndexes(merged);
         }
-        catch (Exception error) when (error is ArgumentException or KeyNotFoundException or CorruptionException)
+        catch (Exception error) when (error is ArgumentException or KeyNotFoundException or CorruptionException
+            or SqlException { SqlState: ['4', '2', ..] })
         {
             // Two objects have the same name, or an object refers to one that was dropped.
             throw Conflict(error);
@@ -75,6 +82,7 @@ internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalog
             .. catalog.Sequences.Select(static sequence => (sequence.Schema, sequence.Name)),
         ];
         return names.Distinct().Count() == names.Length && Array.TrueForAll(names, name => catalog.HasSchema(name.Schema))
+            && catalog.Defined.All.All(defined => catalog.HasSchema(defined.Schema))
             && catalog.Tables.SelectMany(static table => table.ForeignKeys)
                 .All(key => catalog.FindTable(key.ReferencedTable) is { } target && key.TryFindTarget(target) is not null);
     }

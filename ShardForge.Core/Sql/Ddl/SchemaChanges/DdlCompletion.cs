@@ -6,7 +6,6 @@ using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
-using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -34,14 +33,8 @@ internal static class DdlCompletion
                 .Where(static pair => pair.Old.Epoch != pair.Table.Epoch || pair.Old.StorageId != pair.Table.StorageId)];
         foreach ((Table old, Table table) in fenced)
         {
-            bool isMoved = old.StorageId != table.StorageId
-                || old.Indexes.Any(index => table.Indexes.Any(other => other.Id == index.Id && other.StorageId != index.StorageId));
-            if (isMoved && context.Store.Deferred.Concerns(old.Id))
-            {
-                throw new SqlException(SqlState.ObjectInUse,
-                    $"cannot {context.Command} \"{old.Name}\" because it has pending trigger events");
-            }
-
+            if (old.StorageId != table.StorageId)
+                await context.Locks.RefusePendingEventsAsync(old, context.Command).ConfigureAwait(false);
             if (old.StorageId != table.StorageId && !work.IsPrivate(old) && change.GetReferences(table.Id).Any())
                 await RequireNoNewChildrenAsync(context, old).ConfigureAwait(false);
 

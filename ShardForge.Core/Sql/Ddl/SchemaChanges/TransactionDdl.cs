@@ -17,13 +17,13 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
 {
     private readonly List<byte[]> _private = [];
     private readonly List<ChangedRows> _feeds = [];
-
-    // Older versions take ids from the catalog's version row. While such nodes may exist, DDL is serialized by a lock on that row.
-    private readonly bool _hasOlderNodes = !session.Engine.Client.Context.Features.AreKnown(FeatureLevels.Locks);
     private int _keptCount, _drawnCount;
     private TableLoad? _load;
 
     public IDdlSession Session { get; } = session;
+
+    /// <summary>Older versions take ids from the catalog's version row. While such nodes may exist, DDL locks that row first.</summary>
+    public bool HasOlderNodes { get; } = !session.Engine.Client.Context.Features.AreKnown(FeatureLevels.Locks);
 
     public SchemaChangeService Service => Session.SchemaChanges;
 
@@ -50,7 +50,7 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
         Checked.Clear();
         await PrepareIdsAsync(catalog, cancellationToken).ConfigureAwait(false);
         _drawnCount = 0;
-        if (!_hasOlderNodes || store.HasChangedCatalog)
+        if (!HasOlderNodes || store.HasChangedCatalog)
             return;
         byte[]? newest = await store.Rows.LockSystemKeyAsync(CatalogRows.VersionKey, cancellationToken).ConfigureAwait(false);
         byte[]? seen = await store.ForCatalog().GetSharedAsync(Session.Engine.Catalogs.Version, cancellationToken).ConfigureAwait(false);
@@ -59,12 +59,12 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
     }
 
     public ValueTask PrepareIdsAsync(CatalogImage catalog, CancellationToken cancellationToken) =>
-        _hasOlderNodes ? default : Service.ObjectIds.PrepareAsync(catalog.NextId, _drawnCount, cancellationToken);
+        HasOlderNodes ? default : Service.ObjectIds.PrepareAsync(catalog.NextId, _drawnCount, cancellationToken);
 
     public long DrawId(long lowest)
     {
         _drawnCount++;
-        return _hasOlderNodes ? lowest : Service.ObjectIds.Take(lowest);
+        return HasOlderNodes ? lowest : Service.ObjectIds.Take(lowest);
     }
 
     public void AddPrivate(byte[] prefix) => _private.Insert(_keptCount++, prefix);

@@ -17,6 +17,7 @@ internal sealed class GrantRunner(DdlContext context)
     {
         foreach (NamedObject target in grant.Objects.SelectMany(name => FindTargets(grant, name)))
         {
+            context.Change.Use(target);
             bool isOfWhole = grant.Privileges.Count > 0 || grant.Columns.Count == 0;
             Privileges ofWhole = isOfWhole ? Parse(grant.Privileges, target.Kind) : Privileges.None;
             IReadOnlyList<PrivilegeGrant> whole = _security.GrantsOn(target.Oid)
@@ -122,6 +123,7 @@ internal sealed class GrantRunner(DdlContext context)
             throw new SqlException(SqlState.InvalidGrant, "default privileges cannot be set for columns, nor for schemas in a schema");
         uint[] schemas =
             [.. alter.Schemas.Select(name => context.Finder.Get(ObjectKind.Schema, new ObjectName(0, null, name)).Oid).DefaultIfEmpty()];
+        context.Change.UsedSchemas.UnionWith(alter.Schemas);
         foreach (Role owner in alter.Owners.Select(_server.GetRole).DefaultIfEmpty(_server.User))
         {
             Authorization.CheckPrivilegesOf(_server, owner, "change default privileges");

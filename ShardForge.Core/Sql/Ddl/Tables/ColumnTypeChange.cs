@@ -46,6 +46,9 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
                 value is CastValue cast && (cast.Type, cast.Modifier) == (type, changed.Modifier) ? cast.Operand : value;
             keepsRows &= source is SlotValue same && same.Slot == names.Columns[ordinal].UsedSlot && IsWider(column, changed)
                 && !table.Indexes.Any(index => index.Expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)));
+
+            // PostgreSQL rewrites the table for a wider integer, and the transaction then sees the newest rows in spite of its snapshot.
+            keepsRows &= context.Store.Snapshot.IsZero || WidthOf(column.Type) == WidthOf(changed.Type);
         }
 
         Table after = KeepTypesInExpressions(table, [.. values.Keys.Where(i => !AreAlike(table.Columns[i].Type, columns[i].Type))]) with

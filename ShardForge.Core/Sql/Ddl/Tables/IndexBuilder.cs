@@ -22,7 +22,7 @@ internal sealed class IndexBuilder(DdlContext context)
 
         TableIndex index = new()
         {
-            Id = table.NextPartId,
+            Id = await context.Locks.TakeIndexIdAsync(table).ConfigureAwait(false),
             Name = "",
             IsUnique = create.IsUnique,
             IsHash = create.Method == "hash",
@@ -42,7 +42,7 @@ internal sealed class IndexBuilder(DdlContext context)
         Verify(table, index);
         if (layout.DependsOnSession)
             throw RowExpression.NotImmutable(isCondition: layout.Condition is { DependsOnSession: true });
-        if (FindHidden(table, index) is { } hidden)
+        if (FindHidden(table, index) is { } hidden && await context.Locks.TryTakeIndexAsync(table, hidden.Id).ConfigureAwait(false))
         {
             // An equal hidden index already exists for a foreign key, so it only gets the name.
             TableIndex named = hidden with { Name = index.Name, Options = index.Options };
@@ -55,8 +55,8 @@ internal sealed class IndexBuilder(DdlContext context)
         }
 
         await new TableChange(context)
-            .RebuildAsync(table, table with { Indexes = [.. table.Indexes, index], NextPartId = table.NextPartId + 1 })
-                .ConfigureAwait(false);
+            .RebuildAsync(table, table with { Indexes = [.. table.Indexes, index], NextPartId = index.Id + 1 })
+            .ConfigureAwait(false);
         context.Change.Finish();
     }
 

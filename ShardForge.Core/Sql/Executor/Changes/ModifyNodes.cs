@@ -89,7 +89,8 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
     private async ValueTask<ChangedRow> ComputeAsync(SqlValue[] shown, StatementRun run)
     {
         SqlValue[] old = found.ColumnsOf(shown);
-        return new ChangedRow(found.KeyOf(shown), old, await update.ComputeAsync(old, shown, run).ConfigureAwait(false));
+        return new ChangedRow(found.KeyOf(shown), shown[found.Target.ValueSlot].Bytes, old,
+            await update.ComputeAsync(old, shown, run).ConfigureAwait(false));
     }
 
     private RowLockLevel LevelOf(ChangedRow row) =>

@@ -15,6 +15,8 @@ namespace ShardForge.Sql.Executor.Changes;
 /// The work is done in rounds. A round tries to lock the keys of all remaining rows and the rows that they conflict with, writes as many
 /// rows as it can, and releases the locks that it did not use. Only then does it wait for the first blocked key. An upsert therefore never
 /// holds an index entry while it waits for a row, which could deadlock with a DELETE that locks in the other order.
+/// <para>A row without a conflict in the arbiter indexes is inserted as by a plain INSERT. While it waits for a key of another index, it
+/// holds its keys that come before that one, like PostgreSQL's speculative insertion.</para>
 /// </remarks>
 internal sealed class Upsert(Table table, ConflictAction action, RowConstraints rules, StatementRun run)
 {
@@ -23,6 +25,12 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     // The keys that this round has requested, with the transaction's previous claim on each.
     private readonly Dictionary<byte[], KeyClaim> _asked = new(ByteOrder.Instance);
     private readonly TableWriter _writer = new(table, run);
+
+    // The keys that the blocked row keeps during the wait that ends this round.
+    private readonly HashSet<byte[]> _kept = new(ByteOrder.Instance);
+
+    // The arbiter key for which the current row has waited last. If it is a duplicate, the keys before it are not checked again.
+    private byte[]? _awaited;
 
     private UniqueKeys Keys => _writer.Keys;
 
@@ -37,10 +45,12 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
             await TryLockAsync(rows[next..]).ConfigureAwait(false);
             KeyToLock? blocked = null;
             while (next < rows.Count && (blocked = await TryWriteAsync(rows[next], written).ConfigureAwait(false)) is null)
-                next++;
-            Locks.Restore([.. _asked.Where(each => !run.Transaction.Transaction.Writes.Contains(each.Key))
+                (next, _awaited) = (next + 1, null);
+            Locks.Restore([.. _asked.Where(each => !_kept.Contains(each.Key) && !run.Transaction.Transaction.Writes.Contains(each.Key))
                 .Select(static each => (each.Key, each.Value))]);
-            _asked.Clear();
+            foreach (byte[] done in _asked.Keys.Where(each => !_kept.Contains(each)))
+                _asked.Remove(done);
+            _kept.Clear();
             if (blocked is { } key)
                 await LockAsync([key]).ConfigureAwait(false);
         }
@@ -82,21 +92,31 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     {
         run.InsertedRow = row.StatementRow;
         if (Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes) is { } conflict
-            && (action.Indexes is not null || AreKnownBefore(conflict, row)))
+            && (action.Indexes is not null || UniqueKeys.IsSame(conflict.Key, _awaited) || AreKnownBefore(conflict, row)))
         {
+            _awaited = conflict.Key;
             return await TryResolveAsync(row, conflict, written).ConfigureAwait(false);
         }
 
-        if (Keys.KeysOfNew(row.Key, row.Values).FirstOrDefault(key => !Keys.IsKnown(key)) is { } blocked)
+        byte[]? blocked = Keys.KeysOfNew(row.Key, row.Values).FirstOrDefault(key => !Keys.IsKnown(key));
+        if (blocked is not null
+            && Keys.KeysOfNew(row.Key, row.Values, action.Indexes).FirstOrDefault(key => !Keys.IsKnown(key)) is { } arbiter)
         {
-            return ReferenceEquals(blocked, row.Key) && action.IsArbiter(table.PrimaryKey)
-                ? RowToLock(blocked, RowLockKeep.Always, LockWait.Wait) : Keys.ToLock(blocked, RowLockKeep.Never);
+            _awaited = arbiter;
+            return ReferenceEquals(arbiter, row.Key)
+                ? RowToLock(arbiter, RowLockKeep.Always, LockWait.Wait) : Keys.ToLock(arbiter, RowLockKeep.Never);
         }
 
-        if (Keys.FindConflict(row.Key, row.Values, ownKey: null) is { } other)
+        if (Keys.FindConflict(row.Key, row.Values, ownKey: null) is { } other && AreKnownBefore(other, row))
         {
             await Keys.RequireReleasedAsync(other, row.Values).ConfigureAwait(false);
             return Keys.ToLock(other.Key, RowLockKeep.Never);
+        }
+
+        if (blocked is not null)
+        {
+            _kept.UnionWith(Keys.KeysOfNew(row.Key, row.Values).TakeWhile(Keys.IsKnown));
+            return Keys.ToLock(blocked, RowLockKeep.IfAbsent);
         }
 
         _writer.Insert(row);
@@ -132,7 +152,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
                 : Keys.ToLock(conflict.Key, RowLockKeep.Never);
         }
 
-        if (!run.Transaction.Snapshot.IsZero && found.Written > run.Transaction.Snapshot)
+        if (run.Transaction.IsAfterSnapshot(key, found.Written))
             throw RowVersions.Conflict();
         if (action.Update is not { } update)
             return null;
@@ -157,7 +177,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
 
         if (run.Transaction.Transaction.Writes.TryGet(key, out byte[]? own) && !UniqueKeys.IsSame(own, found.Value))
             throw RowVersions.ChangedByFunction();
-        await _writer.UpdateAsync([new ChangedRow(key, old, updated)], update.KeepsUniqueKeys).ConfigureAwait(false);
+        await _writer.UpdateAsync([new ChangedRow(key, found.Value!, old, updated)], update.KeepsUniqueKeys).ConfigureAwait(false);
         _touched.Add(table.Storage.KeyOf(updated));
         written.Add(row.StatementRow);
         return null;

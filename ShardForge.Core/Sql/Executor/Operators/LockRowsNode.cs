@@ -2,8 +2,10 @@ using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Sql.Executor.Operators;
 
@@ -13,7 +15,8 @@ internal sealed record LockingClause(LockedTable Target, RowLockMode Mode, LockW
 /// <summary>Implements FOR UPDATE and FOR SHARE: locks input rows in order, and no more rows than the consumer takes.</summary>
 /// <remarks>
 /// An unnecessary lock would hide a row from another session's SKIP LOCKED. So once rows turn out to be locked, the next candidates are
-/// only probed, with one request for each shard, and only the first free rows are locked.
+/// only probed, and only the first free rows are locked. The shard that refused a row has listed its locks in that response, and each other
+/// shard is asked once.
 /// </remarks>
 internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> clauses, RowRecheck recheck, BoundExpression? limit = null,
     BoundExpression? offset = null) : PlanNode
@@ -35,6 +38,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         long left = LimitNode.CountWanted(limit, offset, run, seed);
         bool skips = clauses.Any(static clause => clause.Wait == LockWait.SkipLocked), hasMore = true;
         Queue<SqlValue[]> candidates = new();
+        LockListing? listing = null;
         IAsyncEnumerator<List<SqlValue[]>> batches = input.ReadAsync(run, seed).GetAsyncEnumerator(CancellationToken.None);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = batches.ConfigureAwait(false);
         for (int lookAhead = 0; left > 0;)
@@ -44,12 +48,14 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             if (candidates.Count == 0)
                 break;
             if (lookAhead > 0)
-                candidates = await DropLockedAsync(candidates, lookAhead, run).ConfigureAwait(false);
+                candidates = await DropLockedAsync(candidates, lookAhead, listing, run).ConfigureAwait(false);
             List<SqlValue[]> rows = new((int)Math.Min(IsRowByRow || run.IsRowByRow ? 1 : Math.Min(left, BatchRowsMax), candidates.Count));
             while (rows.Count < rows.Capacity && candidates.TryDequeue(out SqlValue[]? row))
                 rows.Add(row);
             int tried = rows.Count;
-            rows = await LockAsync(rows, run).ConfigureAwait(false);
+            listing = skips && left < BatchRowsMax && clauses is [{ Target.Table: var table }]
+                ? new LockListing(RowSnapshot.RowsOf(table).Keys.Start.ToArray()) : null;
+            rows = await LockAsync(rows, listing, run).ConfigureAwait(false);
 
             // Estimate the number of locked rows by assuming that every shard has as many locks as the shard that answered.
             long locks = (run.Transaction.Transaction.Rows.LocksSeen + 2L)
@@ -62,28 +68,44 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         }
     }
 
-    private async ValueTask<Queue<SqlValue[]>> DropLockedAsync(Queue<SqlValue[]> candidates, int count, StatementRun run)
+    private async ValueTask<Queue<SqlValue[]>> DropLockedAsync(
+        Queue<SqlValue[]> candidates, int count, LockListing? listing, StatementRun run)
     {
-        LockingClause[] skipping =
-            [.. clauses.Where(each => each.Wait == LockWait.SkipLocked && run.Transaction.Rows.LocksRowsOf(each.Target.Table))];
-        KeyToLock[] keys = [.. candidates.Take(count).SelectMany(row => skipping.Select(clause => RowVersions.KeyOf(RowOf(clause, row))))];
-        bool[] isFree = keys.Length == 0 ? [] : await run.Transaction.Rows.PeekAsync(keys, run.Cancellation).ConfigureAwait(false);
-        return new(candidates.Where((_, i) => i >= count || !isFree.AsSpan(i * skipping.Length, skipping.Length).Contains(false)));
+        List<SqlValue[]> probed = [.. candidates.Take(count)];
+        foreach (LockingClause clause in clauses.Where(each =>
+            each.Wait == LockWait.SkipLocked && run.Transaction.Rows.LocksRowsOf(each.Target.Table)))
+        {
+            bool[] isSkipped =
+                await RowVersions.FindSkippedAsync([.. probed.Select(row => RowOf(clause, row))], listing, run).ConfigureAwait(false);
+            probed = [.. probed.Where((_, i) => !isSkipped[i])];
+        }
+
+        return new(probed.Concat(candidates.Skip(count)));
     }
 
     private static RowToLock RowOf(LockingClause clause, SqlValue[] row) => new(clause.Target.Table, row[clause.Target.KeySlot].Bytes,
         row[clause.Target.ValueSlot].Bytes, new RowLockLevel(clause.Mode), clause.Wait);
 
     /// <summary>Locks rows, and returns those that were locked and still satisfy the query's conditions.</summary>
-    private async ValueTask<List<SqlValue[]>> LockAsync(List<SqlValue[]> rows, StatementRun run)
+    private async ValueTask<List<SqlValue[]>> LockAsync(List<SqlValue[]> rows, LockListing? listing, StatementRun run)
     {
         // With SKIP LOCKED on several tables, a joined row that is skipped because of one table must not be locked in the next.
         bool isByTable = clauses.Count > 1 && clauses.Any(static clause => clause.Wait == LockWait.SkipLocked);
         HashSet<SqlValue[]> changed = [];
         foreach (LockingClause[] some in clauses.Chunk(isByTable ? 1 : clauses.Count))
         {
-            LockedRow[] locked = await RowVersions.LockAsync([.. rows.SelectMany(row => some.Select(clause => RowOf(clause, row)))], run)
-                .ConfigureAwait(false);
+            LockedRow[] locked;
+            run.Transaction.Transaction.Rows.Listing = listing;
+            try
+            {
+                locked = await RowVersions.LockAsync([.. rows.SelectMany(row => some.Select(clause => RowOf(clause, row)))], run)
+                    .ConfigureAwait(false);
+            }
+            finally
+            {
+                run.Transaction.Transaction.Rows.Listing = null;
+            }
+
             for (int i = 0; i < locked.Length; i++)
             {
                 if (locked[i].State != RowState.Changed)

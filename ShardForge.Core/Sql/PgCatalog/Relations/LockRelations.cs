@@ -26,9 +26,6 @@ internal static class LockRelations
         public long? WaitingSince { get; init; }
     }
 
-    // The oid of pg_class, which is reported as the class of the locks on names and definitions.
-    private const uint ClassOid = 1259;
-
     public static SystemRows Locks { get; } = new SystemRows<LockRow>(static server => RowsOf(server.Loaded.Waits!))
     {
         Load = LoadAsync,
@@ -99,8 +96,12 @@ internal static class LockRelations
         }
         : new("object", processId, $"{table.Mode}Lock", isGranted)
         {
-            Object = (ClassOid, table.Kind == LockTargetKind.Definition ? Oids.Of(table.Id) : unchecked((uint)table.Id), 0),
+            Object = (ClassOf(table), table.Kind == LockTargetKind.Definition ? Oids.Of(table.Id) : unchecked((uint)table.Id), 0),
         };
+
+    // The oids of pg_namespace, pg_type, pg_proc and pg_class.
+    private static uint ClassOf(TableLock target) =>
+        target.Kind switch { LockTargetKind.Schema => 2615, LockTargetKind.Type => 1247, LockTargetKind.Routine => 1255, _ => 1259 };
 
     private static LockRow RowOf(AdvisoryLockEntry entry, WaitForGraph graph) =>
         new("advisory", entry.ProcessId, entry.IsShared ? "ShareLock" : "ExclusiveLock", entry.IsGranted)

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -11,7 +12,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// <remarks>
 /// Every change gives the catalog a new version (R43), and records the objects that it touched so that they can be locked.
 /// </remarks>
-internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
+internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog)
 {
     private readonly Dictionary<long, Table?> _tables = [];
     private readonly Dictionary<long, Sequence?> _sequences = [];
@@ -69,6 +70,15 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     /// <summary>The ids of the relations that new or changed definitions read, or name in a string.</summary>
     public HashSet<long> UsedRelations { get; } = [];
 
+    /// <summary>The oids of the types and routines that were changed, or on which new or changed definitions depend.</summary>
+    public HashSet<uint> UsedObjects { get; } = [];
+
+    /// <summary>The schemas that get an object, a comment or a privilege.</summary>
+    public HashSet<string> UsedSchemas { get; } = [];
+
+    /// <summary>The table to which other transactions may be adding indexes too. Only its new index is written (R43).</summary>
+    public long? SharedTable { get; set; }
+
     /// <summary>The names of the routines that new or changed definitions call.</summary>
     public HashSet<(string Schema, string Name)> CalledNames { get; } = [];
 
@@ -80,10 +90,19 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     /// </summary>
     public HashSet<(string Schema, string Name)> NewNames { get; } = [];
 
-    private void NoteName(string schema, string name)
+    private void NoteName(string schema, string name, bool isIndex = false)
     {
-        if (!catalog.IsTaken(schema, name))
-            NewNames.Add((schema, name));
+        if (!catalog.IsTaken(schema, name) && NewNames.Add((schema, name)) && !isIndex)
+            UsedSchemas.Add(schema);
+    }
+
+    /// <summary>Notes an object that gets a comment or a privilege, and so must not be dropped before the commit.</summary>
+    public void Use(NamedObject item)
+    {
+        if (item.Kind == ObjectKind.Schema)
+            UsedSchemas.Add(item.Name);
+        else
+            UsedObjects.Add(item.Oid);
     }
 
     /// <summary>
@@ -104,19 +123,26 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
             store.Put(CatalogRows.Of(view).Key, table is null
                 ? null : CatalogRows.Of(view with { Schema = table.Schema, Name = table.Name }).Value);
         Dictionary<byte[], byte[]?> rows = new(ByteOrder.Instance);
-        foreach (StoredEntry entry in old is null ? [] : CatalogRows.Of(old))
+        foreach (StoredEntry entry in old is null || old.Id == SharedTable ? [] : CatalogRows.Of(old))
             rows[entry.Key] = null;
-        foreach (StoredEntry entry in table is null ? [] : CatalogRows.Of(table))
+        foreach (StoredEntry entry in table is null ? [] : table.Id == SharedTable ? RowsOfNewIndexes(old!, table) : CatalogRows.Of(table))
             rows[entry.Key] = entry.Value;
         foreach ((byte[] key, byte[]? value) in rows)
             store.Put(key, value);
         _tables[(table ?? old!).Id] = table;
-        foreach (string name in table?.Indexes.Where(static index => !index.IsHidden)
-            .Select(static index => index.Name).Prepend(table.Name) ?? [])
-        {
-            NoteName(table!.Schema, name);
-        }
+        if (table is null)
+            return;
+        NoteName(table.Schema, table.Name);
+        foreach (TableIndex index in table.Indexes.Where(static index => !index.IsHidden))
+            NoteName(table.Schema, index.Name, isIndex: true);
+        UsedObjects.UnionWith(TypesOf(table).Except(old is null ? [] : TypesOf(old)));
+
+        static IEnumerable<uint> TypesOf(Table each) => each.Columns.Select(static column => column.DeclaredType.Oid);
     }
+
+    private static IEnumerable<StoredEntry> RowsOfNewIndexes(Table old, Table table) => table.Indexes
+        .Where(index => !old.Indexes.Any(known => known.Id == index.Id && known.Name == index.Name))
+        .Select(index => CatalogRows.Of(table.Id, index));
 
     private Table Check(Table table)
     {
@@ -196,6 +222,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         NoteName(view.Schema, view.Name);
         ChangedRelations.Add(view.Id);
         UsedRelations.UnionWith(view.Sources);
+        UsedObjects.UnionWith(view.Columns.Select(static column => column.TypeOid));
         Put(CatalogRows.Of(view));
     }
 
@@ -214,6 +241,10 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         if (defined.Id >= catalog.NextId)
             AssignOwner(NamedObject.Of(defined).Kind, defined.Id, defined.Schema);
         NewNames.Add((defined.Schema, defined.Name));
+        UsedSchemas.Add(defined.Schema);
+        UsedObjects.Add(defined.Oid);
+        UsedObjects.UnionWith(defined is Routine routine ? routine.Parameters.Select(static each => each.Type).Append(routine.Result)
+            : (defined as UserType)?.Parts.Select(static part => part.Type) ?? []);
         Put(ObjectTables.RowOf(defined));
     }
 
@@ -264,6 +295,7 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
     public void RenameSchema(string old, string name)
     {
         FreeSchemaName(old);
+        NewNames.Add(("", name));
         Put(CatalogRows.OfSchema(name, catalog.GetSchemaOid(old)));
     }
 
@@ -325,10 +357,11 @@ internal sealed class CatalogChange(IRowStore store, CatalogImage catalog)
         foreach (DefaultAccessKey key in catalog.Security.Defaults.Keys.Where(key => key.Schema == oid))
             SetDefaultAccess(key, grants: null);
 
-        // Also delete the comments left over from columns, indexes and constraints that were dropped earlier.
+        // Also delete the comments left over from columns, indexes and constraints that were dropped earlier. Other transactions may be
+        // deleting them too, so they are validated only together with the catalog's version.
         foreach (CommentKey key in catalog.Defined.Comments.Keys.Where(key => key.Oid == oid
             || key.NumberIn(catalog) is null))
-            Put(ObjectTables.RowOf(key, text: null), isKept: false);
+            store.WriteDerived(ObjectTables.RowOf(key, text: null).Key, value: null);
     }
 
     /// <summary>Completes the change by writing a new catalog version.</summary>

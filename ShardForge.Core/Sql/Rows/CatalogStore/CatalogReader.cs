@@ -149,7 +149,7 @@ internal sealed class CatalogReader
             Options = [.. row[7].Array.Elements.Select(static option => option.Text)],
             Schema = row[1].Text,
             Name = row[2].Text,
-            NextPartId = (int)row[3].Integer,
+            NextPartId = (int)Math.Max(row[3].Integer, indexes.Max(static index => index[1].Integer) + 1),
             Epoch = row[4].IsNull ? null : row[4].Uuid,
             Oid = row[5].Integer,
             Columns = [.. columns],

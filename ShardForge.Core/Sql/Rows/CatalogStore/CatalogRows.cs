@@ -28,17 +28,7 @@ internal static class CatalogRows
         }
 
         foreach (TableIndex index in table.Indexes)
-        {
-            yield return Row(
-                SystemTables.Indexes, id, SqlValue.From((long)index.Id), Text(index.Name), SqlValue.From(index.IsUnique),
-                    SqlValue.From(index.IsConstraint),
-                SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. index.Columns.SelectMany(ToNumbers)])), SqlValue.From(index.Oid),
-                    SqlValue.From(index.StorageId), Texts(index.Columns.Select(static column => column.Expression)),
-                Texts(index.Columns.Select(static column => column.OperatorClass)), Numbers(index.Included), Text(index.Condition),
-                Numbers(index.PlacedBy), SqlValue.From((long)index.Timing), SqlValue.From(index.IsNullsNotDistinct),
-                SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion));
-        }
-
+            yield return Of(table.Id, index);
         foreach (TableCheckConstraint check in table.Checks)
         {
             yield return Row(SystemTables.Constraints, id, SqlValue.From((long)check.Id), Text(check.Name), Text(check.Condition),
@@ -54,6 +44,14 @@ internal static class CatalogRows
                 SqlValue.From(key.Oid));
         }
     }
+
+    public static StoredEntry Of(long table, TableIndex index) => Row(
+        SystemTables.Indexes, SqlValue.From(table), SqlValue.From((long)index.Id), Text(index.Name), SqlValue.From(index.IsUnique),
+        SqlValue.From(index.IsConstraint), SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. index.Columns.SelectMany(ToNumbers)])),
+        SqlValue.From(index.Oid), SqlValue.From(index.StorageId), Texts(index.Columns.Select(static column => column.Expression)),
+        Texts(index.Columns.Select(static column => column.OperatorClass)), Numbers(index.Included), Text(index.Condition),
+        Numbers(index.PlacedBy), SqlValue.From((long)index.Timing), SqlValue.From(index.IsNullsNotDistinct),
+        SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion));
 
     private static SqlValue Numbers(IReadOnlyList<int> numbers) =>
         SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. numbers.Select(static number => SqlValue.From((long)number))]));

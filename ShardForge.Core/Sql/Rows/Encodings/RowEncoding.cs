@@ -15,10 +15,12 @@ namespace ShardForge.Sql.Rows.Encodings;
 /// </code>
 /// A column in neither list was added after the row was written, and has the default that was recorded at that time. This is why NULLs are
 /// listed explicitly, and why ADD COLUMN rewrites no rows. For the values, see <see cref="StoredValue"/>.
+/// <para>No column has the id 0. It holds <see cref="RowReader.KeyUpdates"/> unless that is zero, and older versions skip it like a
+/// dropped column.</para>
 /// </remarks>
 internal static class RowEncoding
 {
-    internal const int HeaderBytes = 5;
+    internal const int HeaderBytes = 5, KeyUpdatesId = 0;
 
     private const byte Version = 0x01;
     private const int StackColumnsMax = 128, KeptBytesMax = 64 * 1024;
@@ -105,6 +107,12 @@ internal readonly ref struct RowReader
 
     /// <summary>The low 32 bits of the id of the transaction that wrote the row (<c>xmin</c>).</summary>
     public uint Transaction => BinaryPrimitives.ReadUInt32LittleEndian(_row[1..]);
+
+    /// <summary>
+    /// How often the row was updated under the lock mode FOR UPDATE. KEY SHARE treats each of these updates as a change of the keys (R45).
+    /// </summary>
+    public long KeyUpdates => _valueCount > 0 && Number(2) == RowEncoding.KeyUpdatesId
+        && Read(RowEncoding.KeyUpdatesId, SqlTypes.Int8, out SqlValue count) == StoredColumn.Value ? count.Integer : 0;
 
     private int EndsAt => 2 + _valueCount + _nullCount;
 

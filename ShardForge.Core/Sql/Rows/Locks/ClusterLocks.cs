@@ -30,15 +30,22 @@ internal sealed class ClusterLocks : IPeerRequestHandler
 
     public NodeTableLocks Local { get; } = new();
 
-    /// <returns>Whether the requested lock has no conflict on any node.</returns>
-    public async Task<bool> BroadcastAsync(StrongLockMessage message)
+    /// <returns>The least favourable answer of any node.</returns>
+    public async Task<StrongLockAnswer> BroadcastAsync(StrongLockMessage message)
     {
-        ValueTask<bool> here = Local.AnswerAsync(message);
+        ValueTask<StrongLockAnswer> here = AnswerAsync(message);
         Task<byte[]?[]> others = AskOthersAsync(new LockRequest(message));
         bool isFreeAtOlder = _context.Features.AreKnown(FeatureLevels.Locks) || await _older.TellAsync(message).ConfigureAwait(false);
-        byte[]?[] answers = await others.ConfigureAwait(false);
-        return await here.ConfigureAwait(false) && isFreeAtOlder && !Array.Exists(answers, static answer => answer is [0]);
+        byte[]?[] replies = await others.ConfigureAwait(false);
+        StrongLockAnswer own = await here.ConfigureAwait(false);
+        StrongLockAnswer[] answers =
+            [own, .. replies.Where(static reply => reply is [_]).Select(static reply => (StrongLockAnswer)reply![0])];
+        return isFreeAtOlder && Array.IndexOf(answers, StrongLockAnswer.Refused) < 0 ? answers.Max() : StrongLockAnswer.Refused;
     }
+
+    private async ValueTask<StrongLockAnswer> AnswerAsync(StrongLockMessage message) =>
+        await Local.AnswerAsync(message).ConfigureAwait(false) ? StrongLockAnswer.Free
+        : Local.IsContended(message) ? StrongLockAnswer.Contended : StrongLockAnswer.Refused;
 
     /// <summary>
     /// Collects the locks and waits of all sessions of the cluster. Every wait that lasts throughout the call is included.
@@ -109,7 +116,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
                 ? PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(all, LockJson.Default.ClusterLockReport)) : PeerReply.Empty;
         }
 
-        return PeerReply.Copy(asked.Message is { } message ? [await Local.AnswerAsync(message).ConfigureAwait(false) ? (byte)1 : (byte)0]
+        return PeerReply.Copy(asked.Message is { } message ? [(byte)await AnswerAsync(message).ConfigureAwait(false)]
             : JsonSerializer.SerializeToUtf8Bytes(await ReportAsync().ConfigureAwait(false), LockJson.Default.LockReport));
     }
 

@@ -208,6 +208,35 @@ internal sealed class NodeTableLocks
         }
     }
 
+    /// <summary>Whether a refused NOWAIT request has met only claims that are undecided, and that do not queue ahead of it.</summary>
+    /// <remarks>
+    /// Two sessions that claim at once each reserve the lock on their own node, and are refused by the other one. A reservation that has
+    /// become a held lock looks the same on most nodes, but the holder's own node knows better and refuses.
+    /// </remarks>
+    public bool IsContended(StrongLockMessage message)
+    {
+        lock (_gate)
+        {
+            return message.Pending is { IsNoWait: true } && _strong.GetValueOrDefault(message.Session)?.Request is { } request
+                && FindBlockersLocked(request).All(edge => MayGiveWayLocked(edge.Blocker, request));
+        }
+    }
+
+    private bool MayGiveWayLocked(int processId, Request request)
+    {
+        foreach (LockingSession session in _sessions.Where(session => session.ProcessId == processId))
+        {
+            lock (session.Gate)
+            {
+                if (request.Wanted.Mode.ConflictsWithAny(session.ModesOn(request.Wanted)))
+                    return false;
+            }
+        }
+
+        return _strong.Values.Any(holder => holder.Message is { Pending: { } claim } other && other.ProcessId == processId
+            && (claim.IsNoWait || claim.Ticket > request.Ticket) && !Array.Exists(other.Held, request.Wanted.ConflictsWith));
+    }
+
     /// <returns>Null if a newer message has overtaken this one.</returns>
     private StrongHolder? ApplyLocked(StrongLockMessage message)
     {

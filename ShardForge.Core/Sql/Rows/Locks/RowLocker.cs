@@ -9,7 +9,11 @@ using ShardForge.Transactions.Locks;
 namespace ShardForge.Sql.Rows.Locks;
 
 /// <summary>A key to lock, with its table and the wait policy for when another transaction holds the lock.</summary>
-internal readonly record struct KeyToLock(Table Table, RowLockItem Item, LockWait Wait = LockWait.Wait);
+internal readonly record struct KeyToLock(Table Table, RowLockItem Item, LockWait Wait = LockWait.Wait)
+{
+    /// <summary>The version of the row that the statement has read, or null if it has not read the row.</summary>
+    public byte[]? Read { get; init; }
+}
 
 /// <summary>Takes row locks for the statements of one transaction, in the order in which the keys are given (R52).</summary>
 /// <remarks>
@@ -56,11 +60,11 @@ internal sealed class RowLocker(TransactionStore store)
 
         // With a transaction-wide snapshot, a newer version fails the statement whoever holds the row, so it must not wait first (R45).
         // A request without a snapshot reports the newest version of blocked rows too. KEY SHARE accepts some newer versions.
-        bool refusesNewer = !store.Snapshot.IsZero && snapshot != Timestamp.Max
-            && keys.All(static key => key.Item.Level.Mode > RowLockMode.KeyShare);
+        bool hasSnapshot = !store.Snapshot.IsZero && snapshot != Timestamp.Max;
+        bool refusesNewer = hasSnapshot && keys.All(static key => key.Item.Level.Mode > RowLockMode.KeyShare);
         while (open.Count > 0)
         {
-            int blocked = !refusesNewer && open is [var only] && keys[only].Wait == LockWait.Wait ? 0
+            int blocked = !hasSnapshot && open is [var only] && keys[only].Wait == LockWait.Wait ? 0
                 : await TryLockAsync(keys, open, results, refusesNewer ? Timestamp.Max : snapshot, knowsValues, cancellationToken)
                     .ConfigureAwait(false);
             if (refusesNewer && HasVersionAfter(results, snapshot))
@@ -68,7 +72,7 @@ internal sealed class RowLocker(TransactionStore store)
             if (blocked < 0 || (stopsAtDuplicate && Array.Exists(results[..open[blocked]], static result => result.IsPresent)))
                 break;
             KeyToLock key = keys[open[blocked]];
-            if (key.Wait == LockWait.NoWait)
+            if (key.Wait == LockWait.NoWait && !KeyShareLocks.MustWait(key, results[open[blocked]]))
                 throw new SqlException(SqlState.LockNotAvailable, $"could not obtain lock on row in relation \"{key.Table.Name}\"");
             RowLockResult result = await WaitAsync(key, snapshot, knowsValues, cancellationToken).ConfigureAwait(false);
             results[open[blocked]] = FindOwn(key.Item.Key) ?? result;
@@ -111,7 +115,7 @@ internal sealed class RowLocker(TransactionStore store)
     /// <summary>Reports which keys could be locked without waiting, using one request for each shard. Takes no locks.</summary>
     public async ValueTask<bool[]> PeekAsync(IReadOnlyList<KeyToLock> keys, CancellationToken cancellationToken) => Array.ConvertAll(
         await Locks.PeekAsync([.. keys.Select(static key => key.Item)], cancellationToken).ConfigureAwait(false),
-        static result => !result.IsBlocked);
+        static result => result.Outcome != RowLockOutcome.Blocked);
 
     /// <summary>Upgrades the locks on rows that the transaction has already locked, as when an update turns out to change a key.</summary>
     public async ValueTask StrengthenAsync(
@@ -187,12 +191,15 @@ internal sealed class RowLocker(TransactionStore store)
         for (int i = 0; i < answers.Length; i++)
         {
             results[open[i]] = answers[i].IsBlocked ? answers[i] : FindOwn(items[i].Key) ?? answers[i];
-            if (!answers[i].IsBlocked || keys[open[i]].Wait == LockWait.SkipLocked)
+            if (!store.Snapshot.IsZero && results[open[i]].Written > snapshot && KeyShareLocks.HasOtherKeys(keys[open[i]], answers[i]))
+                throw RowVersions.Conflict();
+            if (!answers[i].IsBlocked || (keys[open[i]].Wait == LockWait.SkipLocked && !KeyShareLocks.MustWait(keys[open[i]], answers[i])))
                 continue;
             HashSet<byte[]> kept = new(items.Take(i).Select(static item => item.Key), ByteOrder.Instance);
             Locks.Restore(items.Zip(before).Skip(i + 1).Where(each => !kept.Contains(each.First.Key))
                 .Select(static each => (each.First.Key, each.Second)));
-            results[open[i]] = answers[i] with { Outcome = RowLockOutcome.Postponed };
+            if (keys[open[i]].Wait != LockWait.NoWait)
+                results[open[i]] = answers[i] with { Outcome = RowLockOutcome.Postponed };
             return i;
         }
 

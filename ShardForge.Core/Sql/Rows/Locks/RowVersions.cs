@@ -5,6 +5,7 @@ using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Sql.Rows.Locks;
 
@@ -59,7 +60,30 @@ internal static class RowVersions
         return locked;
     }
 
-    public static KeyToLock KeyOf(RowToLock row) => new(row.Table, new RowLockItem(row.Key, row.Level, RowLockKeep.IfPresent), row.Wait);
+    /// <summary>Finds the rows of one table that SKIP LOCKED passes, with at most one lock request for each shard. Locks nothing.</summary>
+    public static async ValueTask<bool[]> FindSkippedAsync(RowToLock[] rows, LockListing? listing, IWriteRun run)
+    {
+        TransactionStore store = run.Transaction;
+        bool?[] listed = Array.ConvertAll(rows, row => listing?.IsLocked(row.Key));
+        KeyToLock[] unlisted = [.. rows.Where((_, i) => listed[i] is null).Select(KeyOf)];
+        bool[] isFree = unlisted.Length == 0 ? [] : await store.Rows.PeekAsync(unlisted, run.Cancellation).ConfigureAwait(false);
+        int next = 0;
+        bool[] isSkipped = Array.ConvertAll(listed, isLocked => isLocked ?? !isFree[next++]);
+        if (store.Snapshot.IsZero && rows is not [{ Level.Mode: RowLockMode.KeyShare }, ..])
+            return isSkipped;
+
+        // A locked row that has a newer version may fail the statement or make it wait, so it is left to the real lock request.
+        int[] places = [.. Enumerable.Range(0, rows.Length).Where(i => isSkipped[i])];
+        StoreView latest = await store.LatestAsync(run.Cancellation).ConfigureAwait(false);
+        byte[]?[] newest = await latest
+            .GetManyAsync(Array.ConvertAll(places, i => (ReadOnlyMemory<byte>)rows[i].Key), run.Cancellation).ConfigureAwait(false);
+        for (int i = 0; i < places.Length; i++)
+            isSkipped[places[i]] = UniqueKeys.IsSame(newest[i], rows[places[i]].Value);
+        return isSkipped;
+    }
+
+    private static KeyToLock KeyOf(RowToLock row) =>
+        new(row.Table, new RowLockItem(row.Key, row.Level, RowLockKeep.IfPresent), row.Wait) { Read = row.Value };
 
     public static TransactionConflictException Conflict() =>
         new("A row has changed since the transaction's snapshot. Nothing was written.");
@@ -99,13 +123,13 @@ internal static class RowVersions
         if (result.IsPresent && row.Value is null)
             return new LockedRow(RowState.Changed, key, result.Value, result.Written);
         if (result.IsPresent && isNewer && row.Level.Mode == RowLockMode.KeyShare
-            && KeepsKeys(row.Table, row.Table.Storage.Read(row.Key, row.Value), row.Table.Storage.Read(key, result.Value)))
+            && KeyShareLocks.AcceptsNewer(row.Table, row.Key, row.Value!, key, result.Value!))
         {
             return unchanged;
         }
 
         // A referential action reads the latest rows, but must not modify a row that is newer than the transaction's snapshot.
-        if (!store.Snapshot.IsZero && (isNewer || (row.Level.Writes && result.Written > store.Snapshot)))
+        if (!store.Snapshot.IsZero && (isNewer || (row.Level.Writes && store.IsAfterSnapshot(key, result.Written))))
             throw Conflict();
         return !result.IsPresent ? gone : isNewer ? new LockedRow(RowState.Changed, key, result.Value, result.Written) : unchanged;
     }

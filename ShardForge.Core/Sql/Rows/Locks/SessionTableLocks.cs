@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using ShardForge.Common;
 using ShardForge.Sql.Syntax;
 using ShardForge.Transactions;
@@ -12,6 +13,7 @@ namespace ShardForge.Sql.Rows.Locks;
 internal sealed class SessionTableLocks : IDisposable
 {
     private static readonly TimeSpan s_firstHold = TimeSpan.FromMilliseconds(250), s_timeAside = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan s_contendedPause = TimeSpan.FromMilliseconds(1);
 
     private readonly IRowsSession _session;
     private readonly ClusterLocks _cluster;
@@ -115,7 +117,7 @@ internal sealed class SessionTableLocks : IDisposable
     private async ValueTask<bool> TakeStrongAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
     {
         StrongLockRequest pending = await NewRequestAsync(wanted, StrongLockStep.Claim, cancellationToken).ConfigureAwait(false);
-        pending = pending with { HeldModes = ModesToPassWaiters(wanted, waits) };
+        pending = pending with { HeldModes = ModesToPassWaiters(wanted, waits), IsNoWait = !waits };
         bool isHeld = false, stepsAside = false;
         try
         {
@@ -172,12 +174,20 @@ internal sealed class SessionTableLocks : IDisposable
     private StrongLockMessage NewMessage(StrongLockRequest? pending) => new(Shared.Id.High, Shared.Id.Low, Shared.ProcessId, ++_version,
         [.. Shared.Held.Select(static each => each.Lock).Where(static held => !held.Mode.IsWeak())], pending);
 
-    private Task<bool> TellAsync(StrongLockRequest pending, CancellationToken cancellationToken)
+    private async Task<bool> TellAsync(StrongLockRequest pending, CancellationToken cancellationToken)
     {
-        Task<bool> telling = _cluster.BroadcastAsync(_told = NewMessage(pending));
-        if (Interlocked.Exchange(ref _isRenewing, 1) == 0)
-            _context.Background.Track(RenewAsync());
-        return telling.WaitAsync(cancellationToken);
+        // A contended claim is decided by the next round, unless the other session's node cannot be reached.
+        for (long begun = Stopwatch.GetTimestamp(); ;)
+        {
+            Task<StrongLockAnswer> telling = _cluster.BroadcastAsync(_told = NewMessage(pending));
+            if (Interlocked.Exchange(ref _isRenewing, 1) == 0)
+                _context.Background.Track(RenewAsync());
+            StrongLockAnswer answer = await telling.WaitAsync(cancellationToken).ConfigureAwait(false);
+            TimeSpan waited = Stopwatch.GetElapsedTime(begun);
+            if (answer != StrongLockAnswer.Contended || waited > NodeTableLocks.Life)
+                return answer == StrongLockAnswer.Free;
+            await Task.Delay(s_contendedPause + (waited / 4), cancellationToken).ConfigureAwait(false);
+        }
     }
 
     private void Announce()
@@ -223,12 +233,13 @@ internal sealed class SessionTableLocks : IDisposable
             Announce();
     }
 
-    /// <summary>Downgrades a strong lock to SHARE UPDATE EXCLUSIVE, which admits writers and still blocks DDL.</summary>
+    /// <summary>Downgrades a strong lock to a mode that admits writers, and still blocks the same DDL.</summary>
     public void LetWritersIn(TableLock held)
     {
         int at = Shared.Held.FindIndex(each => each.Lock == held);
+        TableLockMode lower = held.Mode == TableLockMode.Share ? TableLockMode.IndexBuild : TableLockMode.ShareUpdateExclusive;
         lock (Shared.Gate)
-            Shared.Held[at] = (held with { Mode = TableLockMode.ShareUpdateExclusive }, 0);
+            Shared.Held[at] = (held with { Mode = lower }, 0);
         Announce();
     }
 

@@ -19,7 +19,21 @@ internal enum StrongLockStep
 /// A session's request for a strong lock. <paramref name="Ticket"/> is a timestamp from the oracle, so that all nodes order the requests
 /// alike. <paramref name="HeldModes"/> is a bit mask of the modes that the session holds on the same target.
 /// </summary>
-internal sealed record StrongLockRequest(TableLock Lock, ulong Ticket, int HeldModes, StrongLockStep Step, bool IsPromoted = false);
+internal sealed record StrongLockRequest(TableLock Lock, ulong Ticket, int HeldModes, StrongLockStep Step, bool IsPromoted = false)
+{
+    /// <summary>Whether the session gives up, instead of waiting, if the lock is not available.</summary>
+    public bool IsNoWait { get; init; }
+}
+
+/// <summary>What a node answers to a request for a strong lock. The numbers are sent between nodes.</summary>
+internal enum StrongLockAnswer : byte
+{
+    Refused = 0,
+    Free = 1,
+
+    /// <summary>A NOWAIT request conflicts only with other requests that may still give way, so it has to ask again.</summary>
+    Contended = 2,
+}
 
 /// <summary>The held and requested strong locks of one session, as broadcast to every node (R63).</summary>
 /// <remarks>

@@ -2,7 +2,7 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Sql.Rows.Locks;
 
-/// <summary>PostgreSQL's eight table lock modes, with PostgreSQL's numbers. The numbers are sent between nodes.</summary>
+/// <summary>PostgreSQL's eight table lock modes, with its numbers, and one more. The numbers are sent between nodes.</summary>
 internal enum TableLockMode : byte
 {
     None = 0,
@@ -14,6 +14,9 @@ internal enum TableLockMode : byte
     ShareRowExclusive = 6,
     Exclusive = 7,
     AccessExclusive = 8,
+
+    /// <summary>Replaces SHARE during an online index build. It conflicts with the same modes, except ROW EXCLUSIVE.</summary>
+    IndexBuild = 9,
 }
 
 internal static class TableLockModes
@@ -21,7 +24,8 @@ internal static class TableLockModes
     // For each mode, a bit mask of the conflicting modes, indexed by mode number. This is the conflict table of PostgreSQL's manual.
     private static ReadOnlySpan<int> Conflicts =>
     [
-        0, 0b1_0000_0000, 0b1_1000_0000, 0b1_1110_0000, 0b1_1111_0000, 0b1_1101_1000, 0b1_1111_1000, 0b1_1111_1100, 0b1_1111_1110,
+        0, 0b01_0000_0000, 0b01_1000_0000, 0b01_1110_0000, 0b11_1111_0000, 0b01_1101_1000, 0b11_1111_1000, 0b11_1111_1100, 0b11_1111_1110,
+        0b01_1101_0000,
     ];
 
     /// <summary>Weak modes do not conflict with each other, so a session takes them in the memory of its own node.</summary>
@@ -52,10 +56,20 @@ internal enum LockTargetKind : byte
     /// <summary>A name that is about to be created in a schema, identified by its hash.</summary>
     Name = 2,
 
-    /// <summary>
-    /// The whole catalog. DDL locks it in shared mode, or exclusively to drop or alter an object that is used without locks.
-    /// </summary>
+    /// <summary>The whole catalog. DDL locks it in shared mode, or exclusively to drop a role or to change all that a role owns.</summary>
     Catalog = 3,
+
+    /// <summary>A schema, by its oid.</summary>
+    Schema = 4,
+
+    /// <summary>A user-defined type, by its oid.</summary>
+    Type = 5,
+
+    /// <summary>A function, procedure or extension, by its oid.</summary>
+    Routine = 6,
+
+    /// <summary>The privileges on a relation, by its oid.</summary>
+    Privileges = 7,
 }
 
 [StructLayout(LayoutKind.Auto)]

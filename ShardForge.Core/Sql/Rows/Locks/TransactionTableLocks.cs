@@ -101,12 +101,12 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
     }
 
     /// <summary>
-    /// Whether a view or privilege may have been added to the relation. These take only a weak lock, whose release is not tracked, so the
-    /// catalog version is compared instead.
+    /// Whether a dependent or privilege may have been added to the object. These take only a weak lock, whose release is not tracked, so
+    /// the catalog version is compared instead.
     /// </summary>
     private async ValueTask<bool> MayHaveNewDependentsAsync(TableLock taken, CancellationToken cancellationToken)
     {
-        if (taken is not { Kind: LockTargetKind.Relation, Mode: TableLockMode.AccessExclusive })
+        if (taken.Mode != TableLockMode.AccessExclusive)
             return false;
         CatalogReader catalogs = session.Engine.Catalogs;
         Timestamp now = await store.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);

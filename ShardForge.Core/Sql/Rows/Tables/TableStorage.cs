@@ -104,13 +104,14 @@ internal sealed class TableStorage
     /// <summary>Returns the storage key for the encoded columns of a primary key.</summary>
     public byte[] KeyOfPrimary(ReadOnlySpan<byte> primaryKey) => _primary.KeyOf(primaryKey);
 
-    public byte[] ValueOf(ReadOnlySpan<SqlValue> row, uint transaction)
+    public byte[] ValueOf(ReadOnlySpan<SqlValue> row, uint transaction, long keyUpdates = 0)
     {
         InlineArray16<SqlValue> few = default;
         Span<SqlValue> stored = _storedOrdinals.Length <= 16 ? few[.._storedOrdinals.Length] : new SqlValue[_storedOrdinals.Length];
         for (int i = 0; i < stored.Length; i++)
             stored[i] = row[_storedOrdinals[i]];
-        return RowEncoding.Encode(transaction, _storedIds, _storedTypes, stored);
+        return keyUpdates == 0 ? RowEncoding.Encode(transaction, _storedIds, _storedTypes, stored) : RowEncoding.Encode(transaction,
+            [RowEncoding.KeyUpdatesId, .. _storedIds], [SqlTypes.Int8, .. _storedTypes], [SqlValue.From(keyUpdates), .. stored]);
     }
 
     /// <summary>Creates a decoder for the needed columns.</summary>

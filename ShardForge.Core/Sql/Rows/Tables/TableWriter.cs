@@ -1,5 +1,6 @@
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Transactions;
@@ -8,8 +9,8 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Tables;
 
-/// <summary>The old and new values of an updated row. <paramref name="Key"/> is the old row's key.</summary>
-internal readonly record struct ChangedRow(byte[] Key, SqlValue[] Old, SqlValue[] New);
+/// <summary>The old and new values of an updated row. The key and <paramref name="Stored"/> belong to the old row.</summary>
+internal readonly record struct ChangedRow(byte[] Key, byte[] Stored, SqlValue[] Old, SqlValue[] New);
 
 /// <summary>A row that is about to be inserted. <paramref name="StatementRow"/> is the statement's row, which expressions read.</summary>
 internal readonly record struct NewRow(byte[] Key, SqlValue[] Values, SqlValue[] StatementRow);
@@ -116,11 +117,13 @@ internal sealed class TableWriter
             byte[] key = keepsUniqueKeys ? row.Key : Storage.KeyOf(row.New);
             while (!keepsUniqueKeys && Keys.FindConflict(key, row.New, row.Key) is { } conflict)
                 await Keys.RequireReleasedAsync(conflict, row.New).ConfigureAwait(false);
-            Update(key, row);
+            bool updatesKeys = _store.SkipsLocks ? !keepsUniqueKeys && !RowVersions.KeepsKeys(_table, row.Old, row.New)
+                : _store.Transaction.Rows.Find(row.Key).Level.Mode == RowLockMode.Update;
+            Update(key, row, new RowReader(row.Stored).KeyUpdates + (updatesKeys ? 1 : 0));
         }
     }
 
-    private void Update(byte[] key, ChangedRow row)
+    private void Update(byte[] key, ChangedRow row, long keyUpdates)
     {
         Usage?.Updated += 1;
         _run.Observer?.NoteUpdate(_table, row.Old, row.New, _store);
@@ -135,7 +138,7 @@ internal sealed class TableWriter
             PutRow(row.Key, row: null);
         }
 
-        PutRow(key, row.New);
+        PutRow(key, row.New, keyUpdates);
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
         foreach (TableIndex index in _table.Indexes)
         {
@@ -147,9 +150,9 @@ internal sealed class TableWriter
         }
     }
 
-    private void PutRow(byte[] key, SqlValue[]? row)
+    private void PutRow(byte[] key, SqlValue[]? row, long keyUpdates = 0)
     {
-        byte[]? value = row is null ? null : Storage.ValueOf(row, _run.TransactionId);
+        byte[]? value = row is null ? null : Storage.ValueOf(row, _run.TransactionId, keyUpdates);
         _run.View.NoteWritten(key, value);
         Put(_table.PrimaryKey, key, value);
     }

@@ -46,13 +46,14 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
         new(table, new RowLockItem(key, RowLockLevel.Writer, keep), wait);
 
     /// <summary>Returns the unique keys that a new row takes. A hidden primary key is never generated twice, so it needs no lock.</summary>
-    public IEnumerable<byte[]> KeysOfNew(byte[] key, SqlValue[] row)
+    /// <remarks><paramref name="among"/> has the indexes to consider, or is null for all unique indexes.</remarks>
+    public IEnumerable<byte[]> KeysOfNew(byte[] key, SqlValue[] row, IReadOnlyList<TableIndex>? among = null)
     {
-        if (!table.PrimaryKey.IsHidden)
+        if (!table.PrimaryKey.IsHidden && among?.Contains(table.PrimaryKey) != false)
             yield return key;
         foreach (TableIndex index in Storage.UniqueIndexes)
         {
-            if (EntryOf(index, row) is { } entry)
+            if (among?.Contains(index) != false && EntryOf(index, row) is { } entry)
                 yield return entry.Key;
         }
     }
@@ -113,7 +114,8 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     {
         TransactionStore store = run.Transaction;
         ReadOnlyMemory<byte>[] freed = [.. keys.Where((key, i) => key.Item.Keep != RowLockKeep.Never
-            && results[i].Outcome == RowLockOutcome.Absent && results[i].Written > store.Snapshot).Select(static key => key.Item.Key)];
+            && results[i].Outcome == RowLockOutcome.Absent && results[i].Written > store.Snapshot
+            && !store.SnapshotCatalog.IsHidden(key.Item.Key)).Select(static key => key.Item.Key)];
         byte[]?[] old = freed.Length == 0 ? [] : await store.At(store.Snapshot).GetManyAsync(freed, run.Cancellation).ConfigureAwait(false);
         for (int i = 0; i < old.Length; i++)
         {

@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Transactions;
 
@@ -64,7 +65,7 @@ internal sealed class SnapshotCatalog(TransactionStore store)
         HashSet<TableIndex> unreadable = new(ReferenceEqualityComparer.Instance);
         foreach (Table table in present.Tables.Where(table => store.Schema?.IsPrivate(table) != true))
         {
-            if (first.FindTable(table.Id) is { } old && old.StorageId == table.StorageId)
+            if (first.FindTable(table.Id) is { } old && !WasRewritten(old, table))
                 unreadable.UnionWith(table.Indexes.Where(index => !old.Indexes.Any(known => known.StorageId == index.StorageId)));
             else
                 hidden.Add(RowSnapshot.RangeOf(table.Storage.TablePrefix).Keys);
@@ -72,6 +73,11 @@ internal sealed class SnapshotCatalog(TransactionStore store)
 
         return (present, unreadable.Count == 0 ? present : present.Without(unreadable), [.. hidden]);
     }
+
+    // A wider integer type needs no new storage here. PostgreSQL rewrites the table for it, so a snapshot must not see a difference.
+    private static bool WasRewritten(Table old, Table table) => !ReferenceEquals(old, table) && (old.StorageId != table.StorageId
+        || old.Columns.Join(table.Columns, static then => then.Id, static now => now.Id,
+            static (then, now) => then.Type.Oid != now.Type.Oid && now.Type.Category == TypeCategory.Numeric).Contains(value: true));
 
     private static bool HasChanged(long table, CatalogImage first, CatalogImage present) => first.FindTable(table) is { } old
         && (present.FindTable(table) is not { } now || !CatalogRows.AreEqual(old, now));
@@ -84,7 +90,7 @@ internal sealed class SnapshotCatalog(TransactionStore store)
         {
             if (plan.Catalog.FindTable(each.Id) is not { } table || store.Schema?.IsPrivate(table) == true)
                 continue;
-            if (!_read.TryAdd(table.Id, table) && _read[table.Id].StorageId != table.StorageId)
+            if (!_read.TryAdd(table.Id, table) && WasRewritten(_read[table.Id], table))
                 throw Changed(table);
         }
     }

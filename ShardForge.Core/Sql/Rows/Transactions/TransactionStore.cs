@@ -116,6 +116,10 @@ internal sealed class TransactionStore : StoreView
     /// <summary>Whether the key is in a range that only this transaction knows. See <c>TransactionDdl</c>.</summary>
     public bool IsPrivate(ReadOnlySpan<byte> key) => Schema?.IsPrivate(key) == true;
 
+    /// <summary>Whether a committed version is newer than the transaction-wide snapshot, or is in a table rewritten since.</summary>
+    public bool IsAfterSnapshot(byte[] key, Timestamp written) =>
+        !Snapshot.IsZero && (written > Snapshot || (!written.IsZero && SnapshotCatalog.IsHidden(key)));
+
     // ---- statements
 
     /// <summary>Sets the timestamps for a new statement. LOCK TABLE asks not to take the transaction's snapshot.</summary>

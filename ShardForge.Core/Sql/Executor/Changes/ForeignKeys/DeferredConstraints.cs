@@ -35,12 +35,44 @@ internal sealed class DeferredConstraints : IDeferredChecks
         await DeferredKeys.CheckAsync(events.FindAll(each => !IsDeferred(each)), run).ConfigureAwait(false);
     }
 
-    /// <summary>Returns whether a pending check will read the table.</summary>
-    public bool Concerns(long table) =>
-        _events.Exists(each => each.Link.Table.Id == table || each.Link.Target.Id == table) || _keys.Exists(each => each.Table.Id == table);
+    /// <summary>Returns whether a change to the table's own rows has a pending check, which keeps DDL off the table.</summary>
+    /// <remarks>PostgreSQL queues a unique check only for a duplicate, so the other unique checks are completed here.</remarks>
+    public async ValueTask<bool> HasEventsOfAsync(long table, CatalogImage catalog, StatementRun run)
+    {
+        if (_events.Exists(each => (each.IsParentEvent ? each.Link.Target : each.Link.Table).Id == table))
+            return true;
+        try
+        {
+            await DeferredKeys.CheckAsync([.. Refresh(_keys.Where(each => each.Table.Id == table), catalog)], run).ConfigureAwait(false);
+        }
+        catch (SqlException error) when (error.SqlState == SqlState.UniqueViolation)
+        {
+            return true;
+        }
 
-    /// <summary>Returns whether a change to the table's own rows has a pending foreign key check.</summary>
-    public bool HasEventsOf(long table) => _events.Exists(each => (each.IsParentEvent ? each.Link.Target : each.Link.Table).Id == table);
+        _keys = _keys.RemoveAll(each => each.Table.Id == table);
+        return false;
+    }
+
+    /// <summary>Leaves out the checks of dropped constraints, and points the others at their index, which REINDEX may have moved.</summary>
+    private static IEnumerable<KeyEvent> Refresh(IEnumerable<KeyEvent> events, CatalogImage catalog)
+    {
+        foreach (KeyEvent each in events)
+        {
+            if (catalog.FindTable(each.Table.Id) is { } now && now.Indexes.FirstOrDefault(index => index.Id == each.Index.Id) is { } kept)
+                yield return HasSameColumns(each.Table, now) ? new KeyEvent(now, kept, each.Row) : each;
+        }
+    }
+
+    /// <returns>The foreign key as it is after the transaction's own DDL, or null if it was dropped.</returns>
+    private static ForeignKeyLink? Refresh(ForeignKeyLink link, bool isParentEvent, CatalogImage catalog, StatementRun run) =>
+        catalog.FindTable(link.Table.Id) is not { } children
+            || Array.Find(catalog.GetReferences(children).Outgoing, each => each.Key.Id == link.Key.Id) is not { } now ? null
+        : run.Transaction.Schema is not null
+            && HasSameColumns(isParentEvent ? link.Target : link.Table, isParentEvent ? now.Target : now.Table) ? now : link;
+
+    private static bool HasSameColumns(Table then, Table now) => ReferenceEquals(then, now)
+        || then.Columns.Select(static column => column.Id).SequenceEqual(now.Columns.Select(static column => column.Id));
 
     public bool IsDeferred(ForeignKey key, long table) => IsDeferred(table, key.Id, key.Timing);
 
@@ -88,18 +120,16 @@ internal sealed class DeferredConstraints : IDeferredChecks
     {
         ForeignKeyEvent[] due = [.. _events.Where(each => isCommit || !IsDeferred(each.Link.Key, each.Link.Table.Id))];
         _events = isCommit ? [] : _events.FindAll(each => IsDeferred(each.Link.Key, each.Link.Table.Id));
-        await DeferredKeys.CheckAsync([.. _keys.Where(each => (isCommit || !IsDeferred(each))
-            && catalog.FindTable(each.Table.Id)?.Indexes.Any(index => index.Id == each.Index.Id) == true)], run).ConfigureAwait(false);
+        await DeferredKeys.CheckAsync([.. Refresh(_keys.Where(each => isCommit || !IsDeferred(each)), catalog)], run).ConfigureAwait(false);
         _keys = isCommit ? [] : _keys.FindAll(IsDeferred);
         foreach (IGrouping<(ForeignKeyLink Link, bool IsOfTarget), ForeignKeyEvent> group
             in due.GroupBy(static each => (each.Link, each.IsParentEvent)))
         {
-            // The constraint, or its table, may have been dropped in the same transaction.
-            if (catalog.FindTable(group.Key.Link.Table.Id)?.ForeignKeys.Any(key => key.Id == group.Key.Link.Key.Id) != true)
+            if (Refresh(group.Key.Link, group.Key.IsOfTarget, catalog, run) is not { } link)
                 continue;
             if (group.Key.IsOfTarget)
             {
-                await ForeignKeyQueue.RequireNoneAsync(group.Key.Link, group, run).ConfigureAwait(false);
+                await ForeignKeyQueue.RequireNoneAsync(link, group, run).ConfigureAwait(false);
                 continue;
             }
 
@@ -107,13 +137,13 @@ internal sealed class DeferredConstraints : IDeferredChecks
             foreach (ForeignKeyEvent each in group)
             {
                 if (await IsThereAsync(each, run).ConfigureAwait(false)
-                    || await ForeignKeyQueue.HasPeerAsync(each, run).ConfigureAwait(false))
+                    || await ForeignKeyQueue.HasPeerAsync(each with { Link = link }, run).ConfigureAwait(false))
                 {
                     rows.Add(each.Row);
                 }
             }
 
-            await ParentRows.RequireAsync(group.Key.Link, rows, run).ConfigureAwait(false);
+            await ParentRows.RequireAsync(link, rows, run).ConfigureAwait(false);
         }
     }
 

@@ -133,9 +133,15 @@ internal static class ParentRows
         IRowStore source = isYounger ? await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false) : run.Store;
         byte[]?[] entries = await source.GetManyAsync(KeysOf(parents), run.Cancellation).ConfigureAwait(false);
         (Parent Parent, byte[]? Entry)[] found = [.. parents.Zip(entries).Where(static each => each.Second is not null)];
-        LockedRow[] rows = await RowVersions.LockAsync(Array.ConvertAll(found,
-            each => new RowToLock(link.Target, link.RowKeyOf(each.Parent.Key, each.Entry!), Value: null, s_keyShare)), run)
-            .ConfigureAwait(false);
+        byte[][] keys = Array.ConvertAll(found, each => link.RowKeyOf(each.Parent.Key, each.Entry!));
+
+        // A transaction-wide snapshot fails after any update of the parent's keys, which only a comparison with its own version shows.
+        byte[]?[] read = run.Transaction.Snapshot.IsZero ? new byte[]?[keys.Length]
+            : link.IsToPrimaryKey ? Array.ConvertAll(found, static each => each.Entry)
+            : await run.Transaction.At(run.View.ReadAt)
+                .GetManyAsync(Array.ConvertAll(keys, static key => (ReadOnlyMemory<byte>)key), run.Cancellation).ConfigureAwait(false);
+        LockedRow[] rows = await RowVersions
+            .LockAsync([.. keys.Select((key, i) => new RowToLock(link.Target, key, read[i], s_keyShare))], run).ConfigureAwait(false);
         HashSet<Parent> kept = [];
         foreach (((Parent parent, _), LockedRow row) in found.Zip(rows))
         {
