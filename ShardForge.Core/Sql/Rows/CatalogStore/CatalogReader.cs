@@ -128,7 +128,7 @@ internal sealed class CatalogReader
         return new CatalogImage(
             version, nextId, rows[SystemTables.Schemas.Id].Select(static row => KeyValuePair.Create(row[0].Text, row[1].Integer)),
             rows[SystemTables.Tables.Id].Select(
-                row => ToTable(row, columns[row[0].Integer], indexes[row[0].Integer], checks[row[0].Integer]) with
+                row => ToTable(row, columns[row[0].Integer], [.. indexes[row[0].Integer]], checks[row[0].Integer]) with
                 {
                     ForeignKeys = [.. references[row[0].Integer].Select(ToForeignKey)],
                 }),
@@ -141,7 +141,7 @@ internal sealed class CatalogReader
 
     private static ILookup<long, SqlValue[]> ByTable(List<SqlValue[]> rows) => rows.ToLookup(static row => row[0].Integer);
 
-    private static Table ToTable(SqlValue[] row, IEnumerable<Column> columns, IEnumerable<SqlValue[]> indexes,
+    private static Table ToTable(SqlValue[] row, IEnumerable<Column> columns, SqlValue[][] indexes,
         IEnumerable<SqlValue[]> checks) => new()
         {
             Id = row[0].Integer,
