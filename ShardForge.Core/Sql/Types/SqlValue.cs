@@ -78,14 +78,15 @@ internal readonly struct SqlValue
     {
         string text => 24 + (2 * text.Length),
         byte[] bytes => 24 + bytes.Length,
-        SqlArray array => 120 + BytesOf(array.Elements),
+        SqlArray array => 120 + BytesOf(array.AsSpan()),
         SqlRecord record => 80 + BytesOf(record.Values),
         JsonValue json => BytesOf(json),
         _ => 16,
     };
 
     /// <summary>Extrapolates from the middle element, so that the estimate takes constant time.</summary>
-    private static int BytesOf(SqlValue[] values) => values.Length == 0 ? 0 : Times(values.Length, values[values.Length / 2].HeapBytes);
+    private static int BytesOf(ReadOnlySpan<SqlValue> values) =>
+        values.Length == 0 ? 0 : Times(values.Length, values[values.Length / 2].HeapBytes);
 
     private static int BytesOf(JsonValue json) => StackGuard.Descend(json) switch
     {
@@ -194,6 +195,26 @@ internal sealed record SqlRecord(IReadOnlyList<SqlType> Types, SqlValue[] Values
 /// <summary>An array value, with its elements in row-major order. An empty array has no dimensions.</summary>
 internal sealed record SqlArray(SqlType ElementType, int[] Lengths, int[] LowerBounds, SqlValue[] Elements)
 {
+    private SqlValue[]? _elements = Elements;
+    private SharedList<SqlValue>? _extended;
+
+    /// <summary>The elements. Reading them copies an array that has grown by <see cref="Extend"/>; <see cref="AsSpan"/> does not.</summary>
+    public SqlValue[] Elements
+    {
+        get => _elements ??= _extended!.AsArray();
+        init => (_elements, _extended) = (value, null);
+    }
+
+    public ReadOnlySpan<SqlValue> AsSpan() => _extended is null ? _elements : _extended.AsSpan();
+
+    /// <summary>Appends elements to a one-dimensional array that is not empty, in amortized constant time for each.</summary>
+    public SqlArray Extend(ReadOnlySpan<SqlValue> added)
+    {
+        SizeLimits.CheckArray((long)Lengths[0] + added.Length);
+        SharedList<SqlValue> longer = _extended?.Extend(added) ?? new SharedList<SqlValue>([.. AsSpan(), .. added]);
+        return new SqlArray(ElementType, [longer.Count], LowerBounds, []) { _elements = null, _extended = longer };
+    }
+
     public static SqlArray Empty(SqlType elementType) => new(elementType, [], [], []);
 
     /// <summary>Creates a one-dimensional array with lower bound 1.</summary>

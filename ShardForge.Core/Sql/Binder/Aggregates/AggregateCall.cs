@@ -60,8 +60,6 @@ internal sealed class AggregateCall
     /// </summary>
     public bool IsSame(AggregateCall other)
     {
-        if (Reads.Any(static value => value is not null && IsVolatile(value)))
-            return false;
         if (Function != other.Function || IsDistinct != other.IsDistinct || OrderBy.Count + other.OrderBy.Count > 0
             || Arguments.Count != other.Arguments.Count || Filter is null != other.Filter is null
                 || Filter?.Matches(other.Filter!) == false)
@@ -72,7 +70,7 @@ internal sealed class AggregateCall
                 return false;
         }
 
-        return true;
+        return !Reads.Any(static value => value is not null && IsVolatile(value));
     }
 
     private static bool IsVolatile(BoundExpression value) => value.Operands.Any(IsVolatile)

@@ -16,6 +16,7 @@ internal sealed class GroupList
 
     private readonly List<BoundExpression> _values = [];
     private readonly List<int> _slots = [];
+    private readonly HashSet<int> _columns = [];
 
     public IReadOnlyList<BoundExpression> Values => _values;
 
@@ -35,7 +36,8 @@ internal sealed class GroupList
     /// <summary>Adds a grouping expression unless an equal expression exists, and returns its index.</summary>
     public int Add(BoundExpression value)
     {
-        int index = _values.FindIndex(other => other.Matches(value));
+        bool isNewColumn = value is SlotValue { Subquery: null } column && _columns.Add(column.Slot);
+        int index = isNewColumn ? -1 : _values.FindIndex(other => other.Matches(value));
         if (index >= 0)
             return index;
         _values.Add(value);

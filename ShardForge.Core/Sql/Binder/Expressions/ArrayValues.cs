@@ -72,7 +72,7 @@ internal sealed class ArrayElementValue(BoundExpression array, IReadOnlyList<Bou
             at = (at * elements.Lengths[i - 1]) + place;
         }
 
-        return elements.Elements[at];
+        return elements.AsSpan()[(int)at];
     }
 }
 
@@ -86,12 +86,13 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
     private readonly FunctionBody _compare = comparison.Function.Bind(comparison.Arguments);
     private readonly bool _isAll = isAll;
 
-    // The constant or parameter that supplies the array, possibly through a cast. Null if the array may differ from row to row, or if the
-    // comparison cannot use a hash set.
+    // The constant, parameter or list of parameters that supplies the array, possibly through a cast. Null if the array may differ from
+    // row to row, or if the comparison cannot use a hash set.
     private readonly BoundExpression? _fixed = comparison.Function.Name == (isAll ? "<>" : "=") && left.Type.Format.HasOrder
         && array.Type.Element is { IsRow: false } element && KeyTypes.HaveSameKeys(left.Type, element) && PureExpressions.Is(array)
-        && (array is CastValue cast ? cast.Operand : array) is { Type.IsArray: true } source and (ConstantValue or ParameterValue)
-            ? source : null;
+        && (array is CastValue cast ? cast.Operand : array) is { Type.IsArray: true } source
+        && source is ConstantValue or ParameterValue or ArrayValue { Operands.Count: >= HashedValuesMin }
+        && HashedConditions.IsFixed(source) ? source : null;
 
     // Keyed weakly by array instance, because concurrent executions of a plan use different arrays, and the plan must not keep them alive.
     private ConditionalWeakTable<SqlArray, Searched> SearchedArrays => field ??= [];
@@ -122,7 +123,9 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
 
     private InListSet? FindSet(SqlValue[] row, EvaluationRun run)
     {
-        if (_fixed?.Evaluate(row, run) is not { IsNull: false, Array: { Elements.Length: >= HashedValuesMin } source })
+        SqlArray? source = _fixed is ArrayValue ? (SqlArray)(run.MemoOf(this).Value ??= _fixed.Evaluate(row, run).Array)
+            : _fixed?.Evaluate(row, run).Reference as SqlArray;
+        if (source is null || source.AsSpan().Length < HashedValuesMin)
             return null;
         Searched searched = SearchedArrays.GetValue(source, static _ => new Searched());
         if (searched.Set is null && ++searched.Times > SearchesBeforeHashing)

@@ -6,6 +6,8 @@ namespace ShardForge.Sql.Binder.Expressions;
 internal sealed class CaseValue(SqlType type, int modifier, IReadOnlyList<BoundExpression> branches) : BoundExpression(type, modifier)
 {
     private readonly BoundExpression[] _branches = [.. branches];
+    private readonly Lazy<HashedConditions?>? _list = branches.Count / 2 < HashedConditions.CountMin ? null : new(
+        () => HashedConditions.Of([.. branches.SkipLast(1).Where(static (_, i) => i % 2 == 0)]), LazyThreadSafetyMode.PublicationOnly);
 
     protected override IReadOnlyList<BoundExpression> Children => _branches;
 
@@ -13,6 +15,8 @@ internal sealed class CaseValue(SqlType type, int modifier, IReadOnlyList<BoundE
     {
         CheckStack();
         int last = _branches.Length - 1;
+        if (_list?.Value is { } list && list.TryFind(row, run, out int first, out _))
+            return _branches[first < 0 ? last : (2 * first) + 1].Evaluate(row, run);
         for (int i = 0; i < last; i += 2)
         {
             SqlValue holds = _branches[i].Evaluate(row, run);

@@ -5,6 +5,8 @@ namespace ShardForge.Sql.Binder.Expressions;
 /// <summary>What an expression needs besides its row: the parameters, the session's context and the cancellation token.</summary>
 internal class EvaluationRun
 {
+    private Memo? _memos;
+
     /// <summary>An execution state for evaluating constant expressions.</summary>
     public static EvaluationRun ForConstants { get; } = new() { Parameters = [], Context = EvaluationContext.Default };
 
@@ -37,4 +39,28 @@ internal class EvaluationRun
     /// <summary>Creates a run for expressions that have no parameters.</summary>
     public static EvaluationRun Of(EvaluationContext context) =>
         new() { Parameters = [], Context = context, Cancellation = context.GetCancellation() };
+
+    /// <summary>Returns the place where an expression keeps what it has derived from this run's parameters.</summary>
+    /// <remarks>The threads of a pushed-down scan may race here, which at worst computes a value twice.</remarks>
+    public Memo MemoOf(object owner)
+    {
+        Memo? memo = _memos;
+        while (memo is not null && memo.Owner != owner)
+            memo = memo.Next;
+        return memo ?? (_memos = new Memo(owner, _memos));
+    }
+
+    /// <summary>Must be called when the run is reused with other parameter values.</summary>
+    public void ForgetParameters() => _memos = null;
+
+    internal sealed class Memo(object owner, Memo? next)
+    {
+        public object Owner => owner;
+
+        public Memo? Next => next;
+
+        public int Uses { get; set; }
+
+        public object? Value { get; set; }
+    }
 }

@@ -5,8 +5,8 @@ namespace ShardForge.Sql.Binder.Expressions;
 /// <summary>AND or OR over any number of operands, in three-valued logic.</summary>
 internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> operands) : BoundExpression(SqlTypes.Boolean)
 {
-    private readonly Lazy<InListSet?>? _list = isAnd || operands.Count < InListSet.ValuesMin
-        ? null : new(() => InListSet.Of(operands), LazyThreadSafetyMode.PublicationOnly);
+    private readonly Lazy<HashedConditions?>? _list = isAnd || operands.Count < HashedConditions.CountMin
+        ? null : new(() => HashedConditions.Of([.. operands]), LazyThreadSafetyMode.PublicationOnly);
 
     public bool IsAnd { get; } = isAnd;
 
@@ -17,8 +17,8 @@ internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> oper
     public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
     {
         CheckStack();
-        if (_list?.Value is { } list)
-            return list.Contains(operands[0].Operands[0].Evaluate(row, run));
+        if (_list?.Value is { } list && list.TryFind(row, run, out int first, out bool isUnknown))
+            return first < 0 && isUnknown ? SqlValue.Null : SqlValue.From(first >= 0);
         bool hasNull = false;
         foreach (BoundExpression part in Parts)
         {

@@ -42,6 +42,7 @@ internal sealed class FastPathRun
             session.NewestFastPathRun = run = new FastPathRun(plan, context) { _older = session.NewestFastPathRun };
         else if (!ReferenceEquals(run.Statement.Context, context))
             run.Statement = Create(plan, run.Statement.Parameters, context);
+        run.Statement.ForgetParameters();
         StatementParameter.ConvertAll(parameters, plan.ParameterTypes, context, run.Statement.Parameters);
         return run;
     }

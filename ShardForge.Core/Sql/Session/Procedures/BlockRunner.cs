@@ -85,6 +85,8 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
 
     private async ValueTask<JumpStep?> RunPlainAsync(BlockStep step)
     {
+        if (step is AssignStep append && _variables.TryAppend(append.Target, append.Value))
+            return null;
         if (step is AssignStep assign)
             _variables.Assign(assign.Target, await ComputeAsync(assign.Value).ConfigureAwait(false));
         else if (step is DiagnosticsStep get)
@@ -309,7 +311,7 @@ internal sealed class BlockRunner(SqlSession session, CancellationToken cancella
     private async ValueTask<Outcome> QueryAsync(SqlStep step, StatementMemory.Share? memory)
     {
         StackGuard.Check();
-        List<StatementParameter> parameters = step.IsDynamic ? [] : [.. _variables.Values];
+        List<StatementParameter> parameters = step.IsDynamic ? [] : [.. _variables.GetValues()];
         foreach (string argument in step.Using)
             parameters.Add(await ComputeAsync(argument).ConfigureAwait(false));
         PreparedText text = step.IsDynamic

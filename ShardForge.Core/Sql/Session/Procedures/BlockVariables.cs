@@ -22,11 +22,20 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
     // Caches that are valid for the current variables, types and catalog. An expression that needs a full statement is null.
     private readonly Dictionary<string, BoundExpression?> _expressions = [];
     private readonly Dictionary<string, PreparedText> _statements = [];
+    private readonly Dictionary<Expression, BoundExpression?> _subscripts = new(ReferenceEqualityComparer.Instance);
     private EvaluationContext? _context;
 
     public int Count => _values.Count;
 
-    public StatementParameter[] Values => [.. _values];
+    private InPlaceValues InPlace => field ??= new(_values);
+
+    /// <summary>Returns the values for a statement, which may keep them.</summary>
+    public StatementParameter[] GetValues()
+    {
+        InPlace.Flush(reader: null);
+        InPlace.Share();
+        return [.. _values];
+    }
 
     /// <summary>Reloads the catalog and settings. Called after a statement that may have changed them, and after a rollback.</summary>
     public async ValueTask ReloadAsync()
@@ -42,6 +51,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
     {
         _expressions.Clear();
         _statements.Clear();
+        _subscripts.Clear();
     }
 
     public void Declare(Declaration declaration, StatementParameter value)
@@ -68,6 +78,8 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
     {
         if (count < Count)
             Forget();
+        for (int index = count; index < Count; index++)
+            InPlace.Discard(index);
         _declared.RemoveRange(count, Count - count);
         _values.RemoveRange(count, Count - count);
     }
@@ -90,6 +102,7 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
         }
 
         _values[index] = new StatementParameter(type, Convert(value, type, modifier));
+        InPlace.Discard(index);
     }
 
     /// <summary>Converts a value for assignment. Without an assignment cast, it is converted through its text form.</summary>
@@ -112,7 +125,13 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
         int index = IndexOf(name.Name);
         if (_declared[index].Declaration.IsConstant)
             throw new SqlException(SqlState.ErrorInAssignment, $"variable \"{name.Name}\" is declared CONSTANT");
-        if (target != name)
+        if (target is ArrayElement { Operand: ColumnReference { Parts.Count: 1 } } element && FindSubscript(element, index) is { } subscript
+            && _values[index].Type is { Element: { } elementType } type
+            && (value.Type == elementType || (value.Type == SqlTypes.Int4 && elementType == SqlTypes.Int8)))
+        {
+            value = new StatementParameter(type, InPlace.SetElement(index, Evaluate(subscript), value.Value));
+        }
+        else if (target != name)
         {
             PlanContext plan = CreatePlan();
             Scope scope = new(outer: null);
@@ -123,6 +142,35 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
         }
 
         Store(index, value);
+    }
+
+    /// <summary>Binds the subscript of <c>a[i] := …</c>. Returns null if the assignment may need more than storing the element.</summary>
+    private BoundExpression? FindSubscript(ArrayElement target, int index)
+    {
+        if (_declared[index].Modifier >= 0 || _values[index].Type is not { IsArray: true, IsUserDefined: false, Element.IsRow: false })
+            return null;
+        if (_subscripts.TryGetValue(target, out BoundExpression? known))
+            return known;
+        Scope scope = new(outer: null);
+        BoundExpression? bound = new SubscriptBinder(CreatePlan()).BindIndex(target.Index, scope);
+        return _subscripts[target] = scope.Subqueries.Count == 0 ? bound : null;
+    }
+
+    /// <summary>Runs an assignment of the form <c>s := s || …</c> on a text without copying it. Returns false for any other.</summary>
+    public bool TryAppend(Expression target, string expression)
+    {
+        if (target is not ColumnReference { Parts: [var name] })
+            return false;
+        int index = IndexOf(name);
+        if (_values[index].Type != SqlTypes.Text || _values[index].Value.IsNull || _declared[index].Declaration.IsConstant
+            || Find(expression) is not { } bound || !InPlaceValues.Extends(bound, index))
+            return false;
+        SqlValue added = Evaluate(bound, emptied: index);
+        if (added.IsNull)
+            Store(index, new StatementParameter(SqlTypes.Text, added));
+        else
+            InPlace.Append(index, added.Text);
+        return true;
     }
 
     /// <summary>Assigns a result row. A single target of a row type takes all columns, and otherwise each target takes one.</summary>
@@ -143,12 +191,11 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
     }
 
     /// <summary>Evaluates a simple expression directly, or returns null if it must run as a SELECT.</summary>
-    public StatementParameter? TryCompute(string text)
-    {
-        if (!_expressions.TryGetValue(text, out BoundExpression? bound))
-            _expressions[text] = bound = TryBind(text);
-        return bound is null ? null : new StatementParameter(bound.Type, Evaluate(bound));
-    }
+    public StatementParameter? TryCompute(string text) =>
+        Find(text) is { } bound ? new StatementParameter(bound.Type, Evaluate(bound)) : null;
+
+    private BoundExpression? Find(string text) =>
+        _expressions.TryGetValue(text, out BoundExpression? bound) ? bound : _expressions[text] = TryBind(text);
 
     private BoundExpression? TryBind(string text)
     {
@@ -166,8 +213,18 @@ internal sealed class BlockVariables(SqlSession session, CancellationToken cance
         }
     }
 
-    private SqlValue Evaluate(BoundExpression bound) =>
-        bound.Evaluate([.. _values.Select(static each => each.Value)], StatementRun.For(_context!));
+    /// <summary>Evaluates an expression. The variable with the index <paramref name="emptied"/> is read as an empty text.</summary>
+    private SqlValue Evaluate(BoundExpression bound, int emptied = -1)
+    {
+        InPlace.Flush(bound, except: emptied);
+        SqlValue[] row = [.. _values.Select(static each => each.Value)];
+        if (emptied >= 0)
+            row[emptied] = SqlValue.From("");
+        SqlValue result = bound.Evaluate(row, StatementRun.For(_context!));
+        if (result.Reference is SqlArray or SqlRecord)
+            InPlace.Share();
+        return result;
+    }
 
     public PreparedText Prepare(string text) => _statements.TryGetValue(text, out PreparedText? known) ? known
         : _statements[text] = new PreparedText(SqlParser.Parse(text), CreateNames(areInRow: false));

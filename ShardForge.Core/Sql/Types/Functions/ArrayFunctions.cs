@@ -66,7 +66,7 @@ internal static class ArrayFunctions
             static (arguments, _) => Dimension(arguments, static (array, i) => array.LowerBounds[i]));
         catalog.Add("array_upper(anyarray, int4) int4", static (arguments, _) =>
             Dimension(arguments, static (array, i) => array.LowerBounds[i] + array.Lengths[i] - 1));
-        catalog.Add("cardinality(anyarray) int4", static (arguments, _) => SqlValue.From((long)arguments[0].Array.Elements.Length));
+        catalog.Add("cardinality(anyarray) int4", static (arguments, _) => SqlValue.From((long)arguments[0].Array.AsSpan().Length));
         catalog.Add("array_ndims(anyarray) int4", static (arguments, _) =>
             arguments[0].Array.Lengths.Length is > 0 and var count ? SqlValue.From(count) : SqlValue.Null);
         catalog.Add("array_dims(anyarray) text", static (arguments, _) =>
@@ -136,13 +136,8 @@ internal static class ArrayFunctions
         catalog.AddBoundOperator("||(anycompatiblearray, anycompatiblearray) anycompatiblearray", _ => join, isStrict: false);
     }
 
-    private static SqlArray Append(SqlType element, SqlValue array, SqlValue value)
-    {
-        if (array.IsNull || array.Array.Elements.Length == 0)
-            return SqlArray.Of(element, value);
-        SqlArray whole = RequireFlat(array.Array);
-        return whole with { Lengths = [whole.Lengths[0] + 1], Elements = [.. whole.Elements, value] };
-    }
+    private static SqlArray Append(SqlType element, SqlValue array, SqlValue value) =>
+        array.IsNull || array.Array.AsSpan().IsEmpty ? SqlArray.Of(element, value) : RequireFlat(array.Array).Extend([value]);
 
     private static SqlArray Prepend(SqlType element, SqlValue value, SqlValue array)
     {
@@ -159,10 +154,12 @@ internal static class ArrayFunctions
     /// <summary>Concatenates arrays. An array of n dimensions also accepts an array of n - 1 dimensions as one more slice.</summary>
     private static SqlArray Join(SqlArray left, SqlArray right)
     {
-        if (left.Elements.Length == 0)
+        if (left.AsSpan().IsEmpty)
             return right;
-        if (right.Elements.Length == 0)
+        if (right.AsSpan().IsEmpty)
             return left;
+        if (left.Lengths.Length == 1 && right.Lengths.Length == 1)
+            return left.Extend(right.AsSpan());
         SizeLimits.CheckArray((long)left.Elements.Length + right.Elements.Length);
         int difference = left.Lengths.Length - right.Lengths.Length;
         SqlArray outer = difference >= 0 ? left : right;

@@ -290,8 +290,8 @@ internal static class JsonFunctions
 
     /// <summary>Implements <c>||</c>: two objects are merged, and any other operands are concatenated into one array.</summary>
     private static JsonValue Join(JsonValue left, JsonValue right) => left is JsonObject first && right is JsonObject second
-        ? new JsonObject(first.Members.Concat(second.Members))
-        : new JsonArray([.. ItemsOf(left), .. ItemsOf(right)]);
+        ? first.With(second)
+        : (left as JsonArray ?? new JsonArray([left])).Extend(ItemsOf(right));
 
     private static IReadOnlyList<JsonValue> ItemsOf(JsonValue value) => value is JsonArray array ? array.Items : [value];
 

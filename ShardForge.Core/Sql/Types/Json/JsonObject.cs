@@ -26,6 +26,8 @@ internal sealed class JsonObject : JsonValue
     /// <summary>Wraps canonical text without parsing it; see <see cref="JsonValue.FromCanonicalText"/>.</summary>
     public JsonObject(string text) => _text = text;
 
+    private JsonObject(Parts parts) => _parts = parts;
+
     /// <summary>The length of the wrapped text, or null if the object was built from members.</summary>
     public int? TextLength => _text?.Length;
 
@@ -52,6 +54,25 @@ internal sealed class JsonObject : JsonValue
         int at = Parsed.Members.AsSpan().BinarySearch(new Place(key));
         value = at < 0 ? null : Parsed.Members[at].Value;
         return value is not null;
+    }
+
+    /// <summary>Adds the members of another object, which replace those with the same keys. Nothing has to be sorted again.</summary>
+    public JsonObject With(JsonObject other)
+    {
+        ReadOnlySpan<KeyValuePair<string, JsonValue>> rest = Parsed.Members;
+        List<KeyValuePair<string, JsonValue>> merged = new(Count + other.Count);
+        foreach (KeyValuePair<string, JsonValue> member in other.Parsed.Members)
+        {
+            int at = rest.BinarySearch(new Place(member.Key));
+            merged.AddRange(rest[..(at < 0 ? ~at : at)]);
+            merged.Add(member);
+            rest = rest[(at < 0 ? ~at : at + 1)..];
+        }
+
+        merged.AddRange(rest);
+        return new JsonObject(new Parts([.. merged], merged.Count == Count + other.Count
+            ? MeasureAround(other.Members.Select(static member => member.Value), Measured)
+            : MeasureAround(merged.Select(static member => member.Value))));
     }
 
     public override string ToString() => _text ?? base.ToString();

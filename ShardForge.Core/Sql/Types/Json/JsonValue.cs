@@ -37,9 +37,9 @@ internal abstract class JsonValue : IComparable<JsonValue>
     /// again.
     /// </summary>
     /// <remarks>Parts are shared, so doubling a value 40 times costs no memory but describes a terabyte.</remarks>
-    protected static Extent MeasureAround(IEnumerable<JsonValue> parts)
+    protected static Extent MeasureAround(IEnumerable<JsonValue> parts, Extent? before = null)
     {
-        (int deepest, long bytes) = (0, 4);
+        (int deepest, long bytes) = before is { } known ? (known.Depth - 1, known.Bytes) : (0, 4);
         foreach (JsonValue part in parts)
             (deepest, bytes) = (Math.Max(deepest, part.Measured.Depth), bytes + part.Measured.Bytes);
         if (bytes > BytesMax)
@@ -151,11 +151,22 @@ internal sealed class JsonBoolean(bool value) : JsonValue
     public override void Write(StringBuilder text) => text.Append(Value ? "true" : "false");
 }
 
-internal sealed class JsonArray(IReadOnlyList<JsonValue> items) : JsonValue
+internal sealed class JsonArray : JsonValue
 {
-    public IReadOnlyList<JsonValue> Items { get; } = items;
+    public JsonArray(IReadOnlyList<JsonValue> items) => (Items, Measured) = (items, MeasureAround(items));
 
-    protected override Extent Measured { get; } = MeasureAround(items);
+    private JsonArray(IReadOnlyList<JsonValue> items, Extent measured) => (Items, Measured) = (items, measured);
+
+    public IReadOnlyList<JsonValue> Items { get; }
+
+    protected override Extent Measured { get; }
+
+    /// <summary>Appends items, in amortized constant time for each.</summary>
+    public JsonArray Extend(IReadOnlyList<JsonValue> added)
+    {
+        Extent measured = MeasureAround(added, Measured);
+        return new((Items as SharedList<JsonValue>)?.Extend([.. added]) ?? new SharedList<JsonValue>([.. Items, .. added]), measured);
+    }
 
     /// <summary>Returns the element at an index, counted from the end if negative, or null if it is out of range.</summary>
     public JsonValue? ElementAt(long index)
