@@ -22,6 +22,10 @@ public sealed partial class PlanTests
             create table a (id int primary key, k int, s text);
             create table b (id int primary key, k int, n numeric);
             create index on a (s);
+            create table sparse (g int, id int, x int, y int, primary key (g, id));
+            create index on sparse (x);
+            create index on sparse (y desc);
+            insert into sparse select i % 9, i, nullif(i % 99 = 0, false)::int, nullif(i < 9, false)::int from generate_series(1, {Rows}) i;
             create view sums as select a.id, sum(n) from a join b on b.id = a.k group by a.id;
             insert into a select i, nullif(i * 7 % 2000, 0), 's' || i from generate_series(1, {Rows}) i;
             insert into b select i, nullif(i * 11 % 2500, 0), i / 7.0 from generate_series(1, {Rows}) i
@@ -50,6 +54,11 @@ public sealed partial class PlanTests
     [TestCase("select * from a where (s = 's7') = true")]
     [TestCase("select * from a, b where a.k = b.id and ((a.s = 's7' and b.n > 1) or (a.s = 's8' and b.k is null))")]
     [TestCase("select * from a where s is not distinct from 's7'")]
+    [TestCase("select * from a where id < 9 and id not in (select id from b)")]
+    [TestCase("select * from a where id < 9 and not exists (select from b where b.id = a.k and b.n > a.id)")]
+    [TestCase("select * from sparse where x is not null")]
+    [TestCase("select * from sparse where y is not null")]
+    [TestCase("select * from sparse where (g, id) in ((1, 1), (2, 2), (3, 4))")]
     public async Task Selective_query_reads_few_rows(string query)
     {
         string plan = await AskAsync($"explain analyze {query}");
@@ -90,6 +99,14 @@ public sealed partial class PlanTests
     [TestCase("select rank() over w, lag(s) over w, count(*) over (partition by k) from a window w as (partition by k order by s)",
         "Sort", 1)]
     [TestCase("select count(*) from a join b on b.k = a.k where a.id = 7", "Hash Join", 1)]
+    [TestCase("select * from a where exists (select * from b where b.k = a.k and b.id <> a.id)", "Semi Join", 1)]
+    [TestCase("select * from a where id < 99 and exists (select * from b where b.k = a.k and b.id <> a.id)", "Hash Right Semi Join", 1)]
+    [TestCase("select * from a where id < 99 and not exists (select * from b where b.k = a.k)", "Hash Right Anti Join", 1)]
+    [TestCase("select * from a where id < 9 and not exists (select * from b where b.id = a.k)", "Nested Loop Anti Join", 1)]
+    [TestCase("select * from a where id not in (select k from b where k is not null)", "Anti Join", 1)]
+    [TestCase("select * from a where id not in (select k from b)", "Anti Join", 0)]
+    [TestCase("select * from sparse where (g, id) in ((1, 1), (2, 2), (3, 4))", "Key Lookup", 1)]
+    [TestCase("select id from a union all select id from b union all select 1 union all select k from a", "Append", 1)]
     public async Task Plan_contains_an_operator_the_expected_number_of_times(string query, string step, int count)
     {
         string plan = await AskAsync($"explain {query}");
@@ -144,6 +161,10 @@ public sealed partial class PlanTests
     [TestCase("select *, to_jsonb(n), array[k, id], int4range(id, null), id * interval '1 day', row(n, k) from b offset 0")]
     [TestCase("select distinct on (k) k, id from a order by k, id desc")]
     [TestCase("select k from a except all select k from b")]
+    [TestCase("select * from a where exists (select from b where b.k = a.k and b.id > a.id)")]
+    [TestCase("select * from a where not exists (select from b where b.k = a.k and b.id > a.id)")]
+    [TestCase("select * from a where id < 2000 and exists (select from b, generate_series(1, 3) g where b.k = a.k and b.id + g > a.id)")]
+    [TestCase("select * from a where id < 2000 and not exists (select from b, generate_series(1, 3) g where b.k = a.k and b.n > g * 350)")]
     [TestCase("select k from a intersect select k from b")]
     [TestCase("select * from a full join b using (k)")]
     [TestCase("select * from a left join b on a.id = b.id and b.k > 5")]

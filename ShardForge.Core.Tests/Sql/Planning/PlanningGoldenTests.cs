@@ -7,7 +7,8 @@ namespace ShardForge.Tests.Sql.Planning;
 public sealed class PlanningGoldenTests
 {
     [Test]
-    public async Task Statements_match_PostgreSQL([Values("Merge.txt", "Statistics.txt", "Rewrites.txt")] string file)
+    public async Task Statements_match_PostgreSQL(
+        [Values("Merge.txt", "Statistics.txt", "Rewrites.txt", "SemiJoins.txt", "LongLists.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

@@ -20,6 +20,9 @@ internal sealed class RowLayout
 
     public int Count { get; private set; }
 
+    /// <summary>Rises whenever a column gets a slot or another one, so that maps from slots to columns can be kept until then.</summary>
+    public int Version { get; set; }
+
     public int Allocate() => Count++;
 
     public bool IsUnread(int slot) => _unread?.Contains(slot) == true;
@@ -28,6 +31,23 @@ internal sealed class RowLayout
     /// Marks every slot allocated so far as unread, except those in <paramref name="read"/>; see <c>ColumnPruning</c>.
     /// </summary>
     public void KeepOnly(HashSet<int> read) => _unread = [.. Enumerable.Range(0, Count).Where(slot => !read.Contains(slot))];
+}
+
+/// <summary>Hands out the slots for the table columns of one branch of a long UNION.</summary>
+/// <remarks>
+/// Each branch starts from a fresh row, so all branches can use the same <paramref name="shared"/> slots. Otherwise a row would be as wide
+/// as the union is long, and copying the rows would take quadratic time.
+/// </remarks>
+internal sealed class BranchSlots(RowLayout layout, List<int> shared)
+{
+    private int _count;
+
+    public int Allocate()
+    {
+        if (_count == shared.Count)
+            shared.Add(layout.Allocate());
+        return shared[_count++];
+    }
 }
 
 /// <summary>A column that is in scope. Its slot is allocated on first use, so scans decode only the referenced columns.</summary>
@@ -105,7 +125,20 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     public bool IsMerged { get; set; }
 
     /// <summary>The column that this column is an alias of, or null if it is not an alias.</summary>
-    public ScopeColumn? Original { get; set; }
+    public ScopeColumn? Original
+    {
+        get;
+        set
+        {
+            field = value;
+            layout.Version++;
+        }
+    }
+
+    public RowLayout Layout => layout;
+
+    /// <summary>Where the column gets its slot if it may share one with other branches of a union, and null otherwise.</summary>
+    public BranchSlots? Branch { get; set; }
 
     /// <summary>The column's slot, or -1 if the column has not been referenced.</summary>
     public int UsedSlot => Original is null ? _slot : StackGuard.Descend(Original).UsedSlot;
@@ -115,7 +148,13 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     /// </summary>
     public int FilledSlot => layout.IsUnread(UsedSlot) ? -1 : UsedSlot;
 
-    public int Slot => Original is not null ? StackGuard.Descend(Original).Slot : _slot >= 0 ? _slot : _slot = layout.Allocate();
+    public int Slot => Original is not null ? StackGuard.Descend(Original).Slot : _slot >= 0 ? _slot : _slot = Allocate();
+
+    private int Allocate()
+    {
+        layout.Version++;
+        return Branch?.Allocate() ?? layout.Allocate();
+    }
 }
 
 /// <summary>
@@ -123,6 +162,12 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
 /// </summary>
 internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns)
 {
+    // The columns of a wider table are found by hashing, because a statement that names them all would take quadratic time.
+    private const int SearchedColumnsMax = 32;
+
+    private Positions? _bySlot;
+    private (int Count, ILookup<string, int>? Positions) _byName;
+
     public string Name { get; } = name;
 
     public string? Schema { get; init; }
@@ -150,14 +195,39 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
     /// <summary>Returns the index of the column that has a slot, or -1 if there is none.</summary>
     public int FindSlot(int slot)
     {
+        if (Columns.Count > SearchedColumnsMax)
+        {
+            (int, int) state = (Columns[0].Layout.Version, Columns.Count);
+            if (_bySlot is not { } known || known.State != state)
+            {
+                known = new Positions(state, []);
+                for (int at = 0; at < Columns.Count; at++)
+                    known.OfSlot[Columns[at].UsedSlot] = at;
+                _bySlot = known;
+            }
+
+            return known.OfSlot.GetValueOrDefault(slot, -1);
+        }
+
         int i = Columns.Count - 1;
         while (i >= 0 && Columns[i].UsedSlot != slot)
             i--;
         return i;
     }
 
+    /// <summary>Returns the indexes of columns among which are all those with a name.</summary>
+    public IEnumerable<int> CandidatesFor(string column)
+    {
+        IEnumerable<int> all = Enumerable.Range(0, Columns.Count);
+        if (Columns.Count > SearchedColumnsMax && _byName.Count != Columns.Count)
+            _byName = (Columns.Count, all.ToLookup(i => Columns[i].Name, StringComparer.Ordinal));
+        return _byName.Positions?[column] ?? all;
+    }
+
     /// <summary>The slot of <c>xmin</c>, or -1 if that column is not referenced.</summary>
     public int TransactionSlot => Columns is [.., { IsSystem: true, Name: "xmin" } last] ? last.UsedSlot : -1;
+
+    private sealed record Positions((int Version, int Count) State, Dictionary<int, int> OfSlot);
 }
 
 /// <summary>The names that the expressions of one query level can reference. Lookup continues in the scopes of the outer queries.</summary>
@@ -287,8 +357,9 @@ internal sealed class Scope(Scope? outer)
         {
             if (!IsMeant(table, parts))
                 continue;
-            foreach (ScopeColumn column in table.Columns)
+            foreach (int at in table.CandidatesFor(parts[^1]))
             {
+                ScopeColumn column = table.Columns[at];
                 if (column.Name != parts[^1] || column is { IsHidden: true, IsSystem: false } || (parts.Count == 1 && column.IsMerged))
                     continue;
                 if (found is not null)

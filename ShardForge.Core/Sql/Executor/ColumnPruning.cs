@@ -12,8 +12,8 @@ namespace ShardForge.Sql.Executor;
 internal static class ColumnPruning
 {
     /// <summary>Returns the slots that the query reads, or null if every referenced column must be assumed to be read.</summary>
-    public static HashSet<int>? Of(IRunnableQuery query) =>
-        query.Node.Inputs.Count > 0 && query.Node.AndAllBelow().Any(static node => node is SubqueryScanNode or SubqueryNode)
+    public static HashSet<int>? Of(IRunnableQuery query, bool hasSemiJoins) => hasSemiJoins
+        || (query.Node.Inputs.Count > 0 && query.Node.AndAllBelow().Any(static node => node is SubqueryScanNode or SubqueryNode))
             ? Find(query.Node, query.Columns.Select(static column => column.Value)) : null;
 
     /// <summary>

@@ -12,6 +12,12 @@ internal static class CostModel
     public const double OutputRow = 0.3;
     public const double SpilledRow = 6;
 
+    /// <summary>The cost of a request to a shard that has no replica on this node, besides the rows that it returns.</summary>
+    public const double RemoteRequest = 100;
+
+    /// <summary>The cost of sending a row from such a shard, as a multiple of the cost of reading it.</summary>
+    public const double RemoteRow = 1;
+
     /// <summary>The cost of restarting an operator for another outer row.</summary>
     public const double Rerun = 1.5;
 

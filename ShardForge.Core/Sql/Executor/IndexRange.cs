@@ -16,6 +16,11 @@ internal sealed record KeyCondition(IReadOnlyList<BoundExpression> Values, Bound
 
     public bool IsNull { get; private init; }
 
+    /// <summary>
+    /// Whether each value goes only with the value at the same position of the previous column, as in <c>(a, b) in ((1, 2), (3, 4))</c>.
+    /// </summary>
+    public bool IsPaired { get; init; }
+
     /// <summary>Returns the values to look up. Except for IS NULL, NULLs are dropped, because they equal nothing.</summary>
     public List<SqlValue> Evaluate(SqlValue[] seed, StatementRun run)
     {
@@ -46,6 +51,9 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
     public bool IsExact => Conditions.Count == Index.Columns.Count && !HasNull;
 
     public bool HasNull { get; } = Conditions.Any(static condition => condition.IsNull);
+
+    /// <summary>Whether the column after the equalities must not be NULL. A bound implies that.</summary>
+    public bool SkipsNulls { get; init; }
 
     /// <summary>Whether each equality condition has exactly one value.</summary>
     public bool IsSingle
@@ -86,22 +94,12 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
         if (IsSingle)
             return TryEncodeSingle(columns, seed, run, out ReadOnlySpan<byte> only) ? [only.ToArray()] : [];
         List<byte[]> prefixes = [[]];
-        for (int i = 0; i < Conditions.Count; i++)
+        for (int first = 0, end = 1; first < Conditions.Count; first = end++)
         {
-            List<SqlValue> values = Conditions[i].Evaluate(seed, run);
-            List<byte[]> longer = new(prefixes.Count * values.Count);
-            foreach (byte[] prefix in prefixes)
-            {
-                foreach (SqlValue value in values)
-                {
-                    ArrayBufferWriter<byte> key = new(prefix.Length + 16);
-                    key.Write(prefix);
-                    KeyEncoding.Append(key, columns[i], value);
-                    longer.Add(key.WrittenSpan.ToArray());
-                }
-            }
-
-            prefixes = longer;
+            while (end < Conditions.Count && Conditions[end].IsPaired)
+                end++;
+            List<byte[]> parts = EncodeValues(columns, first, end, seed, run);
+            prefixes = first == 0 ? parts : [.. prefixes.SelectMany(_ => parts, static (prefix, part) => (byte[])[.. prefix, .. part])];
         }
 
         if (prefixes.Count < 2)
@@ -110,12 +108,36 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
         return [.. prefixes.Where((prefix, i) => i == 0 || !prefix.AsSpan().SequenceEqual(prefixes[i - 1]))];
     }
 
+    /// <summary>Encodes the values of one column, or the tuples of several paired columns.</summary>
+    private List<byte[]> EncodeValues(KeyColumn[] columns, int first, int end, SqlValue[] seed, StatementRun run)
+    {
+        List<SqlValue>? values = end == first + 1 ? Conditions[first].Evaluate(seed, run) : null;
+        ArrayBufferWriter<byte> key = new();
+        List<byte[]> encoded = [];
+        for (int i = 0; i < (values?.Count ?? Conditions[first].Values.Count); i++)
+        {
+            key.ResetWrittenCount();
+            bool canMatch = true;
+            for (int at = first; at < end; at++)
+            {
+                SqlValue value = values?[i] ?? Conditions[at].Values[i].Evaluate(seed, run);
+                canMatch &= !value.IsNull || Conditions[at].IsNull;
+                KeyEncoding.Append(key, columns[at], value);
+            }
+
+            if (canMatch)
+                encoded.Add(key.WrittenSpan.ToArray());
+        }
+
+        return encoded;
+    }
+
     /// <summary>Applies the bounds to a key prefix. Returns null if the range is empty, as when a bound is NULL.</summary>
     /// <remarks><paramref name="prefix"/> is copied before any bound is evaluated, so it may be the thread-local buffer.</remarks>
     public KeyRange? RangeOf(TableStorage storage, ReadOnlySpan<byte> prefix, SqlValue[] seed, StatementRun run)
     {
         KeyRange whole = storage.LayoutOf(Index).RangeOf(prefix);
-        if (Low is null && High is null)
+        if (Low is null && High is null && !SkipsNulls)
             return whole;
 
         ReadOnlySpan<byte> head = whole.Start.Span;
@@ -126,17 +148,18 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
         // In a descending index the greater values come first.
         (KeyBound? first, byte[] firstKey, KeyBound? last, byte[] lastKey) =
             column.IsDescending ? (High, high, Low, low) : (Low, low, High, high);
-        ReadOnlyMemory<byte> start = first is null ? whole.Start
+        ReadOnlyMemory<byte> start = first is null ? StartWithoutNulls(column, whole)
             : first.IsInclusive ? firstKey : KeyRange.Prefix(firstKey).End;
         ReadOnlyMemory<byte> end = last is null ? EndWithoutNulls(column, whole)
             : last.IsInclusive ? KeyRange.Prefix(lastKey).End : lastKey;
         return start.Span.SequenceCompareTo(end.Span) < 0 ? KeyRange.Between(start, end) : null;
     }
 
-    /// <summary>
-    /// Returns the end of an open range without the trailing NULLs, which satisfy no comparison. If NULLs sort first, the filter removes
-    /// them.
-    /// </summary>
+    /// <summary>Returns the start of an open range without the leading NULLs, which satisfy no comparison.</summary>
+    private static ReadOnlyMemory<byte> StartWithoutNulls(KeyColumn column, KeyRange whole) =>
+        column.IsNullsFirst ? KeyRange.Prefix(Encode(whole.Start.Span, column, SqlValue.Null)).End : whole.Start;
+
+    /// <summary>Returns the end of an open range without the trailing NULLs.</summary>
     private static ReadOnlyMemory<byte> EndWithoutNulls(KeyColumn column, KeyRange whole) =>
         column.IsNullsFirst ? whole.End : Encode(whole.Start.Span, column, SqlValue.Null);
 

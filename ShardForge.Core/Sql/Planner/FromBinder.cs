@@ -18,6 +18,9 @@ internal sealed class FromBinder(PlanContext plan)
     /// <summary>The locking clauses (FOR UPDATE, FOR SHARE and so on) of the query that is being bound.</summary>
     public IReadOnlyList<RowLock> Locks { get; init; } = [];
 
+    /// <summary>The slots for the columns of tables, if the query is a branch of a long UNION.</summary>
+    public BranchSlots? Branch { get; init; }
+
     /// <summary>
     /// Binds a FROM list. Inner join conditions are equivalent to WHERE conditions, and are added to <paramref name="conditions"/>.
     /// </summary>
@@ -75,7 +78,10 @@ internal sealed class FromBinder(PlanContext plan)
             return ViewExpander.Bind(plan, view, source, Locks);
         if (SequenceCall.TryPlanState(plan, source.Name) is { } state)
             return CreateDerived(state, source.Alias?.Name ?? source.Name.Name, source.Alias);
-        return BindTarget(source, Privileges.Select);
+        TableItem item = BindTarget(source, Privileges.Select);
+        for (int i = 0; Branch is not null && i < item.Names.Columns.Count; i++)
+            item.Names.Columns[i].Branch = Branch;
+        return item;
     }
 
     /// <summary>

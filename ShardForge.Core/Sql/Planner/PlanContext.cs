@@ -24,7 +24,11 @@ internal sealed class PlanContext : BindContext
 
     public QueryPlanner Queries { get; }
 
-    public Estimates Estimates => field ??= new Estimates(Evaluation.Server?.SessionAs<IPlannerSession>().Statistics);
+    public Estimates Estimates => field ??= Evaluation.Server?.SessionAs<IPlannerSession>() is { } session
+        ? new Estimates(session.Statistics, session.Engine.Locality) : new Estimates(cache: null);
+
+    /// <summary>Whether a subquery has become a semi-join or an anti-join, which may leave columns of its select list unread.</summary>
+    public bool HasSemiJoins { get; set; }
 
     public long WorkBytes => field > 0 ? field : field = Evaluation.Server?.SessionAs<IPlannerSession>().Memory.WorkBytes ?? long.MaxValue;
 

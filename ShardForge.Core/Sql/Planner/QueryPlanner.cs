@@ -17,6 +17,9 @@ namespace ShardForge.Sql.Planner;
 /// <summary>Plans a query: first WITH, then the body (SELECT, VALUES or a set operation), and then its ORDER BY and LIMIT.</summary>
 internal sealed class QueryPlanner(PlanContext plan)
 {
+    // The branches of a union that is at least this long share their slots; see BranchSlots.
+    private const int SharingBranchesMin = 8;
+
     private readonly SelectPlanner _select = new(plan);
 
     /// <summary>Plans a query. <paramref name="outer"/> is the scope of the enclosing query, or null at the top level.</summary>
@@ -92,6 +95,8 @@ internal sealed class QueryPlanner(PlanContext plan)
     private QueryPlan PlanSetOperation(SetOperation operation, Scope around)
     {
         StackGuard.Check();
+        if (operation.Kind == SetOperationKind.Union)
+            return PlanUnion(operation, around);
 
         // A recursive CTE reference is forbidden where one row can cancel another.
         string? forbidden = plan.RecursionForbiddenIn;
@@ -107,6 +112,23 @@ internal sealed class QueryPlanner(PlanContext plan)
         return Combine(operation, left, right);
     }
 
+    /// <summary>Plans a chain of UNION or of UNION ALL as one operation with many branches, so that a row passes one operator.</summary>
+    private QueryPlan PlanUnion(SetOperation last, Scope around)
+    {
+        Stack<SetOperation> chain = new([last]);
+        while (chain.Peek().Left is SetOperation { Kind: SetOperationKind.Union } earlier && earlier.IsAll == last.IsAll)
+            chain.Push(earlier);
+        List<int>? shared = chain.Count + 1 >= SharingBranchesMin ? [] : null;
+        SetBuilder union = new(plan, PlanBranch(chain.Peek().Left));
+        foreach (SetOperation operation in chain)
+            union.Add(operation, PlanBranch(operation.Right));
+        return union.Build(last);
+
+        QueryPlan PlanBranch(QueryBody body) => shared is not null && body is SelectBody select
+            ? _select.Plan(select, new Query(select.Position, select), around, keepsLiterals: true, new BranchSlots(plan.Layout, shared))
+            : PlanBody(body, around);
+    }
+
     public static void CheckCounts(SetOperation operation, QueryPlan left, QueryPlan right)
     {
         if (left.Columns.Count != right.Columns.Count)
@@ -119,34 +141,9 @@ internal sealed class QueryPlanner(PlanContext plan)
 
     public QueryPlan Combine(SetOperation operation, QueryPlan left, QueryPlan right)
     {
-        CheckCounts(operation, left, right);
-        string word = operation.Kind.ToString().ToUpperInvariant();
-        int[] slots = new int[left.Columns.Count];
-        BoundExpression[] lefts = new BoundExpression[slots.Length];
-        BoundExpression[] rights = new BoundExpression[slots.Length];
-        OutputColumn[] columns = new OutputColumn[slots.Length];
-        for (int i = 0; i < slots.Length; i++)
-        {
-            BoundExpression first = left.Columns[i].Value;
-            BoundExpression second = right.Columns[i].Value;
-            SqlType type = CommonType.Require(word, [first.Type, second.Type], operation.Right.Position);
-            lefts[i] = plan.Types.CastImplicitly(first, type);
-            rights[i] = plan.Types.CastImplicitly(second, type);
-            slots[i] = plan.Layout.Allocate();
-            int modifier = lefts[i].Modifier == rights[i].Modifier ? lefts[i].Modifier : TypeModifier.None;
-            columns[i] = new OutputColumn(left.Columns[i].Name, new SlotValue(type, modifier, slots[i]));
-        }
-
-        SetSource source = new(plan, operation, WithValues(left, lefts), WithValues(right, rights),
-            [.. columns.Select(static column => (SlotValue)column.Value)])
-        {
-            HasSameTypes = new[] { left, right }.All(side => side.Columns.Zip(columns).All(
-                static pair => pair.First.Value.Type == pair.Second.Value.Type || pair.First.Value.Type == SqlTypes.Unknown)),
-        };
-        return new QueryPlan(source, columns, left.IsCorrelated || right.IsCorrelated);
-
-        static QueryPlan WithValues(QueryPlan side, BoundExpression[] values) =>
-            side with { Columns = [.. side.Columns.Select((column, i) => column with { Value = values[i] })] };
+        SetBuilder both = new(plan, left);
+        both.Add(operation, right);
+        return both.Build(operation);
     }
 
     /// <summary>

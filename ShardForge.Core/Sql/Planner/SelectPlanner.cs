@@ -21,14 +21,14 @@ namespace ShardForge.Sql.Planner;
 internal sealed class SelectPlanner(PlanContext plan)
 {
     /// <summary>Plans a SELECT. For <paramref name="keepsLiterals"/>, see <see cref="QueryPlanner.Plan"/>.</summary>
-    public QueryPlan Plan(SelectBody select, Query syntax, Scope around, bool keepsLiterals)
+    public QueryPlan Plan(SelectBody select, Query syntax, Scope around, bool keepsLiterals, BranchSlots? branch = null)
     {
         if (select.Into is not null)
             throw SqlException.NotSupported("SELECT INTO", select.Into.Position);
         Scope scope = new(around);
         List<BoundExpression> conditions = [];
         int sideEffects = plan.SideEffects;
-        List<JoinItem> items = new FromBinder(plan) { Locks = syntax.Locks }.Bind(select.From, scope, conditions);
+        List<JoinItem> items = new FromBinder(plan) { Locks = syntax.Locks, Branch = branch }.Bind(select.From, scope, conditions);
         if (select.Where is not null)
             conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(select.Where, scope, "WHERE")));
         plan.Subqueries.ConditionSubqueries.MoveFrom(scope);
@@ -62,7 +62,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         Subquery[] shownQueries = [.. scope.Subqueries];
         scope.Subqueries.Clear();
         DerivedItem.DropUnread(plan, items);
-        Unnesting.Apply(plan, scope, items, conditions);
+        new Unnesting(plan, items, conditions, locksRows: !locks.IsEmpty).Apply(scope);
         SelectSource source = new(plan, items, conditions, output, shownQueries)
         {
             IsDistinct = isDistinct,
@@ -155,8 +155,15 @@ internal sealed class SelectPlanner(PlanContext plan)
         }
         else
         {
+            Dictionary<ScopeColumn, ScopeTable> owners = [];
+            foreach (ScopeTable table in scope.Tables)
+            {
+                foreach (ScopeColumn column in table.Columns)
+                    owners.TryAdd(column, table);
+            }
+
             columns = scope.Tables.Count > 0
-                ? [.. scope.ShownColumns.Select(column => (scope.Tables.Find(table => table.Columns.Contains(column))!, column))]
+                ? [.. scope.ShownColumns.Select(column => (owners[column], column))]
                 : throw new SqlException(SqlState.SyntaxError, "SELECT * with no tables specified is not valid", all.Position);
         }
 

@@ -85,7 +85,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
 
         if (plan.ModifyingCtes.Count > 0)
             query = query with { Node = new ModifyingCtesNode(query.Node, plan.ModifyingCtes) };
-        if (statement is Query && ColumnPruning.Of(query) is { } read)
+        if (statement is Query && ColumnPruning.Of(query, plan.HasSemiJoins) is { } read)
             plan.Layout.KeepOnly(read);
         PlanVerifier.VerifyStatement(plan.Layout, query, plan.Parameters.Variables?.AreInRow == true ? plan.Parameters.Types.Count : 0);
 

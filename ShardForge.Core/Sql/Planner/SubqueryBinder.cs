@@ -4,6 +4,7 @@ using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Planner.Sources;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -37,7 +38,7 @@ internal sealed class SubqueryBinder(PlanContext plan)
                 QueryPlan one = PlanSingle(scalar.Query, scope);
                 return Add(scope, SubqueryKind.Scalar, scalar.Query, one, one.Columns[0].Value.Type, one.Columns[0].Value.Modifier);
             case ExistsQuery exists:
-                return Add(scope, SubqueryKind.Exists, exists.Query, plan.Queries.Plan(exists.Query, scope), SqlTypes.Boolean);
+                return Add(scope, SubqueryKind.Exists, exists.Query, PlanExists(exists.Query, scope), SqlTypes.Boolean);
             case ArrayQuery array:
                 QueryPlan elements = PlanSingle(array.Query, scope);
                 SqlType element = elements.Columns[0].Value.Type;
@@ -59,6 +60,14 @@ internal sealed class SubqueryBinder(PlanContext plan)
         QueryPlan inner = plan.Queries.Plan(query, scope);
         SlotValue row = Add(scope, SubqueryKind.Row, query, inner, SqlTypes.Record);
         return [.. inner.Columns.Select((column, i) => new FieldValue(column.Value.Type, column.Value.Modifier, row, i))];
+    }
+
+    /// <summary>Plans an uncorrelated join under EXISTS for its first row. A correlated one is planned for repeated lookups.</summary>
+    private QueryPlan PlanExists(Query query, Scope scope)
+    {
+        QueryPlan inner = plan.Queries.Plan(query, scope);
+        return inner is { IsCorrelated: false, HasSideEffects: false, Source: SelectSource { Items.Count: > 1 } }
+            ? inner with { Node = inner.PushDown(plan, [], new RowGoal([], Rows: 1), static _ => null).Access.Node } : inner;
     }
 
     private QueryPlan PlanSingle(Query query, Scope scope)

@@ -23,6 +23,8 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
 
     public ClusterSequences Sequences { get; } = new(client, broadcast);
 
+    public ShardLocality Locality { get; } = new(client.Context.Router.Maps, broadcast.NodeId);
+
     public AdvisoryLocks AdvisoryLocks => Locks.Advisory;
 
     public ClusterLocks Locks { get; } = new(client.Context, broadcast, new AdvisoryLocks(client, broadcast));

@@ -49,7 +49,7 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
     /// Probes the hash table synchronously. Returns false if the table is not built, has spilled, or may hold more than a batch of rows for
     /// one key.
     /// </summary>
-    public bool TryAddMatches(StatementRun run, SqlValue[] seed, bool isInAnyOrder, List<SqlValue[]> rows)
+    public bool TryAddMatches(StatementRun run, SqlValue[] seed, bool isInAnyOrder, bool stopsAtFirst, List<SqlValue[]> rows)
     {
         State state = StateOf(run, isInAnyOrder || IgnoresOrder);
         if (state.Table is not { IsInMemory: true, MatchesMax: <= BatchRowsMax } table || run.Profile is not null)
@@ -58,9 +58,16 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
             return true;
         SqlValue[]? spare = null;
         foreach (SqlValue[] entry in table.Find(state.Key))
-            spare = AddMatch(rows, table, entry, spare ?? Copy(seed), run);
+        {
+            if ((spare = AddMatch(rows, table, entry, spare ?? Copy(seed), run)) is null && stopsAtFirst)
+                break;
+        }
+
         return true;
     }
+
+    /// <summary>Returns whether this execution has switched to the hash table, and so no longer runs the inner plan.</summary>
+    public bool IsHashed(StatementRun run) => (run.FindResult<State>(_unordered)?.Table ?? run.FindResult<State>(this)?.Table) is not null;
 
     /// <summary>
     /// Adds the joined row if it satisfies the conditions, and returns null. Otherwise returns <paramref name="row"/>, to be reused for the

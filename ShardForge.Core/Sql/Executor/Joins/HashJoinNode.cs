@@ -30,6 +30,8 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
     /// <summary>Whether unmatched build rows are returned, with NULLs for the probe side. They come last.</summary>
     public bool KeepsBuild { get; init; }
 
+    public MatchedRows Matched { get; init; }
+
     /// <summary>Whether the plan relies on the order of the probe rows.</summary>
     public bool KeepsOrder { get; init; }
 
@@ -39,11 +41,20 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
 
     public JoinSide Side => build;
 
-    public override string Describe() => (keys.Length == 0 ? "Materialized Loop" : "Hash") + (KeepsProbe, KeepsBuild) switch
+    /// <summary>Whether the join only has to find out which rows of the hash table have a match.</summary>
+    private bool TestsBuild => Matched == MatchedRows.FirstOfBuild || (Matched == MatchedRows.None && KeepsBuild);
+
+    private bool IsStable => _isSteady ??= PureExpressions.AreStable(keys) && PureExpressions.AreStable(conditions);
+
+    public override string Describe() => (keys.Length == 0 ? "Materialized Loop" : "Hash") + (Matched, KeepsProbe, KeepsBuild) switch
     {
-        (true, true) => " Full Join",
-        (true, false) => " Left Join",
-        (false, true) => " Right Join",
+        (MatchedRows.First, _, _) => " Semi Join",
+        (MatchedRows.FirstOfBuild, _, _) => " Right Semi Join",
+        (MatchedRows.None, _, false) => " Anti Join",
+        (MatchedRows.None, _, true) => " Right Anti Join",
+        (_, true, true) => " Full Join",
+        (_, true, false) => " Left Join",
+        (_, false, true) => " Right Join",
         _ => " Join",
     };
 
@@ -53,9 +64,8 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
     protected override async IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
         using JoinTable table = await JoinTable.BuildAsync(build, KeepsBuild, keepsOrder: false, run, seed).ConfigureAwait(false);
-        bool isStage = !KeepsBuild && !KeepsOrder && table is { IsInMemory: true, Count: > 0 }
-            && table.MatchesMax <= stage.FanOutMax
-            && (_isSteady ??= PureExpressions.AreStable(keys) && PureExpressions.AreStable(conditions));
+        bool isStage = !KeepsBuild && !TestsBuild && !KeepsOrder && table is { IsInMemory: true, Count: > 0 }
+            && (Matched != MatchedRows.All || table.MatchesMax <= stage.FanOutMax) && IsStable;
         IAsyncEnumerable<List<SqlValue[]>> batches = isStage
             ? probe.ReadThroughAsync(new ProbeStage(this, table, build, seed, stage), run, seed)
             : stage.ApplyAsync(ProbeAsync(table, run, seed), run);
@@ -67,8 +77,13 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
     {
         if (table.Count == 0 && !KeepsProbe)
             yield break;
-        BitArray? matched = KeepsBuild ? new BitArray(table.Count) : null;
+        BitArray? matched = KeepsBuild || TestsBuild ? new BitArray(table.Count) : null;
+
+        // Most probe rows of a right semi-join have no match. A stage drops them on the shards, and only the rest are matched here.
         IAsyncEnumerable<List<SqlValue[]>> probing = KeepsOrder ? probe.ReadAsync(run, seed)
+            : TestsBuild && table.IsInMemory && IsStable
+                ? probe.ReadThroughAsync(
+                    new ProbeStage(this, table, build, seed, CollectStage.Instance) { Matched = MatchedRows.First }, run, seed)
             : table.IsInMemory || keys.Length == 0 ? probe.ReadInAnyOrderAsync(run, seed) : ReadByHashAsync(table, run, seed);
         await foreach (List<SqlValue[]> rows in probing.ConfigureAwait(false))
         {
@@ -80,9 +95,9 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
             }
         }
 
-        if (matched is null)
+        if (!KeepsBuild)
             yield break;
-        foreach (List<SqlValue[]> rows in InBatches(ReadUnmatched(table, matched, seed), run))
+        foreach (List<SqlValue[]> rows in InBatches(ReadUnmatched(table, matched!, seed), run))
             yield return rows;
     }
 
@@ -97,13 +112,27 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
                 SqlValue[]? both = null;
                 foreach (SqlValue[] entry in table.Find(key))
                 {
+                    if (TestsBuild && matched![JoinTable.NumberOf(entry)])
+                    {
+                        // Without further conditions, an earlier probe row has matched all entries with this key.
+                        if (conditions.Count == 0)
+                            break;
+                        continue;
+                    }
+
                     table.CopyTo(entry, both ??= Copy(row));
                     if (!FilterNode.Holds(conditions, both, run))
                         continue;
                     isAlone = false;
                     matched?.Set(JoinTable.NumberOf(entry), value: true);
-                    yield return both;
-                    both = null;
+                    if (Matched != MatchedRows.None)
+                    {
+                        yield return both;
+                        both = null;
+                    }
+
+                    if (Matched != MatchedRows.All && !TestsBuild)
+                        break;
                 }
             }
 

@@ -14,11 +14,20 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
     /// <summary>Whether the left side returns at most one row, so that the join's rows are simply those of the right side.</summary>
     public bool RunsOnce { get; init; }
 
+    public MatchedRows Matched { get; init; }
+
     public override IReadOnlyList<PlanNode> Inputs => [left, right];
+
+    private LookupPrefetcher Prefetcher => field ??= new([(right, Matched != MatchedRows.All)]);
 
     public override IEnumerable<BoundExpression?> Reads => [];
 
-    public override string Describe() => isOuter ? "Nested Loop Left Join" : "Nested Loop";
+    public override string Describe() => Matched switch
+    {
+        MatchedRows.First => "Nested Loop Semi Join",
+        MatchedRows.None => "Nested Loop Anti Join",
+        _ => isOuter ? "Nested Loop Left Join" : "Nested Loop",
+    };
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
         JoinAsync(left.ReadAsync(run, seed), isInAnyOrder: false, run);
@@ -38,23 +47,34 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
         {
             if (right is TableScanNode { IsKeyLookup: true } table)
             {
-                if (await table.JoinEachAsync(run, rows, isOuter).ConfigureAwait(false) is { Count: > 0 } found)
+                if (await table.JoinEachAsync(run, rows, isOuter, Matched).ConfigureAwait(false) is { Count: > 0 } found)
                     yield return found;
                 continue;
             }
 
             List<SqlValue[]> joined = [];
-            foreach (SqlValue[] row in rows)
+            int window = rows.Count > 1 ? PrefetchedReads.WindowOf(run) : 0;
+            for (int at = 0; at < rows.Count; at++)
             {
+                SqlValue[] row = rows[at];
                 await run.YieldIfDue();
+                if (window > 0 && at % window == 0)
+                    await Prefetcher.PrefetchAsync(rows, at, window, run).ConfigureAwait(false);
                 int? before = joined.Count;     // null once a batch with matches has been returned
                 AdaptiveLookupNode? lookup = right as AdaptiveLookupNode;
-                if (lookup?.TryAddMatches(run, row, isInAnyOrder, joined) != true)
+                if (lookup?.TryAddMatches(run, row, isInAnyOrder, stopsAtFirst: Matched != MatchedRows.All, joined) != true)
                 {
                     IAsyncEnumerable<List<SqlValue[]>> inner =
-                        isInAnyOrder && lookup is not null ? right.ReadInAnyOrderAsync(run, row) : right.ReadAsync(run, row);
+                        isInAnyOrder && lookup is not null && Matched == MatchedRows.All
+                            ? right.ReadInAnyOrderAsync(run, row) : right.ReadAsync(run, row);
                     await foreach (List<SqlValue[]> matches in inner.ConfigureAwait(false))
                     {
+                        if (Matched != MatchedRows.All && matches.Count > 0)
+                        {
+                            joined.Add(matches[0]);
+                            break;
+                        }
+
                         joined.AddRange(matches);
                         if (joined.Count < BatchRowsMax)
                             continue;
@@ -65,6 +85,8 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
 
                 if (isOuter && joined.Count == before)
                     joined.Add(row);
+                else if (Matched == MatchedRows.None)
+                    joined.RemoveAt(joined.Count - 1);
                 if (joined.Count < BatchRowsMax)
                     continue;
                 yield return joined;

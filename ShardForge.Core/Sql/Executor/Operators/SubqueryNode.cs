@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor.Ctes;
+using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -30,6 +31,10 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
 
     public IReadOnlyList<Subquery> Queries => queries;
 
+    private LookupPrefetcher Prefetcher => field ??= new(queries
+        .Where(static query => query is { Query.IsCorrelated: true, HasSideEffects: false })
+        .Select(static query => (query.Query.Node, query.Kind == SubqueryKind.Exists)));
+
     public override string Describe() => "Subquery";
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
@@ -57,9 +62,13 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         {
             using (new SequenceBatch(run, _nextValues, rows.Count))
             {
-                foreach (SqlValue[] row in rows)
+                int window = rows.Count > 1 ? PrefetchedReads.WindowOf(run) : 0;
+                for (int at = 0; at < rows.Count; at++)
                 {
+                    SqlValue[] row = rows[at];
                     await run.YieldIfDue();
+                    if (window > 0 && at % window == 0)
+                        await Prefetcher.PrefetchAsync(rows, at, window, run).ConfigureAwait(false);
                     if (++rowCount == RowsBeforeKeeping)
                         known = Array.ConvertAll(Places, places => places is null ? null : new SubqueryCache(places, queries.Count));
                     for (int i = 0; i < queries.Count; i++)

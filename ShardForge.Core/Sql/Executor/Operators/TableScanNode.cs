@@ -5,10 +5,12 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Operators;
@@ -75,7 +77,15 @@ internal sealed class TableScanNode : PlanNode
     public TableScanNode WithProjection(BoundExpression[] shown)
     {
         // If the outputs are distinct plain columns, they are decoded directly into the result row.
-        int[] positions = Array.ConvertAll(Slots, place => Array.FindIndex(shown, each => each is SlotValue slot && slot.Slot == place));
+        Dictionary<int, int> shownAt = [];
+        foreach ((int at, BoundExpression each) in shown.Index())
+        {
+            if (each is SlotValue slot)
+                shownAt.TryAdd(slot.Slot, at);
+        }
+
+        int[] positions = Array.ConvertAll(Slots, place => shownAt.GetValueOrDefault(place, -1));
+        HashSet<int> used = [.. SlotFinder.All(shown.Concat(_filter))];
         bool isPlain = _filter.Length == 0 && _names.TransactionSlot < 0 && positions.Count(static at => at >= 0) == shown.Length;
         return new(_table, _names, _range, _filter)
         {
@@ -83,8 +93,7 @@ internal sealed class TableScanNode : PlanNode
             PushedLimit = PushedLimit,
             _shown = shown,
             _showsAsDecoded = isPlain,
-            _places = isPlain ? positions
-                : Array.ConvertAll(Slots, place => shown.Concat(_filter).Any(expression => Uses(expression, place)) ? place : -1),
+            _places = isPlain ? positions : Array.ConvertAll(Slots, place => used.Contains(place) ? place : -1),
         };
     }
 
@@ -145,6 +154,8 @@ internal sealed class TableScanNode : PlanNode
 
     public bool HasFilter => _filter.Length > 0;
 
+    private bool LooksUpKeys => _range.IsExact && (_range.Index.IsPrimary || _range.Index.IsUnique);
+
     private bool IsFilterPure => _isFilterPure ??= PureExpressions.AreAll(_filter);
 
     private bool IsFilterStable => _isFilterSteady ??= PureExpressions.AreStable(_filter);
@@ -163,8 +174,7 @@ internal sealed class TableScanNode : PlanNode
         List<byte[]> prefixes = _range.BuildPrefixes(_table.Storage, seed, run);
         if (IsReverse)
             prefixes.Reverse();
-        IAsyncEnumerable<List<SqlValue[]>> rows = _range.IsExact && (_range.Index.IsPrimary || _range.Index.IsUnique)
-            ? LookUpAsync(prefixes, run, seed) : ScanAsync(prefixes, run, seed);
+        IAsyncEnumerable<List<SqlValue[]>> rows = LooksUpKeys ? LookUpAsync(prefixes, run, seed) : ScanAsync(prefixes, run, seed);
         return OrderCheck.Apply(rows, Order, run);
     }
 
@@ -174,18 +184,89 @@ internal sealed class TableScanNode : PlanNode
             return base.RunThroughAsync(stage, run, seed);
         CountScans(run, 1);
         PushdownProgram program = new(Decoder, _filter, stage, seed, run);
-        return _range.BuildPrefixes(_table.Storage, seed, run).Select(prefix => RangeOf(prefix, run, seed)).OfType<PlacedRange>()
-            .ToAsyncEnumerable().SelectMany(range => PushdownScans.RunAsync(program, range, Scanned));
+        return PushDownAsync(program, _range.BuildPrefixes(_table.Storage, seed, run), run, seed);
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> PushDownAsync(
+        PushdownProgram program, List<byte[]> prefixes, StatementRun run, SqlValue[] seed)
+    {
+        PrefetchedReads? ahead = PrefetchedIn(run);
+        int window = ahead is null && prefixes.Count > 1 ? PrefetchedReads.WindowOf(run) : 0;
+        for (int at = 0; at < prefixes.Count; at++)
+        {
+            if (window > 0 && at % window == 0 && ahead?.WasLocal != true)
+                ahead = await ReadAheadAsync(prefixes.Skip(at).Take(window), run, seed).ConfigureAwait(false);
+            if (RangeOf(prefixes[at], run, seed) is not { } range)
+                continue;
+            await foreach (List<SqlValue[]> rows in PushdownScans.RunAsync(program, range, Scanned, ahead).ConfigureAwait(false))
+                yield return rows;
+        }
+    }
+
+    /// <summary>Whether the range depends on the outer row, and can be computed for that row in advance.</summary>
+    public bool CanPrefetch => RangeReads.OfType<BoundExpression>().ToArray() is var reads
+        && SlotFinder.All(reads).Any() && PureExpressions.AreStable(reads);
+
+    /// <summary>Reads the start of what the scan will read for each of the outer rows, all at once.</summary>
+    public async ValueTask PrefetchAsync(List<SqlValue[]> seeds, int entriesMax, StatementRun run)
+    {
+        if (PrefetchedIn(run) is { WasLocal: true })
+            return;
+        List<byte[]> keys = [];
+        List<PlacedRange> ranges = [];
+        int rangesMax = PrefetchedReads.WindowOf(run);
+        foreach (SqlValue[] seed in seeds)
+        {
+            try
+            {
+                List<byte[]> prefixes = _range.BuildPrefixes(_table.Storage, seed, run);
+                if (LooksUpKeys)
+                    keys.AddRange(prefixes.Take(BatchRowsMax - keys.Count).Select(prefix => Layout.KeyOf(prefix)));
+                else
+                    ranges.AddRange(PlacesOf(prefixes.Take(rangesMax - ranges.Count), run, seed));
+                entriesMax = Math.Clamp(CountWanted(run, seed) ?? entriesMax, 1, entriesMax);
+            }
+            catch (SqlException)
+            {
+                // The scan raises the error itself if it runs for this row.
+            }
+        }
+
+        PrefetchedReads ahead = new(SecondaryIndex, run);
+        if (LooksUpKeys)
+            await ahead.ReadKeysAsync(keys).ConfigureAwait(false);
+        else
+            await ahead.ReadRangesAsync(ranges, IsReverse, entriesMax).ConfigureAwait(false);
+        run.KeepResult(_range, ahead);
+    }
+
+    private PrefetchedReads? PrefetchedIn(StatementRun run) => run.FindResult<PrefetchedReads>(_range);
+
+    /// <summary>Reads the start of several ranges of one execution at once, as for <c>customer_id = any ($1)</c>.</summary>
+    private async ValueTask<PrefetchedReads> ReadAheadAsync(IEnumerable<byte[]> prefixes, StatementRun run, SqlValue[] seed)
+    {
+        PrefetchedReads ahead = new(SecondaryIndex, run);
+        await ahead.ReadRangesAsync([.. PlacesOf(prefixes, run, seed)], IsReverse,
+            Math.Clamp(CountWanted(run, seed) ?? int.MaxValue, 1, PrefetchedReads.EntriesMax)).ConfigureAwait(false);
+        return ahead;
     }
 
     public void CountScans(StatementRun run, int count) => run.Tally?.Of(Scanned).Scans += count;
 
     private PlacedRange? RangeOf(ReadOnlySpan<byte> prefix, StatementRun run, SqlValue[] seed)
     {
+        run.Work += Layout.IsPlacedWithin(_range.Conditions.Count) ? CostModel.ScanOfOneShard : CostModel.ScanOfAllShards;
+        return PlaceOf(prefix, run, seed);
+    }
+
+    private PlacedRange? PlaceOf(ReadOnlySpan<byte> prefix, StatementRun run, SqlValue[] seed)
+    {
         SlotRange slots = Layout.SlotsOf(prefix, _range.Conditions.Count);
-        run.Work += slots == SlotRange.All ? CostModel.ScanOfAllShards : CostModel.ScanOfOneShard;
         return _range.RangeOf(_table.Storage, prefix, seed, run) is { } keys ? new PlacedRange(keys, slots) : null;
     }
+
+    private IEnumerable<PlacedRange> PlacesOf(IEnumerable<byte[]> prefixes, StatementRun run, SqlValue[] seed) =>
+        prefixes.Select(prefix => PlaceOf(prefix, run, seed)).OfType<PlacedRange>();
 
     /// <summary>Whether the scan reads a single range, and evaluates only <see cref="PureExpressions"/>.</summary>
     public bool IsPureRange => IsFilterPure && _range.IsSingle && PureExpressions.AreAll(_range.Conditions
@@ -219,12 +300,13 @@ internal sealed class TableScanNode : PlanNode
     /// <summary>Looks up complete keys of the primary key or a unique index. Each has at most one entry, in one shard.</summary>
     private async IAsyncEnumerable<List<SqlValue[]>> LookUpAsync(List<byte[]> values, StatementRun run, SqlValue[] seed)
     {
+        PrefetchedReads? ahead = PrefetchedIn(run);
         for (int first = 0; first < values.Count; first += BatchRowsMax)
         {
             ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[Math.Min(BatchRowsMax, values.Count - first)];
             for (int i = 0; i < keys.Length; i++)
                 keys[i] = Layout.KeyOf(values[first + i]);
-            byte[]?[] entries = await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false);
+            byte[]?[] entries = await GetManyAsync(keys, ahead, run).ConfigureAwait(false);
             List<SqlValue[]> rows = new(keys.Length);
             List<ReadOnlyMemory<byte>>? rowKeys = null;
             for (int i = 0; i < keys.Length; i++)
@@ -234,7 +316,7 @@ internal sealed class TableScanNode : PlanNode
             }
 
             if (rowKeys is not null)
-                await AddRowsAsync(rows, rowKeys, run, seed).ConfigureAwait(false);
+                await AddRowsAsync(rows, rowKeys, ahead, run, seed).ConfigureAwait(false);
             if (rows.Count > 0)
                 yield return rows;
         }
@@ -269,7 +351,7 @@ internal sealed class TableScanNode : PlanNode
     /// A batched key lookup join: fetches the matches of all outer rows in parallel. The outer rows may be modified and returned.
     /// </summary>
     /// <remarks>If <paramref name="isOuter"/> is true, unmatched outer rows are returned too.</remarks>
-    public async ValueTask<List<SqlValue[]>> JoinEachAsync(StatementRun run, List<SqlValue[]> seeds, bool isOuter)
+    public async ValueTask<List<SqlValue[]>> JoinEachAsync(StatementRun run, List<SqlValue[]> seeds, bool isOuter, MatchedRows matched)
     {
         Invariant.Check(IsKeyLookup);
         CountScans(run, seeds.Count);
@@ -305,13 +387,16 @@ internal sealed class TableScanNode : PlanNode
             for (; next < wanted.Count && wanted[next].Seed == i; next++)
             {
                 (byte[] key, StrongBox<byte[]?> stored, _) = wanted[next];
-                if (stored.Value is { } value && Fill(fillsSeeds ? seeds[i] : Copy(seeds[i]), key, value, run) is { } row)
+                if (stored.Value is { } value && (matched == MatchedRows.All || joined.Count == before)
+                    && Fill(fillsSeeds ? seeds[i] : Copy(seeds[i]), key, value, run) is { } row)
                     joined.Add(row);
             }
 
             foundCount += joined.Count - before;
             if (isOuter && joined.Count == before)
                 joined.Add(seeds[i]);
+            else if (matched == MatchedRows.None)
+                joined.RemoveAt(before);
         }
 
         run.Profile?.Add(this, seeds.Count, foundCount);
@@ -328,9 +413,13 @@ internal sealed class TableScanNode : PlanNode
         return keys;
     }
 
-    private async ValueTask AddRowsAsync(List<SqlValue[]> rows, List<ReadOnlyMemory<byte>> keys, StatementRun run, SqlValue[] seed)
+    private static ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, PrefetchedReads? ahead, StatementRun run) =>
+        ahead is null ? run.Store.GetManyAsync(keys, run.Cancellation) : ahead.GetManyAsync(keys);
+
+    private async ValueTask AddRowsAsync(
+        List<SqlValue[]> rows, List<ReadOnlyMemory<byte>> keys, PrefetchedReads? ahead, StatementRun run, SqlValue[] seed)
     {
-        byte[]?[] values = await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false);
+        byte[]?[] values = await GetManyAsync(keys, ahead, run).ConfigureAwait(false);
         rows.EnsureCapacity(values.Length);
         for (int i = 0; i < values.Length; i++)
         {
@@ -375,11 +464,16 @@ internal sealed class TableScanNode : PlanNode
         List<ReadOnlyMemory<byte>>? keys = null;
         int batchRows = Math.Clamp(options.Limit ?? 1, 1, BatchRowsMax);
         long batchBytes = 0;
-        foreach (byte[] prefix in prefixes)
+        PrefetchedReads? ahead = PrefetchedIn(run);
+        int window = ahead is null && prefixes.Count > 1 ? PrefetchedReads.WindowOf(run) : 0;
+        for (int at = 0; at < prefixes.Count; at++)
         {
-            if (RangeOf(prefix, run, seed) is not { } range)
+            if (window > 0 && at % window == 0 && ahead?.WasLocal != true)
+                ahead = await ReadAheadAsync(prefixes.Skip(at).Take(window), run, seed).ConfigureAwait(false);
+            if (RangeOf(prefixes[at], run, seed) is not { } range)
                 continue;
-            IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? entries = run.Store.ScanAsync(range, options, run.Cancellation);
+            IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? entries =
+                ahead?.TryScan(run.Store, range, options) ?? run.Store.ScanAsync(range, options, run.Cancellation);
             bool isFiltered = false;
             for (long readCount = 0, passedCount = 0; entries is { } reading; isFiltered = true)
             {
@@ -393,7 +487,7 @@ internal sealed class TableScanNode : PlanNode
                     if ((keys?.Count ?? rows.Count) >= batchRows || batchBytes >= BatchBytesMax)
                     {
                         if (keys is not null)
-                            await AddRowsAsync(rows, keys, run, seed).ConfigureAwait(false);
+                            await AddRowsAsync(rows, keys, ahead, run, seed).ConfigureAwait(false);
                         batchRows = NextBatchRows(batchRows, rows);
                         if (rows.Count > 0)
                             yield return rows;
@@ -410,7 +504,7 @@ internal sealed class TableScanNode : PlanNode
         }
 
         if (keys is not null)
-            await AddRowsAsync(rows, keys, run, seed).ConfigureAwait(false);
+            await AddRowsAsync(rows, keys, ahead, run, seed).ConfigureAwait(false);
         if (rows.Count > 0)
             yield return rows;
     }

@@ -15,7 +15,9 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
 
     private readonly DenseJoinTable? _dense = DenseJoinTable.TryCreate(Table, Build);
 
-    public override int FanOutMax => Next.FanOutMax / Table.MatchesMax;
+    public MatchedRows Matched { get; init; } = Join.Matched;
+
+    public override int FanOutMax => Matched == MatchedRows.All ? Next.FanOutMax / Table.MatchesMax : Next.FanOutMax;
 
     public override IEnumerable<BoundExpression> RuntimeFilters => Join.KeepsProbe || Table.Count > DemandedKeysMax
         ? Next.RuntimeFilters : Join.Keys.Select(TryDemand).OfType<BoundExpression>().Concat(Next.RuntimeFilters);
@@ -40,6 +42,7 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
         private readonly DenseJoinTable? _dense = stage._dense;
         private readonly BoundExpression? _denseKey = stage._dense is null ? null : stage.Join.Keys[0];
         private readonly bool _hasConditions = stage.Join.Conditions.Count > 0;
+        private readonly MatchedRows _matched = stage.Matched;
 
         public override void Add(SqlValue[] row)
         {
@@ -61,6 +64,8 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
                 run.Cancellation.ThrowIfCancellationRequested();
                 stage.Table.CopyTo(entry, row);
                 isMatched |= TryPass(row);
+                if (isMatched && _matched != MatchedRows.All)
+                    break;
             }
 
             return isMatched;
@@ -70,7 +75,8 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
         {
             if (_hasConditions && !FilterNode.Holds(stage.Join.Conditions, pair, run))
                 return false;
-            Next.Add(pair);
+            if (_matched != MatchedRows.None)
+                Next.Add(pair);
             return true;
         }
     }

@@ -18,7 +18,8 @@ internal static class PushdownScans
     private static readonly ScanOptions s_first = new() { Limit = FirstRows }, s_all = new();
 
     /// <summary>Scans a range, and returns the output of the program's stage.</summary>
-    public static async IAsyncEnumerable<List<SqlValue[]>> RunAsync(PushdownProgram program, PlacedRange range, UsageKey scanned)
+    public static async IAsyncEnumerable<List<SqlValue[]>> RunAsync(
+        PushdownProgram program, PlacedRange range, UsageKey scanned, PrefetchedReads? ahead)
     {
         StatementRun run = program.Run;
         IRowStore store = program.Stage is { Reduces: true } ? run.Store.ForAllOf(range) : run.Store;
@@ -27,8 +28,9 @@ internal static class PushdownScans
         PushdownProgram.Page page = new(program);
         IAsyncEnumerable<IScanResult>? rest = null;
         long count = 0;
-        await foreach ((byte[] key, byte[] value) in store.ScanAsync(range, mayCompute ? s_first : s_all, run.Cancellation)
-            .ConfigureAwait(false))
+        ScanOptions options = mayCompute ? s_first : s_all;
+        await foreach ((byte[] key, byte[] value) in
+            (ahead?.TryScan(store, range, options) ?? store.ScanAsync(range, options, run.Cancellation)).ConfigureAwait(false))
         {
             await run.YieldIfDue(1);
             run.Work++;

@@ -83,7 +83,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
             conditions.AddRange(BindCurrentRow(target, current));
         else if (where is not null)
             conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(where, scope, "WHERE")));
-        Unnesting.Apply(plan, scope, items, conditions);
+        new Unnesting(plan, items, conditions, locksRows: true).Apply(scope);
         return JoinPlanner.Plan(plan, items, conditions, RowGoal.All).Node;
     }
 

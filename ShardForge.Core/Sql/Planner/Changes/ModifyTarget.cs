@@ -111,7 +111,8 @@ internal sealed class ModifyTarget
     /// </summary>
     public int Find(AssignmentTarget target, Privileges wanted)
     {
-        ScopeColumn column = Names.Columns.FirstOrDefault(each => each.IsVisible && each.Name == target.Column)
+        ScopeColumn column = Names.CandidatesFor(target.Column).Select(at => Names.Columns[at])
+            .FirstOrDefault(each => each.IsVisible && each.Name == target.Column)
             ?? throw new SqlException(SqlState.UndefinedColumn, $"column \"{target.Column}\" of relation \"{Names.Name}\" does not exist",
                 target.Position);
         _plan.Names?.Columns.Add(new UsedColumn(target.Position, Qualifiers: 0, Names, column) { IsTarget = true });
@@ -121,7 +122,7 @@ internal sealed class ModifyTarget
     public int Find(ScopeColumn column, Privileges wanted)
     {
         _plan.Names?.Assigned.Add(column);
-        int place = Names.Columns.TakeWhile(each => each != column).Count();
+        int place = Names.CandidatesFor(column.Name).FirstOrDefault(at => Names.Columns[at] == column, Names.Columns.Count);
         if (_view is null ? place >= Item.Table.Columns.Count : column.Original is null)
             throw new SqlException(SqlState.FeatureNotSupported,
                 $"cannot change column \"{column.Name}\", which is not stored")

@@ -33,6 +33,13 @@ internal sealed class RecheckPlanner(PlanContext plan, IReadOnlyList<TableItem> 
     // A locked table is never on the nullable side of a join.
     private void Visit(JoinItem item)
     {
+        // A row stays with its match in a semi-join, and stays without one in an anti-join.
+        if (item is SemiJoinItem semi)
+        {
+            Add(semi.IsAnti ? [] : semi.On, nullable: null);
+            return;
+        }
+
         if (item is OuterJoinItem outer)
         {
             Visit(outer.Left);

@@ -8,16 +8,19 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Planner.Costs;
 
 /// <summary>
-/// The table statistics that one plan is based on. Tells when they have changed and the statement should be planned again.
+/// The table statistics and the placement of shards that one plan is based on. Tells when the statement should be planned again.
 /// </summary>
-internal sealed class Estimates(StatisticsCache? cache)
+internal sealed class Estimates(StatisticsCache? cache, ShardLocality? locality = null)
 {
     private readonly List<(Table Table, StatisticsCache.Entry Entry, TableStatistics Used)> _tables = [];
 
     /// <summary>Whether the planner made a cost-based choice. If it did not, the plan is good whatever the statistics say.</summary>
     public bool AffectPlan { get; set; }
 
-    public bool AreOutdated => AffectPlan && _tables.Exists(static each => !ReferenceEquals(each.Entry.Current, each.Used));
+    public ShardCounts Shards { get; } = locality?.Current ?? ShardCounts.Local;
+
+    public bool AreOutdated => AffectPlan && (_tables.Exists(static each => !ReferenceEquals(each.Entry.Current, each.Used))
+        || (locality is not null && locality.Current.Remote != Shards.Remote));
 
     public TableStatistics Of(Table table)
     {

@@ -16,6 +16,18 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
     private const double OpenRange = 0.2, ClosedRange = 0.01, Pattern = 0.05, Least = 1e-9;
     private const double ArrayLengthDefault = 10;
 
+    // Two columns of a row, such as a commit date and a receipt date, are in one order far more often than a column is beyond a bound.
+    private const double ColumnOrder = 0.4;
+
+    // The two bounds of a range are written close together. Searching further back would make a long conjunction quadratic.
+    private const int UnpairedBoundsMax = 16;
+
+    private Dictionary<BoundExpression, double>? _applied;
+
+    /// <summary>Notes that a weaker form of a condition is applied earlier, so that the rows it removes are not counted twice.</summary>
+    public void NoteImplied(BoundExpression condition, BoundExpression weaker) =>
+        (_applied ??= [])[condition] = _applied.GetValueOrDefault(condition, 1) * Of(weaker);
+
     public ColumnEstimate? Describe(BoundExpression value)
     {
         while (value is CastValue cast)
@@ -35,9 +47,10 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
         {
             if (AsComparison(condition) is not { Symbol: "<" or "<=" or ">" or ">=" } bound)
             {
-                fraction *= Of(condition);
+                fraction *= Math.Min(Of(condition) / (_applied?.GetValueOrDefault(condition, 1) ?? 1), 1);
             }
-            else if (bounds.Find(other => other.Symbol[0] != bound.Symbol[0] && other.Column.Matches(bound.Column)) is { } opposite)
+            else if (bounds.TakeLast(UnpairedBoundsMax)
+                .FirstOrDefault(other => other.Symbol[0] != bound.Symbol[0] && other.Column.Matches(bound.Column)) is { } opposite)
             {
                 bounds.Remove(opposite);
                 double? within = OfBound(bound) + OfBound(opposite) - 1 + Describe(bound.Column)?.Statistics?.NullFraction;
@@ -49,7 +62,7 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
             }
         }
 
-        return Math.Max(bounds.Aggregate(fraction, (product, bound) => product * (OfBound(bound) ?? OpenRange)), Least);
+        return Math.Max(bounds.Aggregate(fraction, (product, bound) => product * OfOpenRange(bound)), Least);
     }
 
     public double Of(BoundExpression condition) => Math.Clamp(condition switch
@@ -67,7 +80,7 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
         {
             { Symbol: "=" } equal => OfEquality(equal.Column, equal.Value),
             { Symbol: "<>" } unequal => 1 - OfEquality(unequal.Column, unequal.Value),
-            { Symbol: "<" or "<=" or ">" or ">=" } bound => OfBound(bound) ?? OpenRange,
+            { Symbol: "<" or "<=" or ">" or ">=" } bound => OfOpenRange(bound),
             { Symbol: ['!', ..] } => 1 - Pattern,
             null => Unknown,
             _ => Pattern,
@@ -87,6 +100,8 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
         return common >= 0 ? statistics.CommonFractions[common]
             : statistics.OtherFraction / Math.Max(left.Distinct - statistics.CommonValues.Length, 1);
     }
+
+    private double OfOpenRange(Comparison bound) => OfBound(bound) ?? (Describe(bound.Value) is null ? OpenRange : ColumnOrder);
 
     /// <summary>Returns the selectivity of an inequality, or null if the bound is not a constant or the column has no statistics.</summary>
     private double? OfBound(Comparison bound)

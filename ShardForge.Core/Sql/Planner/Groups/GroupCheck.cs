@@ -15,6 +15,8 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
 {
     private readonly List<BoundExpression> _grouped = [];
 
+    private HashSet<int> GroupedSlots => field ??= [.. groups?.Values.OfType<SlotValue>().Select(static group => group.Slot) ?? []];
+
     /// <summary>Checks <paramref name="values"/>. Those of <paramref name="beforeGrouping"/> may reference any column.</summary>
     public void Check(IEnumerable<BoundExpression> values, IEnumerable<BoundExpression> beforeGrouping)
     {
@@ -38,7 +40,8 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
 
     private void Check(BoundExpression value)
     {
-        if (groups is not null && groups.Values.Any(group => group.Matches(value) || IsSameColumn(group, value)))
+        // Columns are compared by their slots and not by their types, because USING may expose a column with a wider type.
+        if ((value is SlotValue column && GroupedSlots.Contains(column.Slot)) || groups?.Values.Any(group => group.Matches(value)) == true)
         {
             _grouped.Add(value);
             return;
@@ -54,11 +57,7 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
             Check(operand);
     }
 
-    /// <summary>Compares slots and ignores types, because USING may expose a column with a wider type.</summary>
-    private static bool IsSameColumn(BoundExpression group, BoundExpression value) =>
-        group is SlotValue one && value is SlotValue other && one.Slot == other.Slot;
-
-    private static bool Owns(ScopeTable table, int slot) => table.Columns.Any(column => column.UsedSlot == slot);
+    private static bool Owns(ScopeTable table, int slot) => table.FindSlot(slot) >= 0;
 
     /// <summary>
     /// Returns whether a column is functionally dependent on the grouping columns, because they include its table's whole primary key.

@@ -6,6 +6,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows;
 
 namespace ShardForge.Sql.Planner.Joins;
 
@@ -16,6 +17,9 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     // otherwise, an index is assumed to exclude most rows, and no table is assumed to stay tiny.
     private const double DoubtfulFractionMax = 0.2;
     private const double ScannedRowsMin = 200;
+
+    // Up to this many scans of an OR exclude the rows of the earlier ones by testing their conditions, which takes quadratic time.
+    private const int ExcludedScansMax = 16;
 
     private readonly Selectivity _selectivity = new(plan, [item]);
     private readonly double _rows = item.CountRows(plan);
@@ -54,7 +58,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
             if (always.IsOrdered)
             {
                 AccessPath sorted = way.Then(new SortNode(way.Node, order), CostModel.Sort(way.Rows, way.Rows));
-                way = ChooseIndex(all, order) is { IsOrdered: true } ordered && ordered.Cost <= sorted.Cost ? ordered : sorted;
+                way = ChooseIndex(all, order, out _) is { IsOrdered: true } ordered && ordered.Cost <= sorted.Cost ? ordered : sorted;
             }
 
             yield return (unless, way);
@@ -63,13 +67,14 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
 
     private AccessPath ChooseScans(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
     {
-        AccessPath best = ChooseIndex(conditions, order);
+        // A long list that is already the key of the best scan gains nothing from a scan for each value.
+        AccessPath best = ChooseIndex(conditions, order, out List<BoundExpression> used);
         foreach (BoundExpression choice in conditions.Where(condition => order.Count == 0 && condition is LogicValue { IsAnd: false }))
-            best = TryUnion(choice, conditions, best) ?? best;
+            best = (used.Contains(choice) && choice.Operands.Count > ExcludedScansMax ? null : TryUnion(choice, conditions, best)) ?? best;
         return best;
     }
 
-    private AccessPath ChooseIndex(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    private AccessPath ChooseIndex(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order, out List<BoundExpression> used)
     {
         BoundExpression[] known = [.. conditions, .. conditions.SelectMany(new ImpliedBounds(plan, item).Of)];
         IndexPath[] paths = [.. item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true)
@@ -78,6 +83,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
             .Select(match => new IndexPath(item, match, known, order)).Where(static path => path.IsUseful)];
         IndexPath best = paths.MinBy(path => (!path.IsOrdered, CostOf(path), -path.Used.Count))!;
         plan.Estimates.AffectPlan |= paths.Length > 1 && !best.IsOneRow;
+        used = best.Used;
 
         // Conditions that the key range guarantees need no filter.
         TableScanNode scan = new(item.Table, item.Names, best.Range, [.. conditions.Except(best.Covered)])
@@ -98,23 +104,27 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     {
         TableIndex index = path.Range.Index;
         double rows = Math.Max(_rows, ScannedRowsMin);
+        ShardCounts shards = plan.Estimates.Shards;
+        double perRow = 1 + (shards.RemoteShare * CostModel.RemoteRow);
         if (path.Range.IsExact && index.IsUnique)
-            return Math.Min(path.PrefixCount * CostModel.KeyRead * (index.IsPrimary ? 1 : 2), rows);
+            return perRow * Math.Min(path.PrefixCount * CostModel.KeyRead * (index.IsPrimary ? 1 : 2), rows);
         double fraction = _selectivity.Of(path.Used);
         bool isCertain = _rows >= TableSampler.QuickRowsMax && plan.Estimates.Of(item.Table).AnalyzedAt > 0 && index.Condition is null
-            && path.Used.TrueForAll(static condition => condition.Operands is [_, ConstantValue]);
+            && path.Used.TrueForAll(static condition => condition is NullTestValue || condition.Operands is [_, ConstantValue]);
 
         // A column's NULL fraction does not depend on any parameter, and NULLs are often most of the rows, so the estimate is trusted.
-        bool isOfNulls = path.Range.HasNull && path.Used.TrueForAll(static condition => condition is NullTestValue);
+        bool isOfNulls = (path.Range.HasNull || path.Range.SkipsNulls)
+            && path.Used.TrueForAll(static condition => condition is NullTestValue);
         if (!isCertain && !isOfNulls && (path.Used.Count > 0 || index.Condition is not null))
             fraction = Math.Min(fraction, DoubtfulFractionMax);
-        return (path.PrefixCount * (path.IsInOneShard ? CostModel.ScanOfOneShard : CostModel.ScanOfAllShards))
-            + (rows * fraction * (index.IsPrimary ? 1 : 1 + CostModel.KeyRead));
+        double start = path.IsInOneShard ? CostModel.ScanOfOneShard + (shards.RemoteShare * CostModel.RemoteRequest)
+            : CostModel.ScanOfAllShards + (shards.Remote * CostModel.RemoteRequest);
+        return (path.PrefixCount * start) + (rows * fraction * perRow * (index.IsPrimary ? 1 : 1 + CostModel.KeyRead));
     }
 
     /// <summary>
-    /// Plans an OR as a union of index scans, one for each operand. Each scan excludes the rows of the earlier scans. Returns null unless
-    /// the union is cheaper.
+    /// Plans an OR as a union of index scans, one for each operand. A row that several scans find is returned once. Returns null
+    /// unless the union is cheaper.
     /// </summary>
     private AccessPath? TryUnion(BoundExpression choice, IReadOnlyList<BoundExpression> conditions, AccessPath single)
     {
@@ -126,14 +136,18 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         double cost = 0;
         foreach ((int i, BoundExpression operand) in operands.Index())
         {
-            AccessPath part = ChooseIndex([.. Conjunction.Split(operand), .. conditions.Where(other => other != choice)], []);
+            AccessPath part = ChooseIndex([.. Conjunction.Split(operand), .. conditions.Where(other => other != choice)], [], out _);
             cost += part.Cost + CostModel.Rerun;
             if (cost >= single.Cost)
                 return null;
-            LogicValue earlier = new(isAnd: false, new ArraySegment<BoundExpression>(operands, 0, i));
-            scans.Add(i == 0 ? part.Node : new FilterNode(part.Node, [new BooleanTestValue(earlier, expected: true, isNegated: true)]));
+            scans.Add(i == 0 || operands.Length > ExcludedScansMax ? part.Node : new FilterNode(part.Node,
+                [new BooleanTestValue(new LogicValue(isAnd: false, operands[..i]), expected: true, isNegated: true)]));
         }
 
-        return new AccessPath(new AppendNode(scans), single.Rows, cost) { UsesRange = !item.IsOwn(choice) };
+        PlanNode union = new AppendNode(scans);
+        return new AccessPath(operands.Length > ExcludedScansMax ? new DistinctNode(union, [.. item.ReadKey()]) : union, single.Rows, cost)
+        {
+            UsesRange = !item.IsOwn(choice),
+        };
     }
 }

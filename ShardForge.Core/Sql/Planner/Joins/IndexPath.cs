@@ -11,6 +11,9 @@ internal sealed class IndexPath
 {
     private const double ArrayLengthDefault = 3;
 
+    // Lists on two columns give a key for each combination. Beyond this many, the second list is left to the filter.
+    private const double CombinationsMax = 4_096;
+
     private readonly TableItem _item;
     private readonly IndexMatch _match;
     private readonly List<KeyCondition> _equal = [];
@@ -21,28 +24,36 @@ internal sealed class IndexPath
         _match = match;
         TableIndex index = match.Layout.Index;
         Covered = [.. conditions.Where(match.Guarantees)];
-        ColumnCondition? from = null;
-        ColumnCondition? to = null;
-        foreach (IndexColumn column in index.Columns)
+        List<BoundExpression> tupleLists = [];
+        ColumnCondition? from = null, to = null, notNull = null;
+        while (_equal.Count < index.Columns.Count)
         {
             List<ColumnCondition> usable =
                 [.. conditions.Select(condition => ColumnCondition.Find(item, match, _equal.Count, condition)).OfType<ColumnCondition>()];
-            if (usable.Where(static each => each.Equal is not null).MinBy(static each => CountOf(each.Equal!)) is not { } equality)
+            if (usable.Where(each => each.Equal is not null && CanCombine(each.Equal)).MinBy(static each => CountOf(each.Equal!))
+                is { } equality)
+            {
+                _equal.Add(equality.Equal!);
+                Covered.Add(equality.Source);
+            }
+            else if (conditions.Select(each => (Source: each, Keys: ColumnCondition.FindTuples(item, match, _equal.Count, each)))
+                .FirstOrDefault(each => each.Keys.Count > 1 && CanCombine(each.Keys[0])) is { Source: not null } tuples)
+            {
+                _equal.AddRange(tuples.Keys);
+                tupleLists.Add(tuples.Source);
+            }
+            else
             {
                 (from, to) = (usable.Find(static each => each.Low is not null), usable.Find(static each => each.High is not null));
+                notNull = (from ?? to) is not null ? null
+                    : usable.Find(each => each is { Equal: null, Low: null, High: null } && !Covered.Contains(each.Source));
                 break;
             }
-
-            _equal.Add(equality.Equal!);
-            Covered.Add(equality.Source);
         }
 
-        Used = [.. Covered, .. new[] { from, to }.OfType<ColumnCondition>().Select(static bound => bound.Source)];
-
-        // If NULLs sort first they may fall within the range, so the bounds must still be checked by a filter.
-        if (Used.Count > Covered.Count && (match.IsNotNull(_equal.Count) || !index.Columns[_equal.Count].IsNullsFirst))
-            Covered = Used;
-        Range = new IndexRange(index, _equal, from?.Low, to?.High);
+        Covered.AddRange(new[] { from, to, notNull }.OfType<ColumnCondition>().Select(static bound => bound.Source));
+        Used = [.. Covered, .. tupleLists];
+        Range = new IndexRange(index, _equal, from?.Low, to?.High) { SkipsNulls = notNull is not null };
         if (order.Count > 0 && !IsOneRow && FindDirection(order) is { } isReverse)
             (IsOrdered, IsReverse) = (true, isReverse);
         IsOrdered |= order.Count > 0 && IsOneRow;
@@ -64,10 +75,13 @@ internal sealed class IndexPath
 
     public bool IsInOneShard => _match.Layout.IsPlacedWithin(_equal.Count);
 
-    public double PrefixCount => _equal.Aggregate(1.0, static (count, each) => count * CountOf(each));
+    public double PrefixCount => _equal.Aggregate(1.0, static (count, each) => each.IsPaired ? count : count * CountOf(each));
 
     public bool IsUseful => Range.Index.IsHash ? Range.IsExact
         : Range.Index.IsPrimary || Used.Count > 0 || IsOrdered || Range.Index.Condition is not null;
+
+    private bool CanCombine(KeyCondition next) =>
+        PrefixCount * CountOf(next) <= Math.Max(CombinationsMax, ArrayLengthDefault * Math.Max(PrefixCount, CountOf(next)));
 
     private static bool IsSingle(KeyCondition condition) => condition is { IsNull: true } or { Values.Count: 1, ArrayOfValues: null };
 

@@ -23,7 +23,8 @@ internal sealed class JoinGraph
     {
         _plan = plan;
         _computed = computed;
-        List<BoundExpression> conditions = [.. given];
+        List<BoundExpression> conditions =
+            [.. given, .. items.OfType<SemiJoinItem>().Where(static semi => !semi.IsAnti).SelectMany(static semi => semi.On)];
         foreach (JoinItem item in items)
             Flatten(item, conditions);
         conditions = [.. conditions.SelectMany(Conjunction.Factor)];
@@ -72,6 +73,10 @@ internal sealed class JoinGraph
             Flatten(outer.Left, conditions);
             Add(new JoinRelation(Relations.Count, outer.Right) { IsOuter = true, On = [.. outer.On.SelectMany(Conjunction.Factor)] });
         }
+        else if (item is SemiJoinItem semi)
+        {
+            Add(new JoinRelation(Relations.Count, semi.Inner) { Semi = semi, IsOuter = semi.IsAnti, On = semi.IsAnti ? [.. semi.On] : [] });
+        }
         else if (((item as OuterJoinItem)?.On ?? (item as JoinedItem)?.On) is { } on)
         {
             conditions.InsertRange(0, on);
@@ -101,6 +106,11 @@ internal sealed class JoinGraph
         relation.IsLateral = !lateral.IsEmpty;
         RelationSet read = OwnersOf(SlotFinder.All(relation.On.Concat(relation.Queries.SelectMany(static query => query.Inputs))));
         relation.Required |= (lateral | read).Without(relation.Self);
+        if (relation.Semi is not { } semi)
+            return;
+        relation.Tested = OwnersOf(SlotFinder.All(semi.On)).Without(relation.Self);
+        relation.Neighbours |= relation.Tested;
+        relation.Required |= semi.IsEquijoin ? default : relation.Tested;
     }
 
     public List<Subquery> QueriesOf(IEnumerable<BoundExpression> conditions) =>
@@ -141,8 +151,10 @@ internal sealed class JoinGraph
         RelationSet reads = ReadBy(choice);
         foreach (JoinRelation relation in Relations.Where(each => !each.IsOuter && reads.Contains(each.Self) && reads != each.Self))
         {
-            if (Conjunction.Weaken(choice, slot => _owners.GetValueOrDefault(slot) == relation) is { } own)
-                AddEdge(own, all);
+            if (Conjunction.Weaken(choice, slot => _owners.GetValueOrDefault(slot) == relation) is not { } own)
+                continue;
+            AddEdge(own, all);
+            Selectivity.NoteImplied(choice, own);
         }
     }
 

@@ -14,7 +14,13 @@ internal sealed class JoinRelation(int number, JoinItem? item)
     /// <summary>The FROM item, or null for a filter step that only checks <see cref="On"/>.</summary>
     public JoinItem? Item => item;
 
-    /// <summary>Whether this is the nullable side of a left join, whose join conditions are <see cref="On"/>.</summary>
+    /// <summary>The semi-join or anti-join whose subquery is the item, or null for any other relation.</summary>
+    public SemiJoinItem? Semi { get; init; }
+
+    /// <summary>The relations whose rows that semi-join or anti-join tests.</summary>
+    public RelationSet Tested { get; set; }
+
+    /// <summary>Whether this is the inner side of a left join or an anti-join, whose join conditions are <see cref="On"/>.</summary>
     public bool IsOuter { get; init; }
 
     public List<BoundExpression> On { get; init; } = [];

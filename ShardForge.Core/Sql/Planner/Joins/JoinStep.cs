@@ -14,6 +14,9 @@ internal sealed class JoinStep
     // Below this row count the join's sides are not swapped, which keeps the row order of small results predictable.
     private const double SwappedRowsMin = 100;
 
+    // Estimates tend to find a match for every row, so an anti-join is assumed to keep at least this share of them.
+    private const double UnmatchedShareMin = 0.2;
+
     private readonly PlanContext _plan;
     private readonly JoinGraph _graph;
     private readonly JoinRelation _relation;
@@ -21,6 +24,7 @@ internal sealed class JoinStep
     private readonly List<BoundExpression> _local;
     private readonly List<BoundExpression> _joining;
     private readonly List<BoundExpression> _afterwards;
+    private readonly MatchedRows _matched;
     private double? _fanOut;
 
     public JoinStep(PlanContext plan, JoinGraph graph, JoinRelation relation, RelationSet joined)
@@ -28,6 +32,8 @@ internal sealed class JoinStep
         _plan = plan;
         _graph = graph;
         _relation = relation;
+        _matched = relation.Semi is not { } semi || !joined.Contains(relation.Tested) ? MatchedRows.All
+            : semi.IsAnti ? MatchedRows.None : MatchedRows.First;
         RelationSet all = joined | relation.Self;
         List<(BoundExpression Condition, RelationSet Reads)> edges = relation.Edges.FindAll(edge => all.Contains(edge.Reads));
         List<BoundExpression> ready = edges.ConvertAll(static edge => edge.Condition);
@@ -41,13 +47,15 @@ internal sealed class JoinStep
     /// <summary>Whether the step joins on something, as opposed to forming a cross product.</summary>
     public bool IsConnected => _joining.Count > 0 || !_relation.Required.IsEmpty;
 
-    private JoinItem Item => _relation.Item!;
+    // A semi-join that comes before a relation which it tests is an inner join with the distinct keys of its subquery.
+    private JoinItem Item => (_matched == MatchedRows.All ? _relation.Semi : null) ?? _relation.Item!;
 
     private double Runs => _graph.IsRepeated ? CostModel.CorrelatedRuns : 1;
 
     private AccessPath Whole => field ??= Item.Plan(_plan, _local, RowGoal.All);
 
-    private ParameterizedLookup Lookup => field ??= new ParameterizedLookup(_plan, Item, _matching, RowGoal.All);
+    private ParameterizedLookup Lookup => field ??=
+        new ParameterizedLookup(_plan, Item, _matching, RowGoal.All, stopsAtFirst: _matched != MatchedRows.All);
 
     private JoinKeys Keys => field ??= new JoinKeys(Item, _joining);
 
@@ -78,7 +86,13 @@ internal sealed class JoinStep
     private IEnumerable<AccessPath> Candidates(JoinOrder order, bool streams)
     {
         AccessPath left = order.Access;
-        double rows = left.Rows * Math.Max(_fanOut ??= Whole.Rows * EstimateFraction(), _relation.IsOuter ? 1 : 0);
+        double fanOut = _fanOut ??= Whole.Rows * EstimateFraction() * _graph.Selectivity.Of(Keys.Rest);
+        double rows = left.Rows * _matched switch
+        {
+            MatchedRows.First => EstimateMatchedShare(fanOut),
+            MatchedRows.None => Math.Max(1 - EstimateMatchedShare(fanOut), UnmatchedShareMin),
+            _ => Math.Max(fanOut, _relation.IsOuter ? 1 : 0),
+        };
         bool isKept = _graph.IsRepeated && !Item.IsCorrelated && !Item.HasSideEffects;
         if (_relation.IsLateral || isKept || (_joining.Count > 0 && !Item.HasSideEffects && !Item.IsCorrelated))
         {
@@ -94,28 +108,51 @@ internal sealed class JoinStep
         // In a query that runs many times, a hash join would rebuild its hash table each time.
         if (_relation.IsLateral || isKept)
             yield break;
-        PlanNode hashed = new HashJoinNode(left.Node, Keys.Outer, new JoinSide(Whole.Node, Keys.Own, Item.Tables), Keys.Rest)
-        {
-            KeepsProbe = _relation.IsOuter,
-            KeepsOrder = streams,
-        };
-        yield return left.Then(hashed, HashCost(left.Rows, Whole.Rows, rows), rows);
+        yield return Hash(left, rows, streams);
         if (streams || Keys.Own.Length == 0 || Whole.Rows < SwappedRowsMin)
             yield break;
-        if (_relation.IsOuter || order.Before is not null)
+        if (_relation.IsOuter || _matched != MatchedRows.All || order.Before is not null)
         {
             JoinSide built = new(left.Node, Keys.Outer, [.. order.Tables]);
-            PlanNode swapped = new HashJoinNode(Whole.Node, Keys.Own, built, Keys.Rest) { KeepsBuild = _relation.IsOuter };
-            yield return left.Then(swapped, HashCost(Whole.Rows, left.Rows, rows), rows);
+            PlanNode swapped = new HashJoinNode(Whole.Node, Keys.Own, built, Keys.Rest)
+            {
+                KeepsBuild = _relation.IsOuter,
+                Matched = _matched == MatchedRows.First ? MatchedRows.FirstOfBuild : _matched,
+            };
+
+            // This way round, a semi-join has to look at every pair although it returns only one for each row.
+            double pairs = _matched == MatchedRows.All ? 0 : left.Rows * fanOut;
+            yield return left.Then(swapped, HashCost(Whole.Rows, left.Rows, rows + pairs), rows);
         }
 
-        if (order.Before is null && Spills(Math.Min(left.Rows, Whole.Rows)) && TryMerge(order.Last, rows) is { } merged)
+        if (order.Before is null && _relation.Semi is null && Spills(Math.Min(left.Rows, Whole.Rows))
+            && TryMerge(order.Last, rows) is { } merged)
             yield return merged;
     }
 
+    private AccessPath Hash(AccessPath left, double rows, bool streams)
+    {
+        // An existence test needs only one row for each key, so many duplicates are removed before they fill the hash table.
+        SemiJoinItem? semi = _matched == MatchedRows.All ? null : _relation.Semi;
+        AccessPath built = semi is not null && Keys is { Own: [_, ..], Rest: [] }
+            && semi.CountDistinct(_plan, Whole, Keys.Own) < Whole.Rows / 2 ? semi.Deduplicate(_plan, Whole, Keys.Own) : Whole;
+        JoinSide side = new(built.Node, Keys.Own, semi is null ? Item.Tables : [semi.Compared]);
+        PlanNode node = new HashJoinNode(left.Node, Keys.Outer, side, Keys.Rest)
+        {
+            KeepsProbe = _relation.IsOuter,
+            KeepsOrder = streams,
+            Matched = _matched,
+        };
+        return left.Then(node, built.Cost - Whole.Cost + HashCost(left.Rows, built.Rows, rows), rows);
+    }
+
+    /// <summary>Estimates the share of the rows that have a match, which repeated keys in the subquery do not raise.</summary>
+    private double EstimateMatchedShare(double fanOut) =>
+        Math.Min(Math.Min(fanOut, 1), _relation.Semi!.CountDistinct(_plan, Whole, Keys.Own) * EstimateFraction());
+
     private AccessPath Loop(AccessPath left, AccessPath right, double rows, double rerun) => left.Then(
-        new NestedLoopNode(left.Node, right.Node, _relation.IsOuter), (left.Rows * (right.Cost + rerun)) + (rows * CostModel.OutputRow),
-        rows) with
+        new NestedLoopNode(left.Node, right.Node, _relation.IsOuter) { Matched = _matched },
+        (left.Rows * (right.Cost + rerun)) + (rows * CostModel.OutputRow), rows) with
     {
         Setup = left.Setup + right.Setup,
     };
@@ -143,8 +180,8 @@ internal sealed class JoinStep
     }
 
     /// <summary>
-    /// Estimates the join selectivity. Equalities of one equivalence class count once, and not at all if a constant already filters both
-    /// sides.
+    /// Estimates the selectivity of the join's equalities. Those of one equivalence class count once, and not at all if a constant already
+    /// filters both sides.
     /// </summary>
     private double EstimateFraction()
     {
@@ -160,10 +197,10 @@ internal sealed class JoinStep
             fraction = Math.Max(fraction, Math.Min(equalities.Min(), 1 / combinations));
         }
 
-        return fraction * selectivity.Of(Keys.Rest);
+        return fraction;
 
         double TableRows(BoundExpression[] keys) => keys.Max(key => selectivity.Describe(key)?.TableRows ?? CostModel.RowsMax);
     }
 
-    public IEnumerable<ScopeTable> Tables => _relation.Item?.Tables ?? [];
+    public IEnumerable<ScopeTable> Tables => _relation.Semi is { } semi ? [semi.Compared] : _relation.Item?.Tables ?? [];
 }

@@ -4,6 +4,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Planner.Sources;
 
 namespace ShardForge.Sql.Planner.Joins;
 
@@ -16,9 +17,13 @@ internal sealed class ParameterizedLookup
     private readonly AccessPath _direct;
     private readonly AccessPath? _hashed;
 
-    public ParameterizedLookup(PlanContext plan, JoinItem item, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
+    /// <summary>Plans the lookup. If <paramref name="stopsAtFirst"/> is true, its consumer reads at most one row, in any order.</summary>
+    public ParameterizedLookup(
+        PlanContext plan, JoinItem item, IReadOnlyList<BoundExpression> conditions, RowGoal goal, bool stopsAtFirst = false)
     {
         _direct = item.Plan(plan, conditions, goal);
+        if (stopsAtFirst)
+            _direct = _direct.Then(RowLimit.Any.PushDown(_direct.Node));
         if (item.IsCorrelated || item.HasSideEffects)
             return;
         BoundExpression[] own = [.. conditions.Where(condition => item.IsOwn(condition) && !VolatilityCheck.IsVolatile(condition))];
@@ -29,6 +34,8 @@ internal sealed class ParameterizedLookup
         if (_direct.IsOrdered)
             all = all.Then(new SortNode(all.Node, goal.Order), CostModel.Sort(all.Rows, all.Rows));
         IsFullScan = keys.Own.Length > 0 && _direct.CostOf(1) >= all.CostOf(1) && !_direct.IsOrdered;
+        if (stopsAtFirst && !IsFullScan)
+            _direct = _direct with { Cost = Math.Min(_direct.Cost, CostModel.ScanOfAllShards + (2 * _direct.Cost / _direct.Rows)) };
         double build = all.CostOf(1) + (all.Rows * CostModel.HashInsert);
         double candidates = all.Rows / new Selectivity(plan, [item]).CountGroups(keys.Own, all.Rows);
         double probe = CostModel.HashProbe + (candidates * CostModel.Condition);
@@ -39,7 +46,7 @@ internal sealed class ParameterizedLookup
             return;
         plan.Estimates.AffectPlan = true;
         PlanNode node = new AdaptiveLookupNode(_direct.Node, (long)Math.Max(build / _direct.Cost, 1), build,
-            new JoinSide(all.Node, keys.Own, item.Tables), keys.Outer, keys.Rest);
+            new JoinSide(all.Node, keys.Own, item.Tables), keys.Outer, keys.Rest).WithDirect(_direct.Node, ignoresOrder: stopsAtFirst);
         _hashed = new AccessPath(node, _direct.Rows, probe) { Setup = 2 * build, IsOrdered = _direct.IsOrdered };
     }
 

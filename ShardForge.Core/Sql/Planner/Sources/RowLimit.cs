@@ -46,7 +46,7 @@ internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset,
     }
 
     /// <summary>Pushes the limit down into operators that can do less work when they know how many rows are needed.</summary>
-    private PlanNode PushDown(PlanNode node) => StackGuard.Descend(node) switch
+    public PlanNode PushDown(PlanNode node) => StackGuard.Descend(node) switch
     {
         TableScanNode scan => scan.WithLimit(Limit, Offset) ?? node,
         LockRowsNode locking => locking.WithLimit(Limit, Offset),

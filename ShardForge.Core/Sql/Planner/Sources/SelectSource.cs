@@ -24,6 +24,10 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     private readonly List<(BoundExpression Value, int Slot)> _pinned = output.PinVolatileColumns(plan.Layout);
     private readonly Selectivity _selectivity = new(plan, items);
 
+    public IReadOnlyList<JoinItem> Items => items;
+
+    public IReadOnlyList<BoundExpression> Conditions => conditions;
+
     public bool IsDistinct { get; init; }
 
     public LockingClauses? Locks { get; init; }
@@ -83,34 +87,23 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         || output.Windows.Calls.Exists(call => call.Slot == slot) || output.Functions.Owns(slot) || _groupedFunctions.Owns(slot)
         || _pinned.Exists(each => each.Slot == slot);
 
-    private bool IsOwned(int slot) => items.Any(item => item.Owns(slot));
+    public bool IsOwned(int slot) => items.Any(item => item.Owns(slot));
 
     private bool IsMadeOf(BoundExpression value, IReadOnlyList<BoundExpression> parts) => parts.Any(value.Matches)
         || (value is SlotValue slot ? !IsOwned(slot.Slot) : value.Operands.All(operand => IsMadeOf(operand, parts)));
 
     /// <summary>
-    /// Removes the equalities that correlate the query with the outer query, and returns them separately. Returns null if any other
-    /// correlation remains.
+    /// Returns whether this query, as the subquery of EXISTS or IN, depends only on its FROM and WHERE clauses, and refers to no query but
+    /// the one directly around it.
     /// </summary>
-    public (SelectSource Query, List<Comparison> Ties)? Decorrelate(IReadOnlyList<SlotValue> references)
-    {
-        if (!output.Streams || Limit is not null || output.DistinctOn.Count > 0 || _pinned.Count > 0)
-            return null;
-        List<BoundExpression> rest = [];
-        List<Comparison> ties = [];
-        foreach (BoundExpression condition in conditions)
-        {
-            if (Comparison.Of(condition, IsOwned) is { IsHashable: true } tie && !SlotFinder.Any(tie.Column, slot => !IsOwned(slot))
-                && SlotFinder.Leaves(tie.Value).ToArray() is [_, ..] read && read.All(references.Contains))
-                ties.Add(tie);
-            else
-                rest.Add(condition);
-        }
+    public bool CanBeUnnested(Subquery query) =>
+        output is { Streams: true, DistinctOn: [] } && _pinned.Count == 0 && OuterUses == query.References.Count
+        && (Limit is null || (query.Kind == SubqueryKind.Exists
+            && Limit is { Offset: null, Limit: ConstantValue { Value: { IsNull: false, Integer: > 0 } } }));
 
-        return references.Except(ties.SelectMany(static tie => SlotFinder.Leaves(tie.Value))).Any()
-            || rest.SelectMany(SlotFinder.Leaves).Intersect(references).Any()
-            ? null : (new SelectSource(plan, items, rest, output, queries), ties);
-    }
+    /// <summary>Returns the query with other conditions and columns, and without its order, DISTINCT and limit.</summary>
+    public SelectSource WithoutCorrelation(IReadOnlyList<BoundExpression> own, List<OutputColumn> columns) =>
+        new(plan, items, own, output with { Columns = columns, Order = [] }, queries);
 
     public override AccessPath PushDown(IReadOnlyList<BoundExpression> pushed, RowGoal goal)
     {

@@ -9,17 +9,18 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner.Sources;
 
-/// <summary>A bound UNION, INTERSECT or EXCEPT. Conditions on the result are pushed down into both sides.</summary>
-/// <remarks>Each side writes its columns, cast to the common types, into the slots of <paramref name="columns"/>.</remarks>
-internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryPlan left, QueryPlan right, SlotValue[] columns)
-    : QuerySource
+/// <summary>A bound UNION, INTERSECT or EXCEPT. Conditions on the result are pushed down into all sides.</summary>
+/// <remarks>
+/// Only a union has more than two sides. Each writes its columns, cast to the common types, into the slots of <paramref name="columns"/>.
+/// </remarks>
+internal sealed class SetSource(PlanContext plan, SetOperation operation, List<QueryPlan> sides, SlotValue[] columns) : QuerySource
 {
-    // A side with at most this many rows is sorted for a merge, so that the other side need not be read to its end.
+    // A side with at most this many rows is sorted for a merge, so that the other sides need not be read to their end.
     private const double SortedRowsMax = 1_000;
 
     private readonly int[] _slots = Array.ConvertAll(columns, static column => column.Slot);
 
-    /// <summary>Whether no column of either side needed a cast.</summary>
+    /// <summary>Whether no column of any side needed a cast.</summary>
     public bool HasSameTypes { get; init; }
 
     public override AccessPath Whole => field ??= PushDown([], RowGoal.All);
@@ -36,7 +37,7 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
     /// <summary>Returns the branches of a UNION ALL chain that PostgreSQL would flatten, or null for any other set operation.</summary>
     public IEnumerable<QueryPlan>? FindBranches() =>
         operation is { Kind: SetOperationKind.Union, IsAll: true } && HasSameTypes
-        && BranchesOf(left) is { } first && BranchesOf(right) is { } second ? first.Concat(second) : null;
+        && sides.ConvertAll(BranchesOf) is var parts && !parts.Contains(null) ? parts.SelectMany(static part => part!) : null;
 
     private static IEnumerable<QueryPlan>? BranchesOf(QueryPlan side) => side.Source is SetSource inner ? inner.FindBranches() : [side];
 
@@ -44,7 +45,7 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
     {
         int at = Array.IndexOf(columns, column);
         ColumnEstimate? most = at < 0 ? null
-            : new[] { left, right }.Select(side => side.Source?.Describe(side.Columns[at].Value)).MaxBy(static each => each?.Distinct);
+            : sides.Select(side => side.Source?.Describe(side.Columns[at].Value)).MaxBy(static each => each?.Distinct);
         return most is null ? null : most with { Statistics = null };
     }
 
@@ -52,15 +53,16 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
     {
         if (operation is { Kind: SetOperationKind.Union, IsAll: true } && TryMerge(conditions, goal) is { } merged)
             return merged;
-        (AccessPath first, AccessPath second) = (PlanSide(left, conditions, RowGoal.All), PlanSide(right, conditions, RowGoal.All));
+        List<AccessPath> parts = sides.ConvertAll(side => PlanSide(side, conditions, RowGoal.All));
+        List<PlanNode> nodes = parts.ConvertAll(static part => part.Node);
         PlanNode node = (operation.Kind, operation.IsAll) switch
         {
-            (SetOperationKind.Union, true) => new AppendNode([first.Node, second.Node]),
-            (SetOperationKind.Union, false) => new DistinctNode(new AppendNode([first.Node, second.Node]), columns),
-            _ => new SetOperationNode(first.Node, second.Node, columns, operation.Kind == SetOperationKind.Intersect, operation.IsAll),
+            (SetOperationKind.Union, true) => new AppendNode(nodes),
+            (SetOperationKind.Union, false) => new DistinctNode(new AppendNode(nodes), columns),
+            _ => new SetOperationNode(nodes[0], nodes[1], columns, operation.Kind == SetOperationKind.Intersect, operation.IsAll),
         };
-        double rows = first.Rows + (operation.Kind == SetOperationKind.Union ? second.Rows : 0);
-        return first.Then(node, second.Cost, rows) with { Setup = first.Setup + second.Setup };
+        double rows = operation.Kind == SetOperationKind.Union ? parts.Sum(static part => part.Rows) : parts[0].Rows;
+        return parts[0].Then(node, parts.Skip(1).Sum(static part => part.Cost), rows) with { Setup = parts.Sum(static part => part.Setup) };
     }
 
     /// <summary>
@@ -68,21 +70,24 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, QueryP
     /// </summary>
     private AccessPath? TryMerge(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
-        if (goal.Order.Count == 0 || double.IsInfinity(goal.Rows) || left.HasSideEffects || right.HasSideEffects)
+        if (goal.Order.Count == 0 || double.IsInfinity(goal.Rows) || sides.Exists(static side => side.HasSideEffects))
             return null;
-        AccessPath[] sides = [PlanSide(left, conditions, goal), PlanSide(right, conditions, goal)];
-        if (!Array.Exists(sides, static side => side.IsOrdered)
-            || Array.Exists(sides, static side => !side.IsOrdered && side.Rows > SortedRowsMax))
-        {
+        List<AccessPath> parts = sides.ConvertAll(side => PlanSide(side, conditions, goal));
+        if (!parts.Exists(static part => part.IsOrdered) || parts.Exists(static part => !part.IsOrdered && part.Rows > SortedRowsMax))
             return null;
-        }
 
-        (AccessPath first, AccessPath second) = (InOrder(sides[0]), InOrder(sides[1]));
-        return first.Then(new MergeAppendNode(first.Node, second.Node, goal.Order), second.Cost, first.Rows + second.Rows) with
-        {
-            Setup = first.Setup + second.Setup,
-            IsOrdered = true,
-        };
+        // The merges form a balanced tree, so that a row passes few of them.
+        parts = parts.ConvertAll(InOrder);
+        while (parts.Count > 1)
+            parts = [.. parts.Chunk(2).Select(pair => pair is [var first, var second] ? Merge(first, second) : pair[0])];
+        return parts[0];
+
+        AccessPath Merge(AccessPath first, AccessPath second) =>
+            first.Then(new MergeAppendNode(first.Node, second.Node, goal.Order), second.Cost, first.Rows + second.Rows) with
+            {
+                Setup = first.Setup + second.Setup,
+                IsOrdered = true,
+            };
 
         AccessPath InOrder(AccessPath side) =>
             side.IsOrdered ? side : side.Then(new SortNode(side.Node, goal.Order), CostModel.Sort(side.Rows, side.Rows));

@@ -24,7 +24,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     public Timestamp PrivateAt { get; protected set; }
 
     /// <summary>Whether the commit validates what is read here, as it does at SERIALIZABLE.</summary>
-    protected bool ValidatesReads { get; set; }
+    public bool ValidatesReads { get; protected set; }
 
     /// <summary>
     /// Whether this is a REPEATABLE READ or SERIALIZABLE snapshot, in which table storage that was created later appears empty.

@@ -1,0 +1,95 @@
+using ShardForge.Sql;
+using ShardForge.Tests.Sql.Execution;
+using ShardForge.Tests.Sql.Robustness;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.Planning;
+
+/// <summary>Tests that a statement of eight times the size does about eight times the work, measured in allocated bytes.</summary>
+/// <remarks>The conditions convert a column to text, so that each evaluation allocates, and is counted.</remarks>
+public sealed class GrowthTests
+{
+    private const int Factor = 8;
+
+    private ShardForgeCluster _node = null!;
+
+    [OneTimeSetUp]
+    public async Task OpenAsync()
+    {
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await _node.RunAsync("create table t (a int, b int, c int, primary key (a, b));"
+            + "insert into t select i, i % 2, i + 1000 from generate_series(1, 5000) i");
+    }
+
+    [OneTimeTearDown]
+    public async Task CloseAsync() => await _node.DisposeAsync();
+
+    [TestCase("do $$ declare a int[]; begin for i in 1..# loop a := a || i; end loop; end $$", 1_000)]
+    [TestCase("do $$ declare a int[] := '{0}'; begin for i in 1..# loop a := array_append(a, a[cardinality(a)]); end loop; end $$", 1_000)]
+    [TestCase("do $$ declare a int[]; begin for i in 1..# loop a := a || array[i, i]; end loop; end $$", 1_000)]
+    [TestCase("do $$ declare a int[]; begin for i in 1..# loop a[i] := i; end loop; end $$", 1_000)]
+    [TestCase("do $$ declare a int[] := array_fill(0, array[#]); begin for i in 2..# loop a[i] := a[i - 1] + 1; end loop; end $$", 1_000)]
+    [TestCase("do $$ declare s text := ''; begin for i in 1..# loop s := s || i || ', '; end loop; end $$", 1_000)]
+    [TestCase("do $$ declare j jsonb := '[]'; begin for i in 1..# loop j := j || to_jsonb(i); end loop; end $$", 1_000)]
+    [TestCase("select count(*) from t where (a, b) in ((0, 0)‖, (#, 1)‖)", 100)]
+    [TestCase("select count(*) from t where a <= # and (c::text, b) in (('0', 0)‖, ('#', 1)‖)", 100)]
+    [TestCase("select count(*) from t where a <= # and c::text in ('0'‖, $#‖)", 100)]
+    [TestCase("select count(*) from t where a <= # and c::text <> all (array['0'‖, $#‖])", 100)]
+    [TestCase("select sum(case c::text ‖when '#' then # ‖end) from t where a <= #", 100)]
+    [TestCase("select count(*) from t where a in (0‖, #‖) and b in (0‖, #‖)", 100)]
+    [TestCase("select 0, 'a'‖ union all select #, 'b'‖", 100)]
+    [TestCase("select 0, 'a'‖ union select #, 'b'‖", 100)]
+    [TestCase("select * from t where a = 0‖ union all select * from t where a > # and a < # + 20‖", 50)]
+    [TestCase("select count(*) from (values (0, 0)‖, (#, #.5)‖) v", 500)]
+    [TestCase("select count(*) from t where a < 9‖ and c > -#‖", 200)]
+    [TestCase("select 0‖, sum(c + #)‖ from t where a = 1", 150)]
+    [TestCase("begin‖; savepoint s#; insert into t values (-#, 0, 0)‖; rollback", 100)]
+    [TestCase("create temp table w# (id int primary key‖, c# int‖); insert into w# (id‖, c#‖) values (1‖, #‖);"
+        + "update w# set id = 2‖, c# = c# + 1‖; select * from (select * from w#) v group by id‖, c#‖ order by 1", 150)]
+    public async Task Work_grows_with_the_size_of_the_statement(string pattern, int size)
+    {
+        await using ShardForgeConnection connection = await _node.Sql.OpenConnectionAsync();
+        await MeasureAsync(connection, pattern, size - 1);
+        long small = await MeasureAsync(connection, pattern, size), large = await MeasureAsync(connection, pattern, Factor * size);
+        TestContext.Out.WriteLine($"{small:N0} and {large:N0} bytes");
+        Assert.That(large, Is.LessThan(2 * Factor * small));
+    }
+
+    private static async Task<long> MeasureAsync(ShardForgeConnection connection, string pattern, int size)
+    {
+        string text = GeneratedSql.Expand(pattern, size);
+        object[] values = pattern.Contains("$#", StringComparison.Ordinal) ? [.. Enumerable.Range(1, size).Select(static i => $"{i}")] : [];
+        AllocationMeter meter = new();
+        Assert.That(await meter.RunAsync(() => SqlAnswers.AnswerAsync(connection, text, values)), Does.Not.Match("^(ERROR|BUG)"));
+        return meter.Bytes;
+    }
+
+    /// <summary>Counts what one asynchronous flow allocates, on whichever threads it runs, and nothing that other tests allocate.</summary>
+    private sealed class AllocationMeter
+    {
+        private static readonly AsyncLocal<AllocationMeter?> s_current = new(OnSwitch);
+
+        [ThreadStatic]
+        private static long s_before;
+
+        private long _bytes;
+
+        public long Bytes => Interlocked.Read(ref _bytes);
+
+        public async Task<string> RunAsync(Func<Task<string>> work)
+        {
+            s_current.Value = this;
+            string result = await work().ConfigureAwait(false);
+            s_current.Value = null;
+            return result;
+        }
+
+        private static void OnSwitch(AsyncLocalValueChangedArgs<AllocationMeter?> change)
+        {
+            long now = GC.GetAllocatedBytesForCurrentThread();
+            if (change.PreviousValue is { } meter)
+                Interlocked.Add(ref meter._bytes, now - s_before);
+            s_before = now;
+        }
+    }
+}

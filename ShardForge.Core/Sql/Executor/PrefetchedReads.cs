@@ -1,0 +1,163 @@
+using ShardForge.Routing;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+
+namespace ShardForge.Sql.Executor;
+
+/// <summary>The index entries and rows that one scan has read ahead for several lookups, so that these share their round trips.</summary>
+/// <remarks>
+/// The first entries of all ranges are requested at once. The rows that they point to are fetched together when the first of them is
+/// needed. Only stored bytes are read ahead, at the statement's snapshot. No filter is evaluated, so a row that the statement never needs
+/// raises no error, and whatever is missing here is read from the store as usual.
+/// </remarks>
+/// <param name="secondary">The index whose entries point to the rows to fetch, or null if the entries hold everything needed.</param>
+/// <param name="run">The statement's execution state.</param>
+internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
+{
+    /// <summary>The most entries that are read ahead in one range.</summary>
+    public const int EntriesMax = 128;
+
+    private const int WindowMin = 8, WindowMax = 64, RequestsMax = 1_024;
+    private const int RangeBytesMax = 64 * 1024, RowBytesMax = 4 * PlanNode.BatchBytesMax, FirstRowCount = 256;
+
+    // If this many ranges in a row are read without waiting, the data is on this node, and reading ahead gains nothing.
+    private const int LocalReadsMax = 8;
+
+    private readonly Dictionary<byte[], Page> _pages = new(ByteOrder.Instance);
+    private readonly Dictionary<byte[], byte[]?> _values = new(ByteOrder.Instance);
+    private readonly Dictionary<byte[], int> _positions = new(ByteOrder.Instance);
+    private readonly List<byte[]> _expected = [];
+    private int _rowCount = FirstRowCount;
+    private long _rowBytes;
+
+    /// <summary>Whether the reads turned out to need no other node.</summary>
+    public bool WasLocal { get; private set; }
+
+    /// <summary>Returns the number of lookups to read ahead at once, or 0 if the statement should not read ahead.</summary>
+    /// <remarks>A serializable transaction does not, because its commit would have to validate entries that it never used.</remarks>
+    public static int WindowOf(StatementRun run) =>
+        run.Store is StoreView { ValidatesReads: false }
+        && (run.Context.Server?.Session as IRowsSession)?.Engine.Locality.Current is { IsSingleNode: false } shards
+            ? Math.Clamp(RequestsMax / shards.All, WindowMin, WindowMax) : 0;
+
+    public async ValueTask ReadRangesAsync(List<PlacedRange> ranges, bool isReverse, int entriesMax)
+    {
+        ScanOptions options = new() { Reverse = isReverse, Limit = entriesMax };
+        List<Page> pages = [];
+        List<Task> waiting = [];
+        for (int i = 0; i < ranges.Count && !WasLocal; i++)
+        {
+            Page page = new(ranges[i]);
+            if (!_pages.TryAdd(ranges[i].Keys.Start.ToArray(), page))
+                continue;
+            pages.Add(page);
+            Task read = page.ReadAsync(run.Store, options, run.Cancellation);
+            if (!read.IsCompletedSuccessfully)
+                waiting.Add(read);
+            WasLocal = waiting.Count == 0 && pages.Count == LocalReadsMax;
+        }
+
+        await Task.WhenAll(waiting).ConfigureAwait(false);
+        if (secondary is null || waiting.Count == 0)
+            return;
+        foreach ((byte[] key, byte[] value) in pages.SelectMany(static page => page.Entries))
+            Expect(secondary.RowKeyOf(key, value));
+    }
+
+    /// <summary>Announces lookups of complete keys of the primary key or a unique index.</summary>
+    public async ValueTask ReadKeysAsync(List<byte[]> keys)
+    {
+        keys.ForEach(Expect);
+        if (secondary is null)
+            return;
+        byte[]?[] entries = await GetManyAsync(keys.ConvertAll(static key => (ReadOnlyMemory<byte>)key)).ConfigureAwait(false);
+        for (int i = 0; i < entries.Length; i++)
+        {
+            if (entries[i] is { } entry)
+                Expect(secondary.RowKeyOf(keys[i], entry));
+        }
+    }
+
+    /// <summary>Returns a scan that begins with the entries read ahead, or null if there are none for the range.</summary>
+    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryScan(IRowStore store, PlacedRange range, ScanOptions options) =>
+        _pages.TryGetValue(range.Keys.Start.ToArray(), out Page? page) && page.Range.Keys.End.Span.SequenceEqual(range.Keys.End.Span)
+            ? ContinueAsync(page, store, options) : null;
+
+    public async ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys)
+    {
+        int[] positions = [.. keys.Select(key => _positions.GetValueOrDefault(key.ToArray(), -1))];
+        if (Array.IndexOf(positions, -1) >= 0)
+            return await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false);
+        byte[]?[] values = new byte[]?[keys.Count];
+        for (int i = 0; i < values.Length; i++)
+        {
+            if (!_values.ContainsKey(_expected[positions[i]]))
+                await FetchAsync(positions[i]).ConfigureAwait(false);
+            values[i] = _values[_expected[positions[i]]];
+        }
+
+        return values;
+    }
+
+    private void Expect(byte[] key)
+    {
+        if (_positions.TryAdd(key, _expected.Count))
+            _expected.Add(key);
+    }
+
+    /// <summary>Fetches an expected key with those after it. The size of the values decides how many the next call fetches.</summary>
+    private async ValueTask FetchAsync(int first)
+    {
+        if (_rowBytes > RowBytesMax)
+        {
+            _values.Clear();
+            _rowBytes = 0;
+        }
+
+        List<byte[]> keys = [.. _expected.Skip(first).Where(key => !_values.ContainsKey(key)).Take(_rowCount)];
+        byte[]?[] values = await run.Store.GetManyAsync(keys.ConvertAll(static key => (ReadOnlyMemory<byte>)key), run.Cancellation)
+            .ConfigureAwait(false);
+        for (int i = 0; i < values.Length; i++)
+            _values[keys[i]] = values[i];
+        long bytes = values.Sum(static value => value?.LongLength ?? 0);
+        _rowBytes += bytes;
+        _rowCount = (int)Math.Clamp((long)RowBytesMax * keys.Count / (bytes + 1), 1, 4 * PlanNode.BatchRowsMax);
+    }
+
+    private async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ContinueAsync(Page page, IRowStore store, ScanOptions options)
+    {
+        foreach (KeyValuePair<byte[], byte[]> entry in page.Entries.Take(options.Limit ?? int.MaxValue))
+            yield return entry;
+        if (!page.MayHaveMore || options.Limit <= page.Entries.Count)
+            yield break;
+        PlacedRange rest = page.Range with { Keys = MergedScan.RangeAfter(page.Range.Keys, page.Entries[^1].Key, options.Reverse) };
+        await foreach (KeyValuePair<byte[], byte[]> entry in store
+            .ScanAsync(rest, options with { Limit = options.Limit - page.Entries.Count }, run.Cancellation).ConfigureAwait(false))
+            yield return entry;
+    }
+
+    /// <summary>The first entries of a range.</summary>
+    private sealed class Page(PlacedRange range)
+    {
+        public PlacedRange Range => range;
+
+        public List<KeyValuePair<byte[], byte[]>> Entries { get; } = [];
+
+        public bool MayHaveMore { get; private set; }
+
+        public async Task ReadAsync(IRowStore store, ScanOptions options, CancellationToken cancellationToken)
+        {
+            long bytes = 0;
+            await foreach (KeyValuePair<byte[], byte[]> entry in store.ScanAsync(range, options, cancellationToken).ConfigureAwait(false))
+            {
+                Entries.Add(entry);
+                bytes += entry.Key.Length + entry.Value.Length;
+                MayHaveMore = Entries.Count == options.Limit || bytes >= RangeBytesMax;
+                if (MayHaveMore)
+                    break;
+            }
+        }
+    }
+}
