@@ -134,6 +134,17 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         return _node.GetStatus();
     }
 
+    /// <summary>
+    /// Makes a gateway's address and problems part of this node's status, which every other node learns within about two seconds.
+    /// </summary>
+    /// <param name="gateway">The gateway, which runs in this process.</param>
+    /// <returns>An object whose disposal removes the gateway from the status.</returns>
+    public IDisposable RegisterGateway(IGateway gateway)
+    {
+        ArgumentNullException.ThrowIfNull(gateway);
+        return _node.Gateways.Register(gateway);
+    }
+
     /// <inheritdoc/>
     public ValueTask<byte[]?> GetAsync(
         ReadOnlyMemory<byte> key, ReadOptions? options = null, CancellationToken cancellationToken = default) =>

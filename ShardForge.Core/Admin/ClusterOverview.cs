@@ -62,6 +62,13 @@ public sealed record NodeOverview
     /// <summary>The node's labels, such as its <c>zone</c>.</summary>
     public IReadOnlyDictionary<string, string> Labels { get; init; } = new Dictionary<string, string>();
 
+    /// <summary>The URLs of the node's gateways by protocol, such as <c>TiKV</c>.</summary>
+    public IReadOnlyDictionary<string, string> Gateways
+    {
+        get => field ?? ReadOnlyDictionary<string, string>.Empty;
+        init;
+    }
+
     /// <summary>The library version that the node runs, or null if it did not answer.</summary>
     public string? Version { get; init; }
 

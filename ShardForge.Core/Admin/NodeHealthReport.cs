@@ -5,4 +5,8 @@ namespace ShardForge.Admin;
 /// <param name="CannotLead">Whether the node's disk is full or failing, so that it should lead no shard.</param>
 /// <param name="Leads">The shards that the node leads.</param>
 /// <param name="Problems">The problems that only this node can see.</param>
-internal sealed record NodeHealthReport(string Version, bool CannotLead, IReadOnlyList<int> Leads, IReadOnlyList<HealthProblem> Problems);
+internal sealed record NodeHealthReport(string Version, bool CannotLead, IReadOnlyList<int> Leads, IReadOnlyList<HealthProblem> Problems)
+{
+    /// <summary>The URLs of the node's gateways by protocol.</summary>
+    public Dictionary<string, string>? Gateways { get; init; }
+}

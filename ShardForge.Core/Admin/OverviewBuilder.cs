@@ -65,6 +65,7 @@ internal sealed class OverviewBuilder
             IsDrained = _state is not null && LeaderRanks.Of(_state).IsDrained(id),
             IsLeaving = _state?.FindNode(id) is { IsLeaving: true },
             Labels = node.Labels,
+            Gateways = node.Gateways,
             Version = report?.Version,
             SettingsRevision = report?.SettingsRevision,
             Leaders = _status.Shards.Count(shard => string.Equals(shard.LeaderNodeId, id, StringComparison.Ordinal)),

@@ -69,6 +69,8 @@ internal sealed class NodeCore
     /// <summary>The metrics that all parts of the node record.</summary>
     public NodeInstruments Instruments { get; }
 
+    public NodeGateways Gateways { get; } = new();
+
     /// <summary>The registry of the node's background loops, for monitoring.</summary>
     public BackgroundTasks Tasks { get; }
 

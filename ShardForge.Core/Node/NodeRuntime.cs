@@ -116,6 +116,8 @@ internal sealed class NodeRuntime
     /// <summary>The health of this node and, through their reports, of the others.</summary>
     public NodeMonitor Monitor { get; private set; } = null!;
 
+    public NodeGateways Gateways => _core.Gateways;
+
     public MetadataService Metadata => _core.Metadata;
 
     public PeerNetwork Network => _core.Network;

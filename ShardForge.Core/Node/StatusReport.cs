@@ -149,6 +149,7 @@ internal sealed class StatusReport(
         return new NodeStatus(node.NodeId, address, isLocal, core.IsReachable(node.NodeId))
         {
             Labels = NodeLabels.Read(node.Labels),
+            Gateways = isLocal ? core.Gateways.GetOwnAddresses() : core.Gateways.GetAddressesOf(node.NodeId),
             IsDraining = node.IsLeaving || ranks.IsDrained(node.NodeId),
         };
     }

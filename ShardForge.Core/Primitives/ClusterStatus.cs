@@ -117,6 +117,12 @@ public sealed record NodeStatus(string NodeId, EndPoint? EndPoint, bool IsLocal,
 
     /// <summary>Whether the node is drained or being removed. Such a node is not ready.</summary>
     public bool IsDraining { get; init; }
+
+    /// <summary>
+    /// The URLs of the node's gateways by protocol, such as <c>TiKV</c>. Those of another node are the last that it has reported, which it
+    /// does every second.
+    /// </summary>
+    public IReadOnlyDictionary<string, string> Gateways { get; init; } = new Dictionary<string, string>();
 }
 
 /// <summary>A shard: the keys whose hash falls in one range of slots, replicated on several nodes by a Raft group.</summary>

@@ -95,6 +95,9 @@ public static class HealthProblemKinds
     /// <summary>A node's clock differs from the cluster's.</summary>
     public const string Clock = "clock";
 
+    /// <summary>A gateway, such as that for TiKV's clients, cannot be reached or refuses requests.</summary>
+    public const string Gateway = "gateway";
+
     /// <summary>The nodes run different versions.</summary>
     public const string Version = "version";
 

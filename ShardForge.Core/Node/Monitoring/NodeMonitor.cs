@@ -88,7 +88,10 @@ internal sealed class NodeMonitor
     public NodeHealthReport GetHealth() => new(
         Version, _disk.CannotLead,
             [.. _replicas.Groups.Where(static open => open.Value.Status.IsLeader).Select(static open => open.Key.Value)],
-        _core.Metadata.Current is { } state ? Own.Find(state) : []);
+        _core.Metadata.Current is { } state ? Own.Find(state) : [])
+    {
+        Gateways = _core.Gateways.GetOwnAddresses(),
+    };
 
     /// <summary>Lists the tasks of this node, with the compactions that its engines are running.</summary>
     public IReadOnlyList<BackgroundTaskStatus> GetTasks() =>

@@ -50,6 +50,7 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
         }
 
         problems.AddRange(FindFailingTasks());
+        problems.AddRange(core.Gateways.FindProblems());
         problems.AddRange(_sources.SelectMany(static source => source()));
         return problems;
     }

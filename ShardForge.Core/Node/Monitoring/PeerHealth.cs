@@ -85,12 +85,17 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
         state.NodesExcept(core.NodeId).Select(static node => node.NodeId).Where(core.Network.IsConnected);
 
     // Answers may arrive out of order, so the one to the later request is kept.
-    private void Learn(string node, NodeHealthReport? report, long round) => _known.AddOrUpdate(
-        node,
-        static (_, answer) => answer,
-        static (_, old, answer) =>
-            answer.Round < old.Round ? old : answer.Report is null ? old with { Misses = old.Misses + 1 } : answer,
-        new Known(report, round, report is null ? 1 : 0));
+    private void Learn(string node, NodeHealthReport? report, long round)
+    {
+        Known known = _known.AddOrUpdate(
+            node,
+            static (_, answer) => answer,
+            static (_, old, answer) =>
+                answer.Round < old.Round ? old : answer.Report is null ? old with { Misses = old.Misses + 1 } : answer,
+            new Known(report, round, report is null ? 1 : 0));
+        if (known.Report?.Gateways is { } gateways)
+            core.Gateways.Learn(node, gateways);
+    }
 
     // The router learns leaders only from requests. Without this, an idle node would name a leader that has long stepped down, or none.
     private void CorrectLeaders(ClusterState state, string?[] believed, Dictionary<string, NodeHealthReport> answers)

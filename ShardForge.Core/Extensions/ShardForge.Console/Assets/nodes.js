@@ -23,7 +23,10 @@ const actions = ({ id, isDrained }) => [
 const members = nodes => card('Members', { hint: 'CPU and memory are those of the whole process, with its application.' }, table('Nodes', [
   {
     title: 'Node', sort: node => node.id,
-    cell: node => twoLines([nameOf(nodes, node), Object.entries(node.labels).map(label => h('span.chip', label.join('=')))], node.address),
+    cell: node => [
+      twoLines([nameOf(nodes, node), Object.entries(node.labels).map(label => h('span.chip', label.join('=')))], node.address),
+      Object.entries(node.gateways).map(gateway => h('div.muted.small', gateway.join(' at '))),
+    ],
   },
   { title: 'State', cell: state },
   {
