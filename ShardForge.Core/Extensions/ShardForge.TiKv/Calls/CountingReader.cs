@@ -1,0 +1,57 @@
+using System.Buffers;
+using System.IO.Pipelines;
+using Grpc.Core;
+using Microsoft.AspNetCore.Http.Features;
+
+namespace ShardForge.TiKv.Calls;
+
+/// <summary>Charges a call for the bytes of its body that have arrived and are not parsed yet.</summary>
+/// <remarks>gRPC buffers a whole message before parsing it, so without this each caller could hold one of the maximum size.</remarks>
+internal sealed class CountingReader(PipeReader body, CallMemory memory) : PipeReader, IRequestBodyPipeFeature
+{
+    private ReadOnlySequence<byte> _buffer;
+    private long _charged;
+
+    public PipeReader Reader => this;
+
+    public override async ValueTask<ReadResult> ReadAsync(CancellationToken cancellationToken = default) =>
+        Charge(await body.ReadAsync(cancellationToken).ConfigureAwait(false));
+
+    public override bool TryRead(out ReadResult result)
+    {
+        if (!body.TryRead(out result))
+            return false;
+        Charge(result);
+        return true;
+    }
+
+    public override void AdvanceTo(SequencePosition consumed) => AdvanceTo(consumed, consumed);
+
+    public override void AdvanceTo(SequencePosition consumed, SequencePosition examined)
+    {
+        TryHold(_buffer.Slice(consumed).Length);
+        _buffer = default;
+        body.AdvanceTo(consumed, examined);
+    }
+
+    public override void CancelPendingRead() => body.CancelPendingRead();
+
+    public override void Complete(Exception? exception = null) => body.Complete(exception);
+
+    private ReadResult Charge(ReadResult result)
+    {
+        _buffer = result.Buffer;
+        if (TryHold(_buffer.Length))
+            return result;
+        AdvanceTo(_buffer.End);
+        throw new RpcException(new Status(StatusCode.ResourceExhausted, CallMemory.FullMessage));
+    }
+
+    private bool TryHold(long bytes)
+    {
+        if (!memory.TryAdd(bytes - _charged))
+            return false;
+        _charged = bytes;
+        return true;
+    }
+}

@@ -1,0 +1,56 @@
+using Grpc.Core;
+using Microsoft.AspNetCore.Http.Features;
+using Microsoft.Extensions.Hosting;
+using ShardForge.TiKv.Calls;
+using ShardForge.TiKv.Driver;
+using ShardForge.TiKv.Protocol;
+using ShardForge.TiKv.Store;
+
+namespace ShardForge.TiKv;
+
+/// <summary>The one object behind all of the gateway's gRPC methods, which <see cref="GatewayMethods"/> binds.</summary>
+internal sealed class GatewayService(
+    PlacementDriver driver, CommandRunner runner, ShardForgeTiKvOptions options, IHostApplicationLifetime lifetime)
+{
+    public PlacementDriver Driver => driver;
+
+    /// <summary>Runs a command that is a call of its own. Its memory is released when the call ends.</summary>
+    public Task<TResponse> RunAsync<TRequest, TResponse>(RawMethod<TRequest, TResponse> method, TRequest request, ServerCallContext call)
+        where TRequest : IRawRequest
+        where TResponse : IRawResponse, new() =>
+        runner.RunAsync(method, request, new Command(call, MemoryOf(call), options.MessageBytesMax), isBatched: false).AsTask();
+
+    public Task RunBatchesAsync(
+        IAsyncStreamReader<BatchCommandsRequest> requests, IServerStreamWriter<BatchCommandsResponse> responses, ServerCallContext call) =>
+        new CommandStream(runner, options, call, MemoryOf(call)).RunAsync(ReadAllAsync(requests), responses);
+
+    /// <summary>Serves a stream whose requests are answered one at a time.</summary>
+    public async Task AnswerEachAsync<TRequest, TResponse>(
+        IAsyncStreamReader<TRequest> requests, IServerStreamWriter<TResponse> responses, Func<TRequest, Task<TResponse>> answer)
+    {
+        await foreach (TRequest request in ReadAllAsync(requests).ConfigureAwait(false))
+            await responses.WriteAsync(await answer(request).ConfigureAwait(false), CancellationToken.None).ConfigureAwait(false);
+    }
+
+    private static CallMemory MemoryOf(ServerCallContext call) => call.GetHttpContext().Features.GetRequiredFeature<CallMemory>();
+
+    /// <summary>Reads a stream until the application stops. Clients never close their streams, and the server would wait for it.</summary>
+    private async IAsyncEnumerable<T> ReadAllAsync<T>(IAsyncStreamReader<T> requests)
+    {
+        CancellationToken stopping = lifetime.ApplicationStopping;
+        while (true)
+        {
+            try
+            {
+                if (!await requests.MoveNext(stopping).ConfigureAwait(false))
+                    yield break;
+            }
+            catch (OperationCanceledException) when (stopping.IsCancellationRequested)
+            {
+                throw new RpcException(new Status(StatusCode.Unavailable, "The node is stopping. Unanswered requests were not started."));
+            }
+
+            yield return requests.Current;
+        }
+    }
+}
