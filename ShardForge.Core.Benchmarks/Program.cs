@@ -5,6 +5,7 @@ using ShardForge.Benchmarks.Replication;
 using ShardForge.Benchmarks.Sql;
 using ShardForge.Benchmarks.Startup;
 using ShardForge.Benchmarks.Telemetry;
+using ShardForge.Benchmarks.TiKv;
 using ShardForge.Benchmarks.Transactions;
 using ShardForge.Benchmarks.Versions;
 
@@ -16,6 +17,8 @@ if (args is ["telemetry"])
     return await TelemetryBenchmark.RunAsync();
 if (args is ["replication", .. string[] rest])
     return await ReplicationBenchmark.RunAsync(rest);
+if (args is ["tikv", .. string[] tikvArgs])
+    return await TiKvBenchmark.RunAsync(tikvArgs);
 if (args is ["transactions", .. string[] transactionArgs])
     return await TransactionBenchmark.RunAsync(transactionArgs);
 if (args is ["versions", .. string[] versionArgs])
