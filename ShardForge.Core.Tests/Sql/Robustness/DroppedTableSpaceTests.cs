@@ -39,12 +39,12 @@ public sealed class DroppedTableSpaceTests
         long[] capacities = [.. disks.Select(static disk => disk.CapacityBytes)];
 
         await using ShardForgeConnection reader = await cluster[0].OpenAsync($"begin isolation level repeatable read; {Count}");
+        Timestamp beforeDrop = await cluster[0].Node.Client.TakeTimestampAsync(CancellationToken.None);
         await SqlCalls.UntilAsync(async () =>
         {
             KeepFull();
             return await cluster[nodes - 1].RunAsync(drop).StateAsync() is "done" or "42P01";
         }, drop);
-        Timestamp dropped = await cluster[0].Node.Client.TakeTimestampAsync(CancellationToken.None);
         await SqlCalls.UntilAsync(() => TryRoundAsync(cluster), "a round of the cleanup");
         Assert.That(await reader.RunAsync(Count), Is.EqualTo($"{Rows}"), "an open snapshot keeps the rows");
         await reader.RunAsync("commit");
@@ -53,7 +53,7 @@ public sealed class DroppedTableSpaceTests
         await SqlCalls.UntilAsync(async () =>
         {
             KeepFull();
-            return await TryRoundAsync(cluster) && cluster[0].Node.Replicas.All(replica => replica.HistoryLimit > dropped);
+            return await TryRoundAsync(cluster) && cluster[0].Node.Replicas.All(replica => replica.HistoryLimit > beforeDrop);
         }, "the history limit passes the drop");
         foreach ((FaultyFileSystem disk, long capacity) in disks.Zip(capacities))
             disk.CapacityBytes = capacity;
