@@ -51,7 +51,7 @@ internal static partial class RocksDbErrors
             || message.Contains("CURRENT: does not exist", StringComparison.Ordinal))
         {
             Match place = Place().Match(message.Replace(directory, "", StringComparison.Ordinal));
-            long.TryParse(place.Groups["offset"].ValueSpan, CultureInfo.InvariantCulture, out long offset);
+            long offset = long.TryParse(place.Groups["offset"].ValueSpan, CultureInfo.InvariantCulture, out long found) ? found : 0;
             return new CorruptionException(Path.Combine(directory, place.Groups["file"].Value), offset, message);
         }
 

@@ -52,7 +52,7 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
     public ValueTask WriteAsync(
         StorageBatch batch, StorageDurability durability, TransactionStart? start, CancellationToken cancellationToken)
     {
-        using RocksDbHandle.Call call = _database.Enter();
+        _database.ThrowIfClosing();
         if (cancellationToken.IsCancellationRequested)
             return ValueTask.FromCanceled(cancellationToken);
         if (batch.Count == 0)
@@ -60,9 +60,8 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
         bool syncs = durability == StorageDurability.Flushed && _context.WriteAheadLog;
         try
         {
-            if (Volatile.Read(ref _queued) == 0 && _resources.HasRoom && !(syncs && Thread.CurrentThread.IsThreadPoolThread)
-                && TryWrite(batch.Encoded, start))
-                return syncs && SyncLog() is { } failure ? ValueTask.FromException(failure) : default;
+            if (!(syncs && Thread.CurrentThread.IsThreadPoolThread) && TryWriteHere(batch, syncs, start))
+                return default;
         }
         catch (ShardForgeException error)
         {
@@ -133,6 +132,16 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
         await _queue.DisposeAsync().ConfigureAwait(false);
         rocksdb_writebatch_destroy(_batch);
         rocksdb_writeoptions_destroy(_options);
+    }
+
+    private bool TryWriteHere(StorageBatch batch, bool syncs, TransactionStart? start)
+    {
+        using RocksDbHandle.Call call = _database.Enter();
+        if (Volatile.Read(ref _queued) > 0 || !_resources.HasRoom || !TryWrite(batch.Encoded, start))
+            return false;
+        if (syncs && SyncLog() is { } failure)
+            throw failure;
+        return true;
     }
 
     private async Task QueueAsync(StorageBatch batch, StorageDurability durability, TransactionStart? start)
