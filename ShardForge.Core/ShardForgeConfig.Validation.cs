@@ -2,6 +2,7 @@ using System.Net;
 using System.Text;
 using ShardForge.Backup;
 using ShardForge.Common;
+using ShardForge.Storage;
 
 namespace ShardForge;
 
@@ -44,6 +45,7 @@ public sealed partial record ShardForgeConfig
         Require(ClusterSecret is null || ClusterSecret.Trim().Length > 0, nameof(ClusterSecret),
             "is blank; give a long random text, or null for none");
         ValidateBackupStores();
+        ValidateColdStorage();
         ValidateLabels();
         ValidateLimits();
         ValidateAddresses();
@@ -61,6 +63,16 @@ public sealed partial record ShardForgeConfig
             string? error = store is null ? "is null" : store.FindError();
             Require(error is null, nameof(BackupStores), $"has the store '{name}', which {error}");
         }
+    }
+
+    private void ValidateColdStorage()
+    {
+        if (ColdStorage is null)
+            return;
+        string? error = DataDirectory is null ? "needs a DataDirectory"
+            : StorageEngine is not LsmEngineFactory ? $"needs the storage engine 'lsm', and this node has '{StorageEngine.Name}'"
+            : ColdStorage.FindError();
+        Require(error is null, nameof(ColdStorage), $"{error}");
     }
 
     private void ValidateLabels()

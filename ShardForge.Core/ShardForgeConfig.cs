@@ -150,6 +150,9 @@ public sealed partial record ShardForgeConfig
     /// </summary>
     public IStorageEngineFactory StorageEngine { get; init; } = StorageEngines.Lsm();
 
+    /// <summary>Moves old data to an object store. With null, the default, all data stays in the data directory.</summary>
+    public ColdStorageOptions? ColdStorage { get; init; }
+
     /// <summary>
     /// The stores that scheduled backups can use, by name. The cluster setting <c>backup.store</c> chooses one. Give every node the same
     /// stores. Empty by default.

@@ -55,6 +55,7 @@ using System.Runtime.CompilerServices;
 [assembly: TypeForwardedTo(typeof(ShardForge.WriteBatch))]
 [assembly: TypeForwardedTo(typeof(ShardForge.WriteOptions))]
 [assembly: TypeForwardedTo(typeof(ShardForge.Common.FileOpenMode))]
+[assembly: TypeForwardedTo(typeof(ShardForge.Common.FileRead))]
 [assembly: TypeForwardedTo(typeof(ShardForge.Common.IFile))]
 [assembly: TypeForwardedTo(typeof(ShardForge.Common.IFileSystem))]
 [assembly: TypeForwardedTo(typeof(ShardForge.Common.IMappedRegion))]

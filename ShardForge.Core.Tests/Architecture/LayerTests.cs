@@ -162,7 +162,7 @@ public sealed partial class LayerTests
     }
 
     /// <summary>The configuration is in the root folder because it is public, but the node below the root needs it.</summary>
-    private static readonly string[] s_settings = ["ShardForgeConfig", "SettingConverters", "UnreadableEndPoint"];
+    private static readonly string[] s_settings = ["ShardForgeConfig", "ColdStorageOptions", "SettingConverters", "UnreadableEndPoint"];
 
     /// <summary>The name of each top-level type, with the path of its file below <c>ShardForge.Core</c>.</summary>
     private static readonly (string Name, string[] Path)[] s_declarations = [.. FindDeclarations()];

@@ -21,6 +21,7 @@ public sealed partial class SettingsPageTests
 
     [TestCase("settings.md", typeof(ShardForgeConfig))]
     [TestCase("settings.md", typeof(StorageResourceOptions))]
+    [TestCase("settings.md", typeof(ColdStorageOptions))]
     [TestCase("settings.md", typeof(PostgresListenerOptions))]
     [TestCase("settings.md", typeof(PeerTlsOptions))]
     [TestCase("settings.md", typeof(ShardForge.Backup.BackupStoreOptions))]
@@ -68,6 +69,7 @@ public sealed partial class SettingsPageTests
         null => "none",
         bool flag => flag ? "true" : "false",
         ICollection { Count: 0 } => "empty",
+        TimeSpan { Days: > 0, Hours: 0, Minutes: 0 } time => FormattableString.Invariant($"{time.Days} days"),
         TimeSpan { Seconds: 0 } time => FormattableString.Invariant($"{time.TotalMinutes} min"),
         TimeSpan time => FormattableString.Invariant($"{time.TotalSeconds} s"),
         int number => ShowNumber(name, number),

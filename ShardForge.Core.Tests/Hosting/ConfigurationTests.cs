@@ -201,6 +201,7 @@ public sealed class ConfigurationTests
         Check<Limits>(SettingsReader.Limits);
         Check<StorageResourceOptions>(SettingsReader.Resources);
         Check<PeerTlsOptions>(SettingsReader.Tls);
+        Check<ColdStorageOptions>(SettingsReader.ColdStorage);
         Check<ShardForge.Backup.BackupStoreOptions>(SettingsReader.BackupStore);
         Check<ShardForge.Sql.PostgresListenerOptions>(SettingsReader.Postgres);
 

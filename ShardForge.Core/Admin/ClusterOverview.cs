@@ -148,6 +148,18 @@ public sealed record NodeStatistics
     /// <summary>The bytes that the write-ahead log retains, or null for a node of an older version.</summary>
     public long? LogBytes { get; init; }
 
+    /// <summary>The size of the node's SSTables in cold storage, which <see cref="DataBytes"/> leaves out, or null without it.</summary>
+    public long? ColdBytes { get; init; }
+
+    /// <summary>The size of the local cache of cold data in bytes, or null without cold storage.</summary>
+    public long? ColdCacheBytes { get; init; }
+
+    /// <summary>How the node queues reads of SSTables: <c>io_uring</c> or <c>threads</c>. Null if it queues none.</summary>
+    public string? ReadQueue { get; init; }
+
+    /// <summary>Whether the node reads SSTables with direct I/O.</summary>
+    public bool DirectReads { get; init; }
+
     /// <summary>The number of point reads by the node's storage engines.</summary>
     public long Reads { get; init; }
 

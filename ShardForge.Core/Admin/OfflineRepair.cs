@@ -1,3 +1,4 @@
+using ShardForge.Backup;
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata.Formats;
@@ -13,12 +14,13 @@ internal static class OfflineRepair
 {
     private const string LockName = "LOCK", ReserveName = "reserve";
 
-    public static async Task<DataVerification> VerifyAsync(string directory, CancellationToken cancellationToken)
+    public static async Task<DataVerification> VerifyAsync(string directory, IObjectStore? coldStore, CancellationToken cancellationToken)
     {
+        using StorageResources resources = StoppedReplicaSet.CreateResources(coldStore);
         OverlayFileSystem files = new();
         List<StorageDamage> damage = [];
         List<string> skipped = [];
-        int replicas = 0, fileCount = 0;
+        int replicas = 0, fileCount = 0, unread = 0;
         long bytes = 0;
         foreach ((string name, ulong magic) in new[] { (MetadataFile.FormationName, MetadataFile.FormationMagic),
             (MetadataFile.TopologyName, MetadataFile.TopologyMagic) })
@@ -44,22 +46,28 @@ internal static class OfflineRepair
             try
             {
                 StorageVerification found = await StorageEngines.VerifyAsync(
-                    new StorageEngineContext { Directory = generation, FileSystem = files }, cancellationToken).ConfigureAwait(false);
+                    new StorageEngineContext { Directory = generation, FileSystem = files, Resources = resources },
+                    cancellationToken).ConfigureAwait(false);
                 damage.AddRange(found.Damage);
+                unread += found.UnreadObjects;
                 fileCount += found.Files;
                 bytes += found.Bytes;
             }
-            catch (ConfigurationException error)
+            catch (Exception error) when (error is ConfigurationException or ObjectStoreUnavailableException)
             {
                 skipped.Add(error.Message);
             }
         }
 
+        if (unread > 0)
+            skipped.Add($"{unread:N0} SSTables are in cold storage. Only their stubs were checked, because no store was given.");
         return new DataVerification { Damage = damage, Replicas = replicas, Files = fileCount, Bytes = bytes, Skipped = skipped };
     }
 
-    public static async Task<DataRepair> RepairAsync(string directory, string target, CancellationToken cancellationToken)
+    public static async Task<DataRepair> RepairAsync(
+        string directory, string target, IObjectStore? coldStore, CancellationToken cancellationToken)
     {
+        using StorageResources resources = StoppedReplicaSet.CreateResources(coldStore);
         if (Directory.Exists(target) && Directory.EnumerateFileSystemEntries(target).Any())
             throw new InvalidOperationException($"{target} is not empty. Nothing was written.");
         OverlayFileSystem files = new();
@@ -76,7 +84,7 @@ internal static class OfflineRepair
             foreach (string generation in GenerationsOf(files, directory))
             {
                 string copy = Path.Combine(target, Path.GetRelativePath(directory, generation));
-                StorageVerification found = await TryVerifyAsync(files, generation, cancellationToken).ConfigureAwait(false);
+                StorageVerification found = await TryVerifyAsync(files, generation, resources, cancellationToken).ConfigureAwait(false);
                 if (found.IsIntact)
                 {
                     CopyFiles(generation, copy, cancellationToken);
@@ -86,7 +94,8 @@ internal static class OfflineRepair
                     continue;
                 }
 
-                StorageEngineContext context = new() { Directory = generation, VersionSuffixBytes = MvccKey.SuffixBytes };
+                StorageEngineContext context =
+                    new() { Directory = generation, VersionSuffixBytes = MvccKey.SuffixBytes, Resources = resources };
                 StorageRepair saved = await StorageEngines.RepairAsync(context, copy, cancellationToken).ConfigureAwait(false);
                 damage.AddRange(saved.Damage);
                 entries += saved.EntriesSaved + saved.OperationsSaved;
@@ -137,12 +146,13 @@ internal static class OfflineRepair
 
     /// <summary>Verifies a replica's files. Files of an engine that cannot be verified count as intact and are copied unchanged.</summary>
     private static async Task<StorageVerification> TryVerifyAsync(
-        OverlayFileSystem files, string generation, CancellationToken cancellationToken)
+        OverlayFileSystem files, string generation, StorageResources resources, CancellationToken cancellationToken)
     {
         try
         {
             return await StorageEngines.VerifyAsync(
-                new StorageEngineContext { Directory = generation, FileSystem = files }, cancellationToken).ConfigureAwait(false);
+                new StorageEngineContext { Directory = generation, FileSystem = files, Resources = resources },
+                cancellationToken).ConfigureAwait(false);
         }
         catch (ConfigurationException)
         {

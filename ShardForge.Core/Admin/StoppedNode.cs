@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Runtime.CompilerServices;
 using ShardForge.Admin.Recovery;
+using ShardForge.Backup;
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
@@ -37,6 +38,12 @@ public sealed class StoppedNode : IAsyncDisposable
         _identity = identity;
         _state = state;
     }
+
+    /// <summary>
+    /// The store of the node's cold SSTables, which is only read. Set it before the first call. Without it, a read of cold data throws
+    /// <see cref="ConfigurationException"/>, and <see cref="VerifyAsync"/> checks only the stubs.
+    /// </summary>
+    public IObjectStore? ColdStore { get; set; }
 
     /// <summary>Opens and locks a data directory.</summary>
     /// <param name="dataDirectory">The node's <see cref="P:ShardForge.ShardForgeConfig.DataDirectory"/>.</param>
@@ -158,7 +165,7 @@ public sealed class StoppedNode : IAsyncDisposable
     /// <summary>Verifies the checksums of every file. Corruption is reported in the result, not thrown.</summary>
     /// <param name="cancellationToken">Cancels the operation.</param>
     public Task<DataVerification> VerifyAsync(CancellationToken cancellationToken = default) =>
-        OfflineRepair.VerifyAsync(_directory, cancellationToken);
+        OfflineRepair.VerifyAsync(_directory, ColdStore, cancellationToken);
 
     /// <summary>Copies the intact data into a new data directory, on which the node can be started.</summary>
     /// <param name="targetDirectory">A directory that is empty or does not exist.</param>
@@ -168,7 +175,7 @@ public sealed class StoppedNode : IAsyncDisposable
     public Task<DataRepair> RepairAsync(string targetDirectory, CancellationToken cancellationToken = default)
     {
         ArgumentException.ThrowIfNullOrEmpty(targetDirectory);
-        return OfflineRepair.RepairAsync(_directory, Path.GetFullPath(targetDirectory), cancellationToken);
+        return OfflineRepair.RepairAsync(_directory, Path.GetFullPath(targetDirectory), ColdStore, cancellationToken);
     }
 
     /// <summary>
@@ -228,7 +235,7 @@ public sealed class StoppedNode : IAsyncDisposable
         lock (_gate)
         {
             if (_replicas is null or { IsFaulted: true } or { IsCanceled: true })
-                _replicas = StoppedReplicaSet.OpenAsync(_directory, _identity, _state, _time, cancellationToken);
+                _replicas = StoppedReplicaSet.OpenAsync(_directory, _identity, _state, _time, ColdStore, cancellationToken);
             return _replicas;
         }
     }

@@ -1,4 +1,6 @@
 using ShardForge.Admin.Recovery;
+using ShardForge.Backup;
+using ShardForge.Backup.Stores;
 using ShardForge.Consensus;
 using ShardForge.Consensus.Members;
 using ShardForge.Consensus.NodeLog;
@@ -9,6 +11,7 @@ using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Splits;
 using ShardForge.Storage;
+using ShardForge.Storage.Lsm.Cold;
 
 namespace ShardForge.Admin;
 
@@ -19,7 +22,7 @@ namespace ShardForge.Admin;
 /// An engine's files end at its last flush. Later writes exist only in the node's log, and are applied in memory here. Uncommitted entries
 /// are applied too, since only the running cluster can tell them from committed ones.
 /// </remarks>
-internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
+internal sealed class StoppedReplicaSet(TimeProvider time, IObjectStore? coldStore) : IAsyncDisposable
 {
     private const long ReadBytes = 4 * 1024 * 1024;
 
@@ -27,15 +30,23 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
     private static readonly TimeSpan s_clockSlack = TimeSpan.FromSeconds(10);
 
     private readonly List<(ShardReplica Replica, StoppedReplica Overview)> _replicas = [];
-    private readonly StorageResources _resources = new(new StorageResourceOptions { BlockCacheBytes = 64 * 1024 * 1024 });
+    private readonly StorageResources _resources = CreateResources(coldStore);
 
     /// <summary>The replicas, with what a recovery needs to know of their logs.</summary>
     public List<ReplayedReplica> Replayed { get; } = [];
 
+    /// <summary>Creates the resources of an offline tool. Without a store, cold SSTables open, but only their stubs can be read.</summary>
+    public static StorageResources CreateResources(IObjectStore? coldStore) =>
+        new(new StorageResourceOptions { BlockCacheBytes = 64 * 1024 * 1024 })
+        {
+            Cold = ColdTier.Offline(coldStore is null ? null : new ColdStore(coldStore)),
+        };
+
     public static async Task<StoppedReplicaSet> OpenAsync(
-        string directory, NodeIdentity identity, ClusterState? state, TimeProvider time, CancellationToken cancellationToken)
+        string directory, NodeIdentity identity, ClusterState? state, TimeProvider time, IObjectStore? coldStore,
+        CancellationToken cancellationToken)
     {
-        StoppedReplicaSet set = new(time);
+        StoppedReplicaSet set = new(time, coldStore);
         OverlayFileSystem files = new();
         NodeLog log = StoppedLog.Open(files, directory, identity.NodeId);
         try
@@ -211,7 +222,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
             Slots = new SlotSpan(slots.First, slots.Last),
             LastEntry = log.LastIndex.Value,
             EntriesToApply = log.LastIndex.Value - recovered.Value,
-            Bytes = replica.EngineStatistics?.DiskBytes ?? 0,
+            Bytes = replica.EngineStatistics is { } engine ? engine.DiskBytes + engine.ColdBytes : 0,
             Locks = replica.LocksSeenBefore(long.MaxValue).Count,
         }));
     }

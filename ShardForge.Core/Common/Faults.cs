@@ -36,7 +36,7 @@ internal static class Faults
     public static bool IsTransient(Exception error) => error switch
     {
         FlushFailedException => false,
-        OutOfMemoryException or TimeoutException => true,
+        OutOfMemoryException or TimeoutException or ObjectStoreUnavailableException => true,
         ShardForgeException known => known.IsTransient,
         UnauthorizedAccessException => OperatingSystem.IsWindows(),      // a scanner or a backup has the file
         IOException disk => DiskErrors.IsDiskFull(disk) || IsTransientCode(disk.HResult),
@@ -92,3 +92,8 @@ internal static class Faults
 
 /// <summary>An fsync failed. The kernel may have dropped the dirty pages, so a later successful fsync would prove nothing (R35).</summary>
 internal sealed class FlushFailedException(string message, Exception? inner = null) : IOException(message, inner);
+
+/// <summary>A cold block cannot be read, because the object store is down. Neither the local disk nor the data is at fault.</summary>
+/// <remarks>It has no inner exception, so that a store's error is never taken for one of the local disk.</remarks>
+internal sealed class ObjectStoreUnavailableException(string reason)
+    : IOException($"The object store for cold data is unavailable: {reason}");

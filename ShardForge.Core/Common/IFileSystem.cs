@@ -4,8 +4,8 @@ namespace ShardForge.Common;
 /// The file system abstraction. All file I/O except SQLite's goes through it, so that a test can inject lost, torn, failed and slow writes.
 /// </summary>
 /// <remarks>
-/// Paths follow the rules of <see cref="System.IO"/>. All calls block and are thread-safe. Errors are those of <see cref="System.IO"/>:
-/// <see cref="IOException"/> and its subclasses, and <see cref="UnauthorizedAccessException"/>.
+/// Paths follow the rules of <see cref="System.IO"/>. All calls are thread-safe, and all but <see cref="ReadAsync"/> block. Errors are
+/// those of <see cref="System.IO"/>: <see cref="IOException"/> and its subclasses, and <see cref="UnauthorizedAccessException"/>.
 /// <para>A power failure preserves a file's bytes up to its last <see cref="IFile.Flush"/>, and the creations, renames, links and deletions
 /// in a directory up to its last <see cref="FlushDirectory"/>. Nothing else is guaranteed, not even the order of other changes.</para>
 /// </remarks>
@@ -15,6 +15,22 @@ public interface IFileSystem
     /// <param name="path">The file's path.</param>
     /// <param name="mode">Whether to read, write or create the file.</param>
     IFile Open(string path, FileOpenMode mode);
+
+    /// <summary>
+    /// Opens an existing file for reads that bypass the page cache (direct I/O). The reads need no alignment. The default implementation,
+    /// like a volume without direct I/O, opens the file for ordinary reads.
+    /// </summary>
+    /// <param name="path">The file's path.</param>
+    IFile OpenDirect(string path) => Open(path, FileOpenMode.Read);
+
+    /// <summary>
+    /// Starts several reads at once, so that the device can work on them in parallel. The default implementation calls
+    /// <see cref="IFile.Read"/> on up to 64 reader threads, which are not those of the thread pool.
+    /// </summary>
+    /// <param name="reads">Reads of files that this file system has opened. Leave them and their buffers alone until the task ends.</param>
+    /// <param name="bytesRead">Receives for each read what <see cref="IFile.Read"/> would return, or -1 if it has failed.</param>
+    /// <returns>A task that ends when all reads have ended. If any has failed, the task fails with the first error.</returns>
+    Task ReadAsync(ReadOnlyMemory<FileRead> reads, Memory<int> bytesRead) => ReaderThreads.ReadAsync(reads, bytesRead);
 
     /// <summary>Returns whether a file exists.</summary>
     bool FileExists(string path);
@@ -65,6 +81,22 @@ public interface IFileSystem
 
     /// <summary>Bytes that can still be written to the volume that holds <paramref name="path"/>.</summary>
     long GetFreeBytes(string path);
+}
+
+/// <summary>One read of <see cref="IFileSystem.ReadAsync"/>.</summary>
+/// <param name="file">The file to read.</param>
+/// <param name="offset">Where the read starts, in bytes.</param>
+/// <param name="buffer">Receives the bytes. Its length is the number of bytes to read.</param>
+public readonly struct FileRead(IFile file, long offset, Memory<byte> buffer)
+{
+    /// <summary>The file to read.</summary>
+    public IFile File => file;
+
+    /// <summary>Where the read starts, in bytes.</summary>
+    public long Offset => offset;
+
+    /// <summary>Receives the bytes.</summary>
+    public Memory<byte> Buffer => buffer;
 }
 
 /// <summary>Specifies how a file is opened.</summary>

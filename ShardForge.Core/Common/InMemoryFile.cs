@@ -1,7 +1,7 @@
 namespace ShardForge.Common;
 
 /// <summary>An open file of an <see cref="InMemoryFileSystem"/>.</summary>
-internal sealed class InMemoryFile(string path, InMemoryContent content, bool writable) : IFile
+internal sealed class InMemoryFile(string path, InMemoryContent content, bool writable) : IFile, INonBlockingFile
 {
     private volatile bool _disposed;
 
@@ -22,6 +22,8 @@ internal sealed class InMemoryFile(string path, InMemoryContent content, bool wr
         writable ? Content : throw new UnauthorizedAccessException($"{path} is open for reading only.");
 
     public int Read(Span<byte> buffer, long offset) => Content.Read(buffer, offset);
+
+    public bool TryReadNow(Span<byte> buffer, long offset) => Read(buffer, offset) == buffer.Length;
 
     public void Write(ReadOnlySpan<byte> bytes, long offset) => WritableContent.Write(path, bytes, offset);
 

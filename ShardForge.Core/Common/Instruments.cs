@@ -28,6 +28,9 @@ internal sealed class Instruments
     public const string StorageSize = "shardforge.storage.size", CompactionDebt = "shardforge.compaction.debt";
     public const string StallDuration = "shardforge.stall.duration", DiskFree = "shardforge.disk.free";
     public const string CacheHits = "shardforge.cache.hits", CacheMisses = "shardforge.cache.misses";
+    public const string QueuedReads = "shardforge.reads.queued", ColdErrors = "shardforge.cold.errors";
+    public const string ColdSize = "shardforge.cold.size", ColdCacheSize = "shardforge.cold.cache.size";
+    public const string ColdUploaded = "shardforge.cold.uploaded", ColdFetched = "shardforge.cold.fetched";
     public const string ClosedTimestampAge = "shardforge.closed_timestamp.age", HoldAge = "shardforge.history.hold_age";
     public const string FeedLag = "shardforge.feed.lag", BackupAge = "shardforge.backup.age";
     public const string RoundTrip = "shardforge.link.round_trip", LinkQueued = "shardforge.link.queued";
@@ -84,6 +87,12 @@ internal sealed class Instruments
         Gauge(CertificateExpiresIn, Seconds, "Time until this node's peer certificate expires.", static now => now.CertificateExpiresIn);
         Total(CacheHits, "{block}", "SSTable blocks that were found in the block cache.", static now => now.CacheHits);
         Total(CacheMisses, "{block}", "SSTable blocks that had to be read from disk.", static now => now.CacheMisses);
+        Total(QueuedReads, "{read}", "Reads of SSTables that were queued instead of blocking a thread.", static now => now.QueuedReads);
+        Gauge(ColdSize, Bytes, "Size of this node's SSTables that are in cold storage.", static now => now.ColdBytes);
+        Gauge(ColdCacheSize, Bytes, "Disk space used by the cache of cold data.", static now => now.ColdCacheBytes);
+        Total(ColdUploaded, Bytes, "Bytes of SSTables that were moved to cold storage.", static now => now.ColdUploadedBytes);
+        Total(ColdFetched, Bytes, "Bytes that were read from cold storage.", static now => now.ColdFetchedBytes);
+        Total(ColdErrors, "{error}", "Failed reads, probes and background rounds of cold storage.", static now => now.ColdErrors);
     }
 
     /// <summary>The instruments on the process-wide meter.</summary>

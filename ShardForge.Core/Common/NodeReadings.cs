@@ -44,4 +44,16 @@ internal sealed record NodeReadings
     public long? CacheHits { get; init; }
 
     public long? CacheMisses { get; init; }
+
+    public long? QueuedReads { get; init; }
+
+    public long? ColdBytes { get; init; }
+
+    public long? ColdCacheBytes { get; init; }
+
+    public long? ColdUploadedBytes { get; init; }
+
+    public long? ColdFetchedBytes { get; init; }
+
+    public long? ColdErrors { get; init; }
 }

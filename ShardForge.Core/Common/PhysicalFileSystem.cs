@@ -13,7 +13,7 @@ namespace ShardForge.Common;
 /// <para>File contents are made durable with <c>fdatasync</c> on Linux, <c>F_FULLFSYNC</c> on macOS (where <c>fsync</c> leaves them in the
 /// drive's cache) and <c>FlushFileBuffers</c> on Windows.</para>
 /// </remarks>
-internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
+internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQueue
 {
     public PhysicalFileSystem(FilePermissions permissions) => Permissions = permissions;
 
@@ -21,6 +21,12 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
     public static PhysicalFileSystem Instance { get; } = new(FilePermissions.Private);
 
     public FilePermissions Permissions { get; }
+
+    /// <summary>Whether batched reads use io_uring where it is available. Tests turn it off to run the reader threads.</summary>
+    public bool UsesIoUring { get; init; } = true;
+
+    /// <summary>Whether a file is one of the operating system that is read through the page cache.</summary>
+    public static bool IsBuffered(IFile file) => file is PhysicalFile { Reader.IsDirect: false };
 
     public IFile Open(string path, FileOpenMode mode)
     {
@@ -40,6 +46,38 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
         if (fileMode != FileMode.Open)
             Permissions.Open(path, fileMode, Share).Dispose();
         return new PhysicalFile(path, File.OpenHandle(path, FileMode.Open, access, Share));
+    }
+
+    public IFile OpenDirect(string path)
+    {
+        PhysicalFile file = (PhysicalFile)Open(path, FileOpenMode.Read);
+        file.Reader.TryBecomeDirect();
+        return file;
+    }
+
+    public Task ReadAsync(ReadOnlyMemory<FileRead> reads, Memory<int> bytesRead)
+    {
+        QueuedReads queued = new(reads, bytesRead);
+        (int Index, NativeFileReader File)[] parts = new (int, NativeFileReader)[queued.Count];
+        int count = 0;
+        for (int index = 0; index < queued.Count; index++)
+        {
+            if (queued[index].File is PhysicalFile { Reader: { MustGuess: false } reader })
+                parts[count++] = (index, reader);
+            else
+                ReaderThreads.Start(queued, index);
+        }
+
+        Start(queued, parts.AsSpan(0, count));
+        return queued.Task;
+    }
+
+    public void Start(QueuedReads reads, int index, IFile file)
+    {
+        if (file is PhysicalFile { Reader: { MustGuess: false } reader })
+            Start(reads, [(index, reader)]);
+        else
+            ReaderThreads.Start(reads, index);
     }
 
     /// <summary>
@@ -140,7 +178,15 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
             MapsAgree: false);
     }
 
-    private sealed class PhysicalFile(string path, SafeFileHandle handle) : IFile
+    private void Start(QueuedReads reads, ReadOnlySpan<(int Index, NativeFileReader File)> parts)
+    {
+        if (parts.IsEmpty || (UsesIoUring && IoUringReader.TryStart(reads, parts)))
+            return;
+        foreach ((int index, _) in parts)
+            ReaderThreads.Start(reads, index);
+    }
+
+    private sealed class PhysicalFile(string path, SafeFileHandle handle) : IFile, INonBlockingFile
     {
         private readonly Lock _gate = new();
         private readonly List<PhysicalRegion> _regions = [];
@@ -149,19 +195,11 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes
 
         public long Length => RandomAccess.GetLength(handle);
 
-        public int Read(Span<byte> buffer, long offset)
-        {
-            int total = 0;
-            while (total < buffer.Length)
-            {
-                int read = RandomAccess.Read(handle, buffer[total..], offset + total);
-                if (read == 0)
-                    break;
-                total += read;
-            }
+        public NativeFileReader Reader => field ??= new NativeFileReader(handle);
 
-            return total;
-        }
+        public int Read(Span<byte> buffer, long offset) => Reader.Read(buffer, offset);
+
+        public bool TryReadNow(Span<byte> buffer, long offset) => Reader.TryReadNow(buffer, offset);
 
         public void Write(ReadOnlySpan<byte> bytes, long offset) => RandomAccess.Write(handle, bytes, offset);
 

@@ -68,6 +68,9 @@ internal sealed record RaftNodeOptions
     /// </summary>
     public Func<long, bool> HasRoomFor { get; init; } = static _ => true;
 
+    /// <summary>Whether all files of a shard can be read now. False while it has cold data and the object store is down.</summary>
+    public Func<ShardId, bool> CanReadSnapshot { get; init; } = static _ => true;
+
     /// <summary>The random id of this run of the node (R38).</summary>
     public ulong Run { get; init; }
 

@@ -48,6 +48,7 @@ internal static class SettingsReader
             resources with { BackgroundJobs = value.Number<int>() },
         [nameof(StorageResourceOptions.CompactionBytesPerSecond)] = static (resources, value) =>
             resources with { CompactionBytesPerSecond = value.Number<long>() },
+        [nameof(StorageResourceOptions.DirectReads)] = static (resources, value) => resources with { DirectReads = value.Flag() },
     };
 
     internal static readonly Dictionary<string, Setter<PeerTlsOptions>> Tls = new(StringComparer.OrdinalIgnoreCase)
@@ -102,6 +103,16 @@ internal static class SettingsReader
         [nameof(BackupStoreOptions.Encryption)] = static (_, value) => throw value.OnlyInCode(),
     };
 
+    internal static readonly Dictionary<string, Setter<ColdStorageOptions>> ColdStorage = new(StringComparer.OrdinalIgnoreCase)
+    {
+        [nameof(ColdStorageOptions.Folder)] = static (cold, value) => cold with { Folder = value.IsNull ? null : value.Text() },
+        [nameof(ColdStorageOptions.Address)] = static (cold, value) => cold with { Address = value.IsNull ? null : value.Text() },
+        [nameof(ColdStorageOptions.After)] = static (cold, value) => cold with { After = value.Time() },
+        [nameof(ColdStorageOptions.CacheBytes)] = static (cold, value) => cold with { CacheBytes = value.Number<long>() },
+        [nameof(ColdStorageOptions.BringBack)] = static (cold, value) => cold with { BringBack = value.Flag() },
+        [nameof(ColdStorageOptions.Store)] = static (_, value) => throw value.OnlyInCode(nameof(ColdStorageOptions.Address)),
+    };
+
     // This table is declared last, because it refers to the others.
     internal static readonly Dictionary<string, Setter<ShardForgeConfig>> Node = new(StringComparer.OrdinalIgnoreCase)
     {
@@ -150,6 +161,8 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.OperationTimeout)] = static (config, value) => config with { OperationTimeout = value.Time() },
         [nameof(ShardForgeConfig.StorageEngine)] = static (config, value) =>
             config with { StorageEngine = value.Parse(StorageEngines.Parse) },
+        [nameof(ShardForgeConfig.ColdStorage)] = static (config, value) =>
+            config with { ColdStorage = value.IsNull ? null : value.Read(ColdStorage, new ColdStorageOptions()) },
         [nameof(ShardForgeConfig.BackupStores)] = static (config, value) => config with
         {
             BackupStores = value.Children().ToDictionary(

@@ -44,6 +44,19 @@ public static class ShardForgeConfigurationExtensions
         };
     }
 
+    /// <summary>Returns a configuration in which the store that <see cref="ColdStorageOptions.Address"/> names is open.</summary>
+    /// <param name="config">The settings. They are returned unchanged if they have no such address.</param>
+    /// <param name="open">Creates the store for an address. The node does not dispose of it.</param>
+    /// <example><code>configuration.GetShardForgeConfig().OpenColdStore(address => new S3ObjectStore(address))</code></example>
+    public static ShardForgeConfig OpenColdStore(this ShardForgeConfig config, Func<string, IObjectStore> open)
+    {
+        ArgumentNullException.ThrowIfNull(config);
+        ArgumentNullException.ThrowIfNull(open);
+        return config.ColdStorage is { Address: { } address, Store: null } cold
+            ? config with { ColdStorage = cold with { Store = open(address) } }
+            : config;
+    }
+
     // A null in appsettings.Production.json does not hide the child keys in appsettings.json, so the providers are checked directly.
     private static bool IsSetToNull(IConfigurationRoot root, string path) =>
         root.Providers.LastOrDefault(source => source.TryGet(path, out _) || source.GetChildKeys([], path).Any()) is { } last

@@ -211,7 +211,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
             {
                 await replica.Engine.CheckpointAsync(copy, cancellationToken).ConfigureAwait(false);
                 StorageVerification checkedFiles = await StorageEngines.VerifyAsync(
-                    new StorageEngineContext { Directory = copy, FileSystem = files }, cancellationToken).ConfigureAwait(false);
+                    new StorageEngineContext { Directory = copy, FileSystem = files, Resources = replica.Options.Resources },
+                    cancellationToken).ConfigureAwait(false);
                 found = found with
                 {
                     Replicas = found.Replicas + 1,
@@ -222,7 +223,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
                         damage with { Path = damage.Path.Replace(copy, FolderOf(replica), StringComparison.Ordinal) })],
                 };
             }
-            catch (Exception error) when (error is ConfigurationException or ObjectDisposedException or NotSupportedException)
+            catch (Exception error) when (error is ConfigurationException or ObjectDisposedException or NotSupportedException
+                or ObjectStoreUnavailableException)
             {
                 found = found with { Skipped = [.. found.Skipped, $"Shard {replica.Shard.Value}: {error.Message}"] };
             }

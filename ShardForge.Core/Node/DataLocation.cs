@@ -24,6 +24,9 @@ internal sealed class DataLocation
 
     public string Path { get; }
 
+    /// <summary>The directories that hold the replicas' directories.</summary>
+    public IReadOnlyList<string> ShardFolders => [System.IO.Path.Combine(Path, "shards")];
+
     /// <summary>Whether the node is a member of a formed cluster already.</summary>
     public bool IsFormed { get; private init; }
 

@@ -82,7 +82,7 @@ internal sealed class IdleShardMaintenance(NodeCore core, OpenReplicas replicas,
                     if (!isLeftAlone)
                         grown[shard.Replica] = (Math.Min(collectedAt, engine.UserBytesWritten), core.Metadata.Timestamps.LastKnown);
                     else if (shard.HistoryLimit > grewAt && engine.UserBytesWritten - collectedAt is var grew && grew > QuietGrowthMax
-                        && grew >= engine.DiskBytes / CollectedShare)
+                        && grew >= (engine.DiskBytes + engine.ColdBytes) / CollectedShare)
                         grown[shard.Replica] = (await CollectAsync(shard, grewAt).ConfigureAwait(false) ? engine.UserBytesWritten : collectedAt,
                             grewAt);
                 }

@@ -1,6 +1,8 @@
 using System.Diagnostics.CodeAnalysis;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
+using ShardForge.Backup;
+using ShardForge.Backup.Stores;
 using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Consensus.Messages;
@@ -9,7 +11,9 @@ using ShardForge.Metadata;
 using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Messages;
 using ShardForge.Network;
+using ShardForge.Node.Cold;
 using ShardForge.Storage;
+using ShardForge.Storage.Lsm.Cold;
 
 namespace ShardForge.Node;
 
@@ -30,6 +34,9 @@ internal sealed class NodeCore
     /// SSTables.
     /// </summary>
     private const long RetainedLogBytesPerReplica = 1024 * 1024;
+
+    /// <summary>The cache of cold data grows only while the disk has room for this much more.</summary>
+    private const long ColdCacheRoomBytes = 256 * 1024 * 1024;
 
     private static readonly TimeSpan s_endPatience = TimeSpan.FromSeconds(10);
 
@@ -95,7 +102,16 @@ internal sealed class NodeCore
     /// <summary>Memory and threads that the storage engines of all replicas share.</summary>
     public StorageResources Resources { get; private set; } = null!;
 
+    /// <summary>The store for cold SSTables, or null if the node has no cold storage.</summary>
+    public IObjectStore? ColdStore { get; private set; }
+
+    /// <inheritdoc cref="NodeEnvironment.ColdRound"/>
+    public TimeSpan ColdRound => _environment.ColdRound;
+
     public RaftNode Raft { get; private set; } = null!;
+
+    /// <inheritdoc cref="RaftNodeOptions.CanReadSnapshot"/>
+    public Func<ShardId, bool> CanReadSnapshot { get; set; } = static _ => true;
 
     public MetadataService Metadata { get; private set; } = null!;
 
@@ -109,6 +125,7 @@ internal sealed class NodeCore
         Location = DataLocation.Inspect(Config, _environment);
         if (!Location.IsFormed)
             Config.ValidateForming();
+        ColdStore = await ColdStart.CheckAsync(Config, Location, cancellationToken).ConfigureAwait(false);
         MembershipPolicy policy = new(Config.NodeId, Config.ClusterName, [.. Config.Members.Keys], () => Metadata?.Current);
         ITransport transport = _environment.Transport ?? new TcpTransport();
         PeerNetworkOptions defaults = new() { Transport = transport, LocalHello = Hello, Policy = policy };
@@ -130,6 +147,7 @@ internal sealed class NodeCore
             DiskIsFull = OnDiskFull,
             JobEnded = OnStorageJobEnded,
             SpareBytesMax = Memory.SpareBufferBytes,
+            Cold = CreateColdTier(),
         };
         Tasks.NoteSuccess(CompactionTaskName);
         Raft = new RaftNode(new PeerRaftLink(Network), new RaftNodeOptions
@@ -144,7 +162,8 @@ internal sealed class NodeCore
             LogEnd = () => Directory.Log.DurablePosition,
             PeerLogEndReported = policy.NoteLogEnd,
             SnapshotBytesPerSecond = Config.MoveBytesPerSecond,
-            FileSystem = Location.Files,
+            FileSystem = Resources.Cold?.Objects is { } cold ? new ColdFileSystem(Location.Files, cold) : Location.Files,
+            CanReadSnapshot = shard => CanReadSnapshot(shard),
             Logger = Loggers.CreateLogger("ShardForge.Consensus"),
             Tasks = Tasks,
         });
@@ -188,6 +207,12 @@ internal sealed class NodeCore
         _metadataLink!.Serve(Metadata);
         Network.Start();
     }
+
+    private ColdTier? CreateColdTier() => ColdStore is null ? null : new(
+        new ColdObjects(new ColdStore(ColdStore), Stopping),
+        new ColdCache(Location.Files, Path.Combine(Directory.TemporaryDirectory, "cold-cache"), Config.ColdStorage!.CacheBytes,
+            () => Directory.HasRoom && Directory.HasRoomFor(ColdCacheRoomBytes)),
+        Config.TimeProvider);
 
     private Task<DataDirectory> OpenDirectoryAsync()
     {

@@ -33,6 +33,9 @@ internal sealed record NodeEnvironment
     /// </summary>
     public Func<TimeSpan>? ElectionSlack { get; init; }
 
+    /// <summary>The pause between the background rounds of cold storage.</summary>
+    public TimeSpan ColdRound { get; init; } = TimeSpan.FromSeconds(1);
+
     /// <summary>The size of a log segment in bytes, or null for the default.</summary>
     public int? LogSegmentBytes { get; init; }
 

@@ -99,4 +99,16 @@ internal static partial class NodeEvents
     [LoggerMessage(EventId = 1031, Level = LogLevel.Information,
         Message = "Node {Node}: {What} is open again")]
     public static partial void LogReopened(this ILogger logger, string node, string what);
+
+    [LoggerMessage(EventId = 1047, Level = LogLevel.Warning,
+        Message = "Node {Node}: cannot reach its cold storage, so reads of cold data fail: {Why}")]
+    public static partial void LogColdStoreDown(this ILogger logger, string node, string why);
+
+    [LoggerMessage(EventId = 1048, Level = LogLevel.Information,
+        Message = "Node {Node}: its cold storage answers again")]
+    public static partial void LogColdStoreBack(this ILogger logger, string node);
+
+    [LoggerMessage(EventId = 1049, Level = LogLevel.Warning,
+        Message = "Node {Node}: could not move or delete cold data, and will try again")]
+    public static partial void LogColdRoundFailed(this ILogger logger, string node, Exception error);
 }

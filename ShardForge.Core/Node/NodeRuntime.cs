@@ -8,6 +8,7 @@ using ShardForge.Consensus;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Settings;
 using ShardForge.Network;
+using ShardForge.Node.Cold;
 using ShardForge.Node.Monitoring;
 using ShardForge.Replication;
 using ShardForge.Routing;
@@ -138,6 +139,9 @@ internal sealed class NodeRuntime
 
     public IdleShardMaintenance IdleShardMaintenance => _quiet;
 
+    /// <summary>The loops of cold storage, or null if the node has none.</summary>
+    public ColdUpkeep? Cold { get; private set; }
+
     /// <summary>Counters for benchmarks: the fsyncs of the log, and the entries applied by the shard leaders on this node.</summary>
     public (long Flushes, long Entries) Work
     {
@@ -196,6 +200,13 @@ internal sealed class NodeRuntime
         _readiness = new Readiness(_core, _maps, _faults, Router);
         Monitor = new NodeMonitor(_core, _replicas, _faults, Router, _snapshotWatch);
         Monitor.Own.Add(Scheduler.FindProblems);
+        if (_core.Resources.Cold is { Objects: { } objects } tier)
+        {
+            Cold = new ColdUpkeep(_core, _replicas, _core.ColdStore!, objects);
+            Monitor.Own.Add(Cold.FindProblems);
+            _core.CanReadSnapshot = shard => !tier.IsDown || _replicas.FindShard(shard)?.EngineStatistics is not { ColdBytes: > 0 };
+        }
+
         _replicas.IsLeadershipMoving = Monitor.Evacuation.IsImminent;
         if (_core.Directory.Reserve is { } reserve)
         {
@@ -213,7 +224,7 @@ internal sealed class NodeRuntime
         _administration = new NodeAdministration(this, hasFolder: _core.Location.Files is PhysicalFileSystem);
         _core.StartLinks();
         _saying = _core.Tasks.Watch("readiness logging", _status.RunAsync());
-        Telemetry = new NodeTelemetry(_core, _replicas, _status, Transactions.Feeds);
+        Telemetry = new NodeTelemetry(_core, _replicas, _status, Transactions.Feeds) { Cold = Cold };
         await _core.Instruments.Ready.ConfigureAwait(false);
         _core.Instruments.Show(Telemetry.Read);
         await _bringUp.StartAsync(cancellationToken).ConfigureAwait(false);
@@ -319,6 +330,7 @@ internal sealed class NodeRuntime
             _core.Tasks.Watch(IdleShardMaintenance.TaskName, _quiet.RunAsync(historyWindow)),
             _core.Tasks.Watch(ErasedRangePurge.TaskName, new ErasedRangePurge(_core, _replicas, _release).RunAsync()),
             transactions.RunAsync(_core.Stopping),
+            Cold?.RunAsync(record.ClusterId) ?? Task.CompletedTask,
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
             new NodeLabelPublisher(_core).RunAsync(),
             _core.Tasks.Watch("backup schedule", Scheduler.RunAsync()),

@@ -2,6 +2,7 @@ using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
 using ShardForge.Metadata.History;
+using ShardForge.Node.Cold;
 using ShardForge.Replication;
 using ShardForge.Storage;
 using ShardForge.Transactions.History;
@@ -16,6 +17,9 @@ namespace ShardForge.Node;
 /// <param name="feeds">The change feeds that are open on the node.</param>
 internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, StatusReport status, OpenFeeds feeds)
 {
+    /// <inheritdoc cref="NodeRuntime.Cold"/>
+    public ColdUpkeep? Cold { get; init; }
+
     /// <summary>The status of the node's background loops and long-running tasks.</summary>
     public IReadOnlyList<BackgroundTaskStatus> Tasks => core.Tasks.All;
 
@@ -71,6 +75,12 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
             CertificateExpiresIn = CertificateExpiresIn(),
             CacheHits = cacheHits,
             CacheMisses = cacheMisses,
+            QueuedReads = core.Resources.Reads.Queued,
+            ColdBytes = Cold is null ? null : storage.ColdBytes,
+            ColdCacheBytes = core.Resources.Cold?.CacheBytes,
+            ColdUploadedBytes = Cold?.UploadedBytes,
+            ColdFetchedBytes = core.Resources.Cold?.Objects?.FetchedBytes,
+            ColdErrors = core.Resources.Cold?.Objects?.ErrorCount,
         };
     }
 

@@ -74,6 +74,12 @@ public static class HealthProblemKinds
     /// <summary>A disk returns I/O errors.</summary>
     public const string DiskFailing = "disk-failing";
 
+    /// <summary>A volume refuses the direct I/O that <c>DirectReads</c> asks for.</summary>
+    public const string DirectReads = "direct-reads";
+
+    /// <summary>A node's cold storage does not answer, has lost objects, or is used by another copy of the node.</summary>
+    public const string ColdStorage = "cold-storage";
+
     /// <summary>Shards refuse writes, because too many of their replicas are on full disks.</summary>
     public const string WritesRefused = "writes-refused";
 

@@ -269,6 +269,10 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     public ShardResponse? ReadClosed(ShardCall read) => _closedReads.Read(read);
 
+    /// <inheritdoc/>
+    public ValueTask<ShardResponse?> ReadClosedAsync(ShardCall read, CancellationToken cancellationToken) =>
+        _closedReads.ReadAsync(read, cancellationToken);
+
     public void NoteClosed(ShardResponse promise) => _closedReads.Note(promise);
 
     private ValueTask<ShardResponse> ExecuteOnceAsync(ShardCall call, CancellationToken cancellationToken) => call.Request switch

@@ -71,8 +71,8 @@ internal sealed partial class Router(RouterOptions options)
         {
             ShardRoute route = find(request, map);
             IShardReplica? replica = _options.Replicas.Find(route.Shard);
-            if (fromNearest && replica?.ReadClosed(new ShardCall(route.Shard, route.Epoch, request)) is { } closed)
-                return new(closed);
+            if (fromNearest && replica is not null)
+                return ReadNearestAsync(replica, new ShardCall(route.Shard, route.Epoch, request), request, find, deadline);
             if (replica is { IsServing: true })
             {
                 ValueTask<ShardResponse> first = replica.ExecuteAsync(new ShardCall(route.Shard, route.Epoch, request), deadline.Token);
@@ -95,6 +95,12 @@ internal sealed partial class Router(RouterOptions options)
     /// negative response.</exception>
     public ValueTask<ShardResponse> WriteAsync(WriteRequest request, Func<WriteRequest, ShardMap, ShardRoute> find, Deadline deadline) =>
         RunAsync(request, find, deadline, first: null);
+
+    private async ValueTask<ShardResponse> ReadNearestAsync<TRequest>(
+        IShardReplica replica, ShardCall call, TRequest request, Func<TRequest, ShardMap, ShardRoute> find, Deadline deadline)
+        where TRequest : ShardRequest =>
+        await replica.ReadClosedAsync(call, deadline.Token).ConfigureAwait(false)
+            ?? await ReadAsync(request, find, deadline).ConfigureAwait(false);
 
     /// <param name="request">The request. Each attempt addresses it to the current shard and epoch.</param>
     /// <param name="find">Finds the request's shard in a map.</param>

@@ -12,6 +12,7 @@ internal static class StatisticsSum
         UserBytesWritten = engines.Sum(static engine => engine.UserBytesWritten),
         DiskBytesWritten = engines.Sum(static engine => engine.DiskBytesWritten),
         DiskBytes = engines.Sum(static engine => engine.DiskBytes),
+        ColdBytes = engines.Sum(static engine => engine.ColdBytes),
         LiveBytesEstimate = engines.Sum(static engine => engine.LiveBytesEstimate),
         MemtableBytes = engines.Sum(static engine => engine.MemtableBytes),
         KeyCountEstimate = engines.Sum(static engine => engine.KeyCountEstimate),

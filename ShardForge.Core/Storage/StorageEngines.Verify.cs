@@ -25,9 +25,10 @@ public static partial class StorageEngines
     {
         ArgumentNullException.ThrowIfNull(context);
         ArgumentException.ThrowIfNullOrEmpty(context.Directory);
+        DirectoryCheck check = new(context.FileSystem, context.Directory, cancellationToken) { Objects = context.Resources?.Cold?.Objects };
         return RunAsync($"verify {context.Name}", () => IsRocksDb(context)
             ? AddOnEngines.RocksDbFor(context.Directory).Verify(context.FileSystem, context.Directory, cancellationToken)
-            : new DirectoryCheck(context.FileSystem, context.Directory, cancellationToken).Verify());
+            : check.Verify());
     }
 
     /// <summary>

@@ -1,4 +1,5 @@
 using ShardForge.Storage.Lsm;
+using ShardForge.Storage.Lsm.Cold;
 
 namespace ShardForge.Storage;
 
@@ -40,6 +41,19 @@ public sealed class StorageResources : IDisposable
     /// <summary>Called, on any thread, after each flush or compaction, with its error or null.</summary>
     internal Action<Exception?>? JobEnded { get; init; }
 
+    /// <summary>The node's cold storage, or null if it has none. The resources dispose it.</summary>
+    internal ColdTier? Cold { get; init; }
+
+    /// <summary>The reads that were made asynchronously, and whether a volume has refused direct reads.</summary>
+    internal (long Queued, bool IsDirectRefused) Reads
+    {
+        get
+        {
+            lock (_gate)
+                return _lsm is null ? default : (_lsm.QueuedReads, _lsm.IsDirectRefused);
+        }
+    }
+
     /// <summary>A further limit on the free memtable memory that is pooled.</summary>
     internal long SpareBytesMax { get; init; } = long.MaxValue;
 
@@ -51,7 +65,7 @@ public sealed class StorageResources : IDisposable
             lock (_gate)
             {
                 ObjectDisposedException.ThrowIf(_disposed, this);
-                return _lsm ??= new LsmShared(Options, SpareBytesMax) { DiskIsFull = DiskIsFull, JobEnded = JobEnded };
+                return _lsm ??= new LsmShared(Options, SpareBytesMax) { DiskIsFull = DiskIsFull, JobEnded = JobEnded, Cold = Cold };
             }
         }
     }
@@ -97,6 +111,7 @@ public sealed class StorageResources : IDisposable
 
         lsm?.Dispose();
         addOn?.Dispose();
+        Cold?.Dispose();
     }
 
     private static void Check(string name, long value, long min)
@@ -130,6 +145,12 @@ public sealed record StorageResourceOptions
 
     /// <summary>The rate limit for compaction writes, in bytes per second. The default, 0, means no limit.</summary>
     public long CompactionBytesPerSecond { get => _compaction.Value; init => _compaction = _compaction with { Assigned = value }; }
+
+    /// <summary>
+    /// Whether SSTables are read with direct I/O, which bypasses the page cache. The block cache is then their only cache, so make it
+    /// larger. Default false. It has an effect only on Linux, and on volumes that allow direct I/O.
+    /// </summary>
+    public bool DirectReads { get; init; }
 
     /// <summary>Tells whether the user chose a memory limit. A binder is recognised by having assigned both other settings too.</summary>
     internal bool IsChosen(string limit) => (limit is nameof(BlockCacheBytes) ? _blockCache : _writeBuffer)

@@ -21,6 +21,9 @@ public sealed record StorageStatistics
     /// <summary>The current size of the engine's files, in bytes.</summary>
     public long DiskBytes { get; init; }
 
+    /// <summary>The size of the SSTables that are in cold storage, in bytes. <see cref="DiskBytes"/> counts only their stubs.</summary>
+    public long ColdBytes { get; init; }
+
     /// <summary>The estimated size of the files after a full compaction, in bytes.</summary>
     public long LiveBytesEstimate { get; init; }
 
@@ -85,7 +88,7 @@ public sealed record StorageStatistics
     public double ReadAmplification => Reads == 0 ? 0 : (double)(BlockCacheHits + BlockCacheMisses) / Reads;
 
     /// <summary>The size of the files divided by their estimated size after a full compaction, or 0 if that estimate is 0.</summary>
-    public double SpaceAmplification => LiveBytesEstimate == 0 ? 0 : (double)DiskBytes / LiveBytesEstimate;
+    public double SpaceAmplification => LiveBytesEstimate == 0 ? 0 : (double)(DiskBytes + ColdBytes) / LiveBytesEstimate;
 
     /// <summary>Share of block reads that the cache served, 0 to 1.</summary>
     public double BlockCacheHitRatio =>

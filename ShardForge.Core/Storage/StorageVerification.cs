@@ -26,6 +26,9 @@ public sealed record StorageVerification
 
     /// <summary>The number of SSTable entries (values and tombstones) and log operations read.</summary>
     public long Entries { get; init; }
+
+    /// <summary>The number of cold SSTables of which only the stub was checked, because no store was given.</summary>
+    internal int UnreadObjects { get; init; }
 }
 
 /// <summary>The result of <see cref="StorageEngines.RepairAsync(string, string, CancellationToken)"/>.</summary>

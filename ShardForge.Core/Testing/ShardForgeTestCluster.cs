@@ -268,6 +268,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             Limits = _options.Limits,
             Postgres = _options.Postgres,
             BackupStores = _options.BackupStores,
+            ColdStorage = _options.ColdStorage,
         });
     }
 
@@ -365,6 +366,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     ElectionSlack = owner.ElectionSlack,
                     DiskReserveBytes = DiskReserveBytes,
                     SilenceAlarm = owner._options.ElectionTimeout * 5,
+                    ColdRound = TimeSpan.FromMilliseconds(100),
                 }, cancellationToken).ConfigureAwait(false);
                 _cluster.Node.ReloadElectionSlack();      // the delay may have changed while the node was opening
             }

@@ -14,4 +14,16 @@ internal static class SettingsSnippets
         // end
         Console.WriteLine(isMine);
     }
+
+    public static ShardForgeConfig WithColdStorage(Backup.IObjectStore store)
+    {
+        // snippet: cold-storage
+        ShardForgeConfig config = new()
+        {
+            DataDirectory = "data",
+            ColdStorage = new ColdStorageOptions { Store = store, After = TimeSpan.FromDays(7), CacheBytes = 4L << 30 },
+        };
+        // end
+        return config;
+    }
 }

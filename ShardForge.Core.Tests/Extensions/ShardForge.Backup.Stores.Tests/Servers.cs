@@ -3,6 +3,9 @@ using System.Security.Cryptography;
 namespace ShardForge.Tests.ObjectStores;
 
 /// <summary>The servers of all tests: s3rver for S3, Azurite for Azure.</summary>
+/// <remarks>
+/// <c>SHARDFORGE_S3_PORT</c> names another S3 server on 127.0.0.1, such as SeaweedFS. It needs the bucket and the key below.
+/// </remarks>
 [SetUpFixture]
 public sealed class Servers
 {
@@ -15,7 +18,10 @@ public sealed class Servers
     private static ServerProcess? s_s3, s_azure;
     private static DirectoryInfo? s_data;
 
-    internal static Uri S3 => AddressOf(s_s3);
+    internal static Uri S3 =>
+        Environment.GetEnvironmentVariable("SHARDFORGE_S3_PORT") is { } port
+            ? new Uri($"http://127.0.0.1:{ushort.Parse(port)}")
+            : AddressOf(s_s3);
 
     internal static Uri Azure => AddressOf(s_azure);
 
@@ -39,7 +45,7 @@ public sealed class Servers
         s_s3 = await ServerProcess.StartAsync("--openssl-legacy-provider", Path.Combine(modules, "s3rver/bin/s3rver.js"),
             "--silent", "--address", "127.0.0.1", "--port", "0", "--directory", Path.Combine(s_data.FullName, "s3"),
             "--configure-bucket", Bucket);
-        Set("AWS_ENDPOINT_URL", s_s3.Address.ToString());
+        Set("AWS_ENDPOINT_URL", S3.ToString());
         Set("AZURITE_ACCOUNTS", $"{AzureAccount}:{AzureKey}");
         s_azure = await ServerProcess.StartAsync(Path.Combine(modules, "azurite/dist/src/blob/main.js"),
             "--silent", "--blobHost", "127.0.0.1", "--blobPort", "0", "--location", Path.Combine(s_data.FullName, "azure"),

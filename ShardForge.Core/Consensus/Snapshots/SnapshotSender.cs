@@ -86,6 +86,8 @@ internal sealed class SnapshotSender(RaftGroup group)
     /// <summary>Whether a replica responds and has space for a snapshot.</summary>
     public async ValueTask<bool> WouldAcceptSnapshotAsync(RaftPeer peer, Term term, CancellationToken cancellationToken)
     {
+        if (!group.Options.CanReadSnapshot(group.Shard))
+            return false;
         PeerBuffer message = RaftMessage.Create(peer.Header(RaftMessageKind.SnapshotBegin, term), 32);
         RaftMessage.Write(message, InquiryTransfer);
         RaftMessage.Write(message, group.Applying.Applied.Value);

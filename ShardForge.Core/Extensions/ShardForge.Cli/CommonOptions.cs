@@ -42,6 +42,13 @@ internal sealed class CommonOptions
         Recursive = true,
     };
 
+    public Option<string?> ColdStore { get; } = new("--cold-store")
+    {
+        Description = "For a stopped node with cold storage: its folder, s3://bucket/prefix or azure://container/prefix.",
+        HelpName = "store",
+        Recursive = true,
+    };
+
     public Option<bool> Json { get; } = new("--json") { Description = "Write the result as JSON.", Recursive = true };
 
     public Option<bool> Table { get; } = new("--table") { Description = "Write a table, even to a file or pipe.", Recursive = true };
@@ -57,7 +64,7 @@ internal sealed class CommonOptions
 
     public void AddTo(RootCommand root)
     {
-        foreach (Option option in new Option[] { Data, Node, Certificate, Key, Trust, Json, Table, Timeout })
+        foreach (Option option in new Option[] { Data, Node, Certificate, Key, Trust, ColdStore, Json, Table, Timeout })
             root.Options.Add(option);
     }
 }

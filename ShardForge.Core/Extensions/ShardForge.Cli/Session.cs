@@ -1,5 +1,7 @@
 using System.CommandLine;
 using System.Globalization;
+using ShardForge.Admin;
+using ShardForge.Backup;
 
 namespace ShardForge.Cli;
 
@@ -7,6 +9,7 @@ namespace ShardForge.Cli;
 internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOptions options)
 {
     private CancellationToken _interrupted;
+    private StoreAddress? _coldAddress;
 
     public ToolConsole Console => console;
 
@@ -21,6 +24,18 @@ internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOpt
 
     /// <summary>The value of <c>--data</c>, or null for a remote node.</summary>
     public string? DataDirectory => parsed.GetValue(options.Data);
+
+    /// <summary>The store that <c>--cold-store</c> names, or null. It is opened at first use, and closed when the command ends.</summary>
+    public IObjectStore? ColdStore => field ??= _coldAddress?.OpenExisting();
+
+    /// <summary>Opens the directory of a stopped node. The caller disposes it.</summary>
+    public StoppedNode OpenStopped(string directory)
+    {
+        IObjectStore? store = ColdStore;
+        StoppedNode node = StoppedNode.Open(directory, console.Time);
+        node.ColdStore = store;
+        return node;
+    }
 
     /// <summary>Opens the node or directory that the options name. The caller disposes it.</summary>
     public Task<Target> OpenTargetAsync(CancellationToken cancellationToken) => Target.OpenAsync(this, options, cancellationToken);
@@ -56,6 +71,8 @@ internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOpt
         {
             if (parsed.GetValue(options.Timeout) is { } seconds)
                 limit.CancelAfter(TimeSpan.FromSeconds(seconds));
+            using StoreAddress? cold = parsed.GetValue(options.ColdStore) is { } address ? new(StoreAddress.Check(address)) : null;
+            _coldAddress = cold;
             int code = await run(this, limit.Token);
             await console.Output.FlushAsync(CancellationToken.None);
             return code;

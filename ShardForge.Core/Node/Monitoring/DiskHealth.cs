@@ -86,7 +86,8 @@ internal sealed class DiskHealth(NodeCore core, OpenReplicas replicas, ReplicaFa
         Exception? found = null;
         for (; error is not null; error = error.InnerException)
         {
-            if (DiskErrors.IsDiskFull(error) || Faults.IsLackOfDescriptors(error) || error is OutOfMemoryException)
+            if (DiskErrors.IsDiskFull(error) || Faults.IsLackOfDescriptors(error)
+                || error is OutOfMemoryException or ObjectStoreUnavailableException)
                 return null;
             if (error is IOException)
                 found = error;

@@ -162,6 +162,11 @@ internal sealed class NodeMonitor
                 StorageEngine = _core.Config.StorageEngine.Name,
                 DataBytes = engines.Sum(static engine => engine.DiskBytes + engine.MemtableBytes),
                 LogBytes = _core.Directory.Log.RetainedBytes,
+                ColdBytes = _core.Resources.Cold is null ? null : engines.Sum(static engine => engine.ColdBytes),
+                ColdCacheBytes = _core.Resources.Cold?.CacheBytes,
+                ReadQueue = _core.Config.DataDirectory is null || _core.Config.StorageEngine is not LsmEngineFactory ? null
+                    : IoUringReader.IsRefused ? "threads" : "io_uring",
+                DirectReads = _core.Resources.Options.DirectReads && !_core.Resources.Reads.IsDirectRefused,
                 Reads = engines.Sum(static engine => engine.Reads),
                 Writes = engines.Sum(static engine => engine.Writes),
                 DiskBytesWritten = engines.Sum(static engine => engine.DiskBytesWritten),

@@ -49,6 +49,13 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
                 "Give the node a valid certificate in PeerTls. Without one, it cannot open new connections to other nodes."));
         }
 
+        if (core.Resources.Reads.IsDirectRefused)
+        {
+            problems.Add(HealthProblem.Degraded(HealthProblemKinds.DirectReads, node,
+                $"Node {node} reads SSTables through the page cache, because its volume or operating system has no direct I/O.",
+                "Turn StorageResources.DirectReads off, or move the data to a volume that supports it, such as ext4 or XFS on Linux."));
+        }
+
         problems.AddRange(FindFailingTasks());
         problems.AddRange(core.Gateways.FindProblems());
         problems.AddRange(_sources.SelectMany(static source => source()));

@@ -201,11 +201,32 @@ internal sealed class ApplyLoop(
             }
 
             locks.Restrict(after, _goneLocks);
-            ended.Load(Core.Engine.Current, after);
+            await LoadEndedAsync(after, entry.Index, cancellationToken).ConfigureAwait(false);
             ReplicaLogMessages.Split(Core.Logger, Shard, Options.NodeId, entry.Index, split.Child, split.At, after.Slots);
         }
 
         CompleteGroup([entry], state);
+    }
+
+    // A read of cold data waits for the object store, because the split can be neither skipped nor applied in part.
+    private async ValueTask LoadEndedAsync(ShardShape shape, LogIndex index, CancellationToken cancellationToken)
+    {
+        for (int failures = 1; ; failures++)
+        {
+            try
+            {
+                ended.Load(Core.Engine.Current, shape);
+                break;
+            }
+            catch (ObjectStoreUnavailableException error)
+            {
+                stall.Note(error, index);
+            }
+
+            await stall.PauseAsync(failures, cancellationToken).ConfigureAwait(false);
+        }
+
+        stall.End(index);
     }
 
     private void CompleteGroup(ReadOnlySpan<CommittedEntry> entries, ReplicaStateRecord state)

@@ -28,7 +28,8 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         }
 
         return TryBeginRead(leader, request, out Timestamp at, out ReadWaiter? waiter) && waiter is null
-            && Read(shape, request, at) is { Status: ShardStatus.Ok } read && Core.Group!.HasLease(leader.Term) && !leader.IsLost
+            && reads.TryReadNewest(shape, request.Key.Span, request.Decided, out ShardResponse newest, out Timestamp expiry)
+            && Judge(request, at, newest, expiry) is { Status: ShardStatus.Ok } read && Core.Group!.HasLease(leader.Term) && !leader.IsLost
             ? read : null;
     }
 
@@ -69,7 +70,9 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
                 return NotLeader();
             }
 
-            ShardResponse read = Read(shape, request, at);
+            (ShardResponse newest, Timestamp expiry) =
+                await reads.ReadCheckedAsync(shape, request.Key, Timestamp.Max, request.Decided, cancellationToken).ConfigureAwait(false);
+            ShardResponse read = Judge(request, at, newest, expiry);
             if (read.Status == ShardStatus.Conflict)
                 leader.PessimisticLocks.Release(request.Transaction, request.Key.Span);
             return read.Status != ShardStatus.Ok || await MayReadAsync(leader, cancellationToken).ConfigureAwait(false)
@@ -174,9 +177,8 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         }
     }
 
-    private ShardResponse Read(ShardShape shape, PessimisticLockRequest request, Timestamp at)
+    private ShardResponse Judge(PessimisticLockRequest request, Timestamp at, ShardResponse read, Timestamp expiry)
     {
-        ShardResponse read = reads.ReadChecked(shape, request.Key.Span, Timestamp.Max, request.Decided, out Timestamp expiry);
         if (read.Status != ShardStatus.Ok)
             return read;
         if (!request.MayMove && read.Timestamp > request.Start)

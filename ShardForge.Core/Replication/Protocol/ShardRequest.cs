@@ -647,6 +647,9 @@ internal interface IShardReplica
     /// </summary>
     ShardResponse? ReadClosed(ShardCall read);
 
+    /// <summary>Like <see cref="ReadClosed"/>, but a point read does not block while it waits for the disk.</summary>
+    ValueTask<ShardResponse?> ReadClosedAsync(ShardCall read, CancellationToken cancellationToken) => new(ReadClosed(read));
+
     /// <summary>
     /// Executes a request on the leader. Failures that <see cref="ShardStatus"/> can express are returned, not thrown. A cancelled token
     /// ends the wait with <see cref="ShardStatus.TimedOut"/> (nothing was done) or, once a write was proposed, with

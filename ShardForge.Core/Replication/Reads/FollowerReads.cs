@@ -54,6 +54,20 @@ internal sealed class FollowerReads(ReplicaCore core, PointReads points, ScanRea
         return response is { Status: ShardStatus.Ok } ? response : null;
     }
 
+    /// <summary>Calls <see cref="Read"/> without blocking a point read on the disk. Returns null too if the wait is cancelled.</summary>
+    public async ValueTask<ShardResponse?> ReadAsync(ShardCall read, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return read.Request is ScanRequest ? Read(read) : await points.DeferAsync(
+                (Reads: this, Call: read), static state => state.Reads.Read(state.Call), cancellationToken).ConfigureAwait(false);
+        }
+        catch (OperationCanceledException)
+        {
+            return null;
+        }
+    }
+
     /// <summary>On the leader, closes a timestamp: promises that no new write will land at or below it.</summary>
     public async ValueTask<ShardResponse> CloseAsync(Timestamp wanted, CancellationToken cancellationToken)
     {

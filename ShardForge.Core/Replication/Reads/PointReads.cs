@@ -5,6 +5,7 @@ using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
+using ShardForge.Storage.Lsm.Reads;
 
 namespace ShardForge.Replication.Reads;
 
@@ -12,6 +13,7 @@ namespace ShardForge.Replication.Reads;
 /// <remarks>
 /// A read waits for the registered writes on its key that could land below it, checks for a lock, and reads the engine. Last, it checks
 /// that the shard's range and the history limit still allow the read. Thread-safe; the engine is read on the caller's thread.
+/// A block that is not in memory is awaited (<see cref="DeferredReads"/>): a fast path gives up, and a request repeats its read.
 /// </remarks>
 internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHints hints) : ReplicaPart(core)
 {
@@ -32,8 +34,9 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
             return new(refusal);
         if (!leader.IsIdle && IsRegistered(leader, KeyComparer.Hash(request.Key.Span)))
             return GetAfterWaitAsync(request, epoch, cancellationToken);
-        ShardResponse response = ReadChecked(shape, request.Key.Span, Timestamp.Max, request.Decided, out Timestamp expiry);
-        return expiry.IsZero ? new(response) : GetNowAsync(request, epoch, cancellationToken);
+        return !TryReadNewest(shape, request.Key.Span, request.Decided, out ShardResponse response, out Timestamp expiry)
+            ? GetAfterWaitAsync(request, epoch, cancellationToken)
+            : expiry.IsZero ? new(response) : GetNowAsync(request, epoch, cancellationToken);
     }
 
     // Reads the version at a timestamp (R07).
@@ -62,7 +65,8 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
             ShardResponse? early = Rules.R07ReadsAfterTheWait ? null : ReadChecked(shape, request.Key.Span, readAt, request.Decided, out _);
             if (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false) && Rules.R09WaitersMoveOn)
                 return NotLeader();
-            return early ?? ReadChecked(shape, request.Key.Span, readAt, request.Decided, out _);
+            return early
+                ?? (await ReadCheckedAsync(shape, request.Key, readAt, request.Decided, cancellationToken).ConfigureAwait(false)).Response;
         }
         catch (OperationCanceledException error)
         {
@@ -127,8 +131,9 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
                     places[count++] = place;
             }
 
+            using DeferredReads.Pass pass = DeferredReads.Try(engine.Engine);
             batch.Read(engine.Engine, places[..count], readAt);
-            isRight = IsStillRight(leader, shape, readAt);
+            isRight = !pass.HasMissed && IsStillRight(leader, shape, readAt);
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {
@@ -168,8 +173,9 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
             return false;
         try
         {
+            using DeferredReads.Pass pass = DeferredReads.Try(engine.Engine);
             version = MvccReader.Read(engine.Engine, key, readAt);
-            return version.Header.Expiry.IsZero;
+            return !pass.HasMissed && version.Header.Expiry.IsZero;
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {
@@ -208,12 +214,34 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
 
             if (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false) && Rules.R09WaitersMoveOn)
                 return NotLeader();
-            return ReadMany(shape, request, epoch);
+            return await DeferAsync((Reads: this, Shape: shape, Request: request, Epoch: epoch),
+                static call => call.Reads.ReadMany(call.Shape, call.Request, call.Epoch), cancellationToken).ConfigureAwait(false);
         }
         catch (OperationCanceledException error)
         {
             return Responses.TimedOut("writes of the keys", error);
         }
+    }
+
+    /// <summary>Calls a function that makes point reads and changes nothing, without blocking on a disk or an object store.</summary>
+    public ValueTask<TResult> DeferAsync<TState, TResult>(TState state, Func<TState, TResult> read, CancellationToken cancellationToken) =>
+        DeferredReads.RunAsync(Core.Engine.Handle.Engine, state, read, cancellationToken);
+
+    /// <summary>Calls <see cref="ReadChecked"/> without blocking.</summary>
+    public ValueTask<(ShardResponse Response, Timestamp Expiry)> ReadCheckedAsync(
+        ShardShape shape, ReadOnlyMemory<byte> key, Timestamp readAt, IReadOnlyList<DecidedTransaction> decided,
+        CancellationToken cancellationToken) => DeferAsync((Reads: this, Shape: shape, Key: key, At: readAt, Decided: decided),
+        static call => (call.Reads.ReadChecked(call.Shape, call.Key.Span, call.At, call.Decided, out Timestamp expiry), expiry),
+        cancellationToken);
+
+    /// <summary>Calls <see cref="ReadChecked"/> for the newest version. Returns false if that would have to wait for a block.</summary>
+    public bool TryReadNewest(
+        ShardShape shape, ReadOnlySpan<byte> key, IReadOnlyList<DecidedTransaction> decided, out ShardResponse response,
+        out Timestamp expiry)
+    {
+        using DeferredReads.Pass pass = DeferredReads.Try(Core.Engine.Handle.Engine);
+        response = ReadChecked(shape, key, Timestamp.Max, decided, out expiry);
+        return !pass.HasMissed;
     }
 
     /// <summary>
@@ -280,6 +308,10 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
             {
                 if (page.Count > 0 && CheckKey(shape, epoch, key.Span) is not null)
                     break;
+
+                // Each batch of blocks repeats the whole read, so a page that waits for the disk is kept to one batch.
+                if (page.Count >= BlockLoads.BlocksMax && DeferredReads.Current?.Loads is not null)
+                    break;
                 ShardResponse? locked = ReadOneOfMany(engine.Engine, shape, request, key.Span, out VersionRead version);
                 if (locked is { Status: ShardStatus.Locked })
                 {
@@ -335,7 +367,8 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
 
             if (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false) && Rules.R09WaitersMoveOn)
                 return NotLeader();
-            ShardResponse response = ReadChecked(shape, request.Key.Span, Timestamp.Max, request.Decided, out Timestamp expiry);
+            (ShardResponse response, Timestamp expiry) =
+                await ReadCheckedAsync(shape, request.Key, Timestamp.Max, request.Decided, cancellationToken).ConfigureAwait(false);
             return expiry.IsZero ? response : await GetNowAsync(request, epoch, cancellationToken).ConfigureAwait(false);
         }
         catch (OperationCanceledException error)

@@ -188,7 +188,10 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
 
             if (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false))
                 return NotLeader();
-            if (Read(table.Shape, request, item, out results[i]) is { } refusal)
+            (ShardResponse? refusal, results[i]) = await reads.DeferAsync((Service: this, table.Shape, Request: request, Item: item),
+                static call => (call.Service.Read(call.Shape, call.Request, call.Item, out RowLockResult result), result),
+                cancellationToken).ConfigureAwait(false);
+            if (refusal is not null)
                 return refusal;
             bytes += results[i].Value?.Length ?? 0;
             if (isBlocked && results[i].IsPresent)

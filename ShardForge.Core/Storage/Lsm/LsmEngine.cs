@@ -1,5 +1,6 @@
 using System.Buffers;
 using ShardForge.Common;
+using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Lsm.Compaction;
 using ShardForge.Storage.Lsm.Ingestion;
 using ShardForge.Storage.Lsm.Manifest;
@@ -64,8 +65,12 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
         _ingestion = new TableIngestion(_environment, _contents, _outputs, _flusher, _writes, _compactions, _health);
         _checkpoint = new LsmCheckpoint(_environment, _contents, _writes, _health);
         _purge = new DeletedRangePurge(_environment, _contents, _outputs, _writes, _compactions, _health);
+        Cold = new ColdTables(_environment, _contents, _compactions, _health);
         _health.Watch(_flusher, _compactions);
     }
+
+    /// <summary>Moves the engine's SSTables to and from the node's object store.</summary>
+    public ColdTables Cold { get; }
 
     /// <summary>Opens and recovers the engine in a directory. Blocks on disk I/O.</summary>
     public static LsmEngine Open(StorageEngineContext context, LsmOptions options, CancellationToken cancellationToken)
@@ -123,13 +128,16 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
         ThrowIfDisposed();
         if (cancellationToken.IsCancellationRequested)
             return ValueTask.FromCanceled<byte[]?>(cancellationToken);
-        ArrayBufferWriter<byte> value = new();
-        return new(_reads.TryGet(key.Span, value, snapshot: null) ? value.WrittenSpan.ToArray() : null);
+        return DeferredReads.RunAsync(this, (Reads: _reads, Key: key), static call =>
+        {
+            ArrayBufferWriter<byte> value = new();
+            return call.Reads.TryGet(call.Key.Span, value, snapshot: null) ? value.WrittenSpan.ToArray() : null;
+        }, cancellationToken);
     }
 
     public ValueTask<byte[]?[]> GetManyAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> keys, IStorageSnapshot? snapshot = null, CancellationToken cancellationToken = default) =>
-        _reads.GetManyAsync(keys, snapshot, cancellationToken);
+        _reads.GetManyAsync(this, keys, snapshot, cancellationToken);
 
     public IStorageIterator Scan(KeyRange range, StorageScanOptions? options = null) => _reads.Scan(range, options);
 

@@ -25,7 +25,7 @@ internal sealed class LsmEnvironment : IDisposable
         _ownResources = context.Resources is null ? new StorageResources() : null;
         Shared = (context.Resources ?? _ownResources!).Lsm;
         Shared.AddEngine(Counters);
-        Files = new LsmFiles(context.FileSystem, context.Directory!, Shared.Cache, Counters, scheduleDeletes);
+        Files = new LsmFiles(context.FileSystem, context.Directory!, Shared.Cache, Counters, scheduleDeletes, Shared);
     }
 
     public StorageEngineContext Context { get; }

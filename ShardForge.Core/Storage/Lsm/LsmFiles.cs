@@ -1,4 +1,5 @@
 using ShardForge.Common;
+using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Lsm.Manifest;
 using ShardForge.Storage.Lsm.Table;
 
@@ -11,18 +12,21 @@ namespace ShardForge.Storage.Lsm;
 /// CURRENT              names the manifest
 /// CLOSED               where files ended at a clean close
 /// MANIFEST-000001      edits
-/// 000002.sst           an SSTable
+/// 000002.sst           an SSTable, or its stub (see ColdStub)
 /// 000003.log           a write-ahead log
 /// </code>
 /// A file number is never reused. The next open deletes files that the manifest does not reference.
 /// </remarks>
 internal sealed class LsmFiles(
-    IFileSystem fileSystem, string directory, BlockCache cache, LsmCounters counters, Action scheduleDeletes) : TableStore
+    IFileSystem fileSystem, string directory, BlockCache cache, LsmCounters counters, Action scheduleDeletes, LsmShared? shared = null)
+    : TableStore
 {
     private readonly Lock _gate = new();
     private readonly Queue<string> _obsolete = new();
 
-    public IFileSystem FileSystem => fileSystem;
+    public override IFileSystem FileSystem => fileSystem;
+
+    public override DateTimeOffset Now => shared?.Cold?.Time.GetUtcNow() ?? default;
 
     public string Directory => directory;
 
@@ -42,21 +46,32 @@ internal sealed class LsmFiles(
 
     public override TableReader OpenTable(TableFile table)
     {
-        string path = TablePath(table.Number);
-        if (!fileSystem.FileExists(path))
-            throw new CorruptionException(path, 0, "the manifest names this table, and it is missing.");
-        IFile file = fileSystem.Open(path, FileOpenMode.Read);
-        long bytes = file.Length;
-        if (bytes == table.Bytes)
-        {
-            TableReader reader = TableReader.Open(file, bytes, table.Summary.SmallestSequence, cache, counters);
-            Invariant.Check(reader.Properties.Entries == table.Summary.Entries);
-            return reader;
-        }
-
-        file.Dispose();
-        throw new CorruptionException(path, bytes, $"the manifest says that this table has {table.Bytes:N0} bytes, and it has {bytes:N0}.");
+        TableReader reader = TableReader.Open(OpenFile(table), table.Bytes, table.Summary.SmallestSequence, cache, counters);
+        Invariant.Check(reader.Properties.Entries == table.Summary.Entries);
+        return reader;
     }
+
+    /// <summary>Opens an SSTable's file for reading. Behind a stub, that is a file with the bytes of its object.</summary>
+    public IFile OpenFile(TableFile table)
+    {
+        IFile file = Open(table, shared is { DirectReads: true }, out ColdStub? stub);
+        if (shared is { DirectReads: true } && PhysicalFileSystem.IsBuffered(file))
+            shared.IsDirectRefused = true;
+        return stub is null ? file : new ColdFile(file, stub, shared!.Cold);
+    }
+
+    /// <summary>Checks that an SSTable of the manifest exists with its length, and finds out its age and whether it is a stub.</summary>
+    public void Check(TableFile table)
+    {
+        using IFile file = Open(table, isDirect: false, out ColdStub? stub);
+        table.Stub = stub;
+        table.WrittenAt = Now;
+        if (shared?.Cold is not null && fileSystem is PhysicalFileSystem && File.GetLastWriteTimeUtc(file.Path) is var written
+            && written < table.WrittenAt)
+            table.WrittenAt = written;
+    }
+
+    public override void CountQueuedReads(int count) => shared?.CountQueuedReads(count);
 
     public override void DeleteTable(TableFile table) => DeleteLater(TablePath(table.Number));
 
@@ -108,7 +123,8 @@ internal sealed class LsmFiles(
         if (newest.Path is null)
             return;
         using IFile table = fileSystem.Open(newest.Path, FileOpenMode.Read);
-        TableFormat.ReadFooter(table, table.Length);
+        if (ColdStub.TryRead(table) is null)
+            TableFormat.ReadFooter(table, table.Length);
     }
 
     /// <summary>Lists the SSTables, logs and manifests in the directory, with their numbers.</summary>
@@ -130,6 +146,32 @@ internal sealed class LsmFiles(
         }
 
         return found;
+    }
+
+    // A stub is always shorter than its SSTable, so a file of the right length needs no further look.
+    private IFile Open(TableFile table, bool isDirect, out ColdStub? stub)
+    {
+        string path = TablePath(table.Number);
+        if (!fileSystem.FileExists(path))
+            throw new CorruptionException(path, 0, "the manifest names this table, and it is missing.");
+        IFile file = isDirect ? fileSystem.OpenDirect(path) : fileSystem.Open(path, FileOpenMode.Read);
+        try
+        {
+            long bytes = file.Length;
+            stub = bytes == table.Bytes ? null : ColdStub.TryRead(file);
+            if ((bytes = stub?.TableBytes ?? bytes) != table.Bytes)
+            {
+                throw new CorruptionException(
+                    path, bytes, $"the manifest says that this table has {table.Bytes:N0} bytes, and it has {bytes:N0}.");
+            }
+
+            return stub is null || shared?.Cold is not null ? file : throw stub.StoreIsNotSet();
+        }
+        catch
+        {
+            file.Dispose();
+            throw;
+        }
     }
 
     private static bool TryNumber(ReadOnlySpan<char> digits, out ulong number) =>

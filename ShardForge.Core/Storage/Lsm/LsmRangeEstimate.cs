@@ -54,6 +54,13 @@ internal static class LsmRangeEstimate
     {
         TableReader reader = table.Reader;
         int first = reader.FindBlock(start, EntryTrailer.Newest), last = reader.FindBlock(end, EntryTrailer.Newest);
+        if (table.Stub is not null)
+        {
+            // An estimate is not worth a request to the object store. A range within one block counts as half of it.
+            double share = Math.Max(0.5, last - first) / Math.Max(1, reader.BlockCount);
+            return new RangeEstimate((long)(share * table.Bytes), (long)Math.Ceiling(share * table.Summary.Entries), EntriesRead: 0);
+        }
+
         using LevelCursor cursor = new(new TableRun([table]), fillCache: false);
         if (last - first < 2)
             return Count(cursor, start, end);

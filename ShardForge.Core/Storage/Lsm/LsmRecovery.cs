@@ -117,16 +117,7 @@ internal sealed class LsmRecovery(LsmEnvironment environment, LsmContents conten
         foreach (TableFile[] level in version.Levels)
         {
             foreach (TableFile table in level)
-            {
-                string path = _files.TablePath(table.Number);
-                if (!_fileSystem.FileExists(path))
-                    throw new CorruptionException(path, 0, "the manifest names this table, and it is missing.");
-                using IFile file = _fileSystem.Open(path, FileOpenMode.Read);
-                if (file.Length == table.Bytes)
-                    continue;
-                string difference = $"the manifest says that this table has {table.Bytes:N0} bytes, and it has {file.Length:N0}.";
-                throw new CorruptionException(path, file.Length, difference);
-            }
+                _files.Check(table);
         }
     }
 

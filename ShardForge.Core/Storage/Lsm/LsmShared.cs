@@ -1,3 +1,4 @@
+using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Lsm.Compaction;
 using ShardForge.Storage.Lsm.Memtables;
 using ShardForge.Storage.Lsm.Table;
@@ -23,10 +24,12 @@ internal sealed class LsmShared : IDisposable
     private readonly HashSet<LsmCounters> _engines = [];
     private long _earlierHits, _earlierMisses;    // the block cache counts of engines that have been closed
     private int _engineCount;
+    private long _queuedReads;
 
     public LsmShared(StorageResourceOptions options, long spareBytesMax = long.MaxValue)
     {
         _writeBufferBytes = options.WriteBufferBytes;
+        DirectReads = options.DirectReads;
         Cache = new BlockCache(options.BlockCacheBytes);
         long spareBytes = Math.Min(options.WriteBufferBytes, spareBytesMax);
         Chunks = new NativeChunkPool((int)Math.Min(ChunksKeptMax, spareBytes / NativeChunkPool.ChunkBytes));
@@ -46,6 +49,18 @@ internal sealed class LsmShared : IDisposable
     public RateLimit RateLimit { get; }
 
     public CompactionThrottle CompactionThrottle { get; } = new(static () => ThreadPool.PendingWorkItemCount > 0);
+
+    /// <inheritdoc cref="StorageResourceOptions.DirectReads"/>
+    public bool DirectReads { get; }
+
+    /// <summary>Whether an SSTable is read through the page cache although <see cref="DirectReads"/> is set.</summary>
+    public bool IsDirectRefused { get; set; }
+
+    /// <summary>The number of blocks and read-ahead windows that were read asynchronously.</summary>
+    public long QueuedReads => Interlocked.Read(ref _queuedReads);
+
+    /// <inheritdoc cref="StorageResources.Cold"/>
+    public ColdTier? Cold { get; init; }
 
     /// <summary>Called when a background job finds the disk full.</summary>
     public Action? DiskIsFull { get; init; }
@@ -71,6 +86,8 @@ internal sealed class LsmShared : IDisposable
             }
         }
     }
+
+    public void CountQueuedReads(int count) => Interlocked.Add(ref _queuedReads, count);
 
     public void AddEngine(LsmCounters counters)
     {

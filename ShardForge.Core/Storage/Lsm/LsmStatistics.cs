@@ -25,6 +25,13 @@ internal static class LsmStatistics
                 rangeDeletes += levels[level].RangeDeletes;
             }
 
+            long coldBytes = 0, stubBytes = 0;
+            foreach (TableFile table in environment.Shared.Cold is null ? [] : version.Levels.SelectMany(static level => level))
+            {
+                if (table.Stub is { } stub)
+                    (coldBytes, stubBytes) = (coldBytes + table.Bytes, stubBytes + stub.FileBytes);
+            }
+
             return new StorageStatistics
             {
                 Engine = LsmEngine.EngineName,
@@ -32,7 +39,8 @@ internal static class LsmStatistics
                 Writes = counters.Writes,
                 UserBytesWritten = counters.UserBytesWritten,
                 DiskBytesWritten = counters.DiskBytesWritten,
-                DiskBytes = version.Bytes + contents.Versions.ManifestEndOffset + (contents.Log?.DiskBytes ?? 0),
+                DiskBytes = version.Bytes - coldBytes + stubBytes + contents.Versions.ManifestEndOffset + (contents.Log?.DiskBytes ?? 0),
+                ColdBytes = coldBytes,
                 LiveBytesEstimate = SortedRun.EstimateLiveBytes(version),
                 MemtableBytes = state.MemtableBytes,
                 KeyCountEstimate = Math.Max(0, entries - (2 * deletes)),

@@ -8,7 +8,8 @@ namespace ShardForge.Testing;
 /// <param name="life">The number of power cuts and kills before the handle was opened.</param>
 /// <param name="content">The file's unsynced state, or null if the handle is read-only and nobody is writing the file.</param>
 /// <param name="reader">The underlying file of a read-only handle, otherwise null.</param>
-internal sealed class FaultyFile(FaultyFileSystem owner, string path, int life, FaultyContent? content, IFile? reader) : IFile
+internal sealed class FaultyFile(FaultyFileSystem owner, string path, int life, FaultyContent? content, IFile? reader)
+    : IFile, INonBlockingFile
 {
     private bool _disposed;
 
@@ -32,6 +33,34 @@ internal sealed class FaultyFile(FaultyFileSystem owner, string path, int life, 
     {
         Check(FileOperationKind.Read, out _, offset, buffer.Length);
         return Reader.Read(buffer, offset);
+    }
+
+    // A hook may block to simulate a slow disk, so with one, no read counts as quick.
+    public bool TryReadNow(Span<byte> buffer, long offset)
+    {
+        ObjectDisposedException.ThrowIf(_disposed, this);
+        owner.CheckLife(life);
+        if (owner.BeforeOperation is not null || owner.IsPowerOff || Reader is not INonBlockingFile quick
+            || !quick.TryReadNow(buffer, offset))
+            return false;
+        Check(FileOperationKind.Read, out _, offset, buffer.Length);
+        return true;
+    }
+
+    /// <summary>Counts a read, fails it if that is planned, and otherwise starts it in the queue of the underlying file system.</summary>
+    public void Start(QueuedReads reads, int index, IReadQueue queue)
+    {
+        try
+        {
+            Check(FileOperationKind.Read, out _, reads[index].Offset, reads[index].Buffer.Length);
+        }
+        catch (Exception error)
+        {
+            reads.Fail(index, error);
+            return;
+        }
+
+        queue.Start(reads, index, Reader);
     }
 
     public void Write(ReadOnlySpan<byte> bytes, long offset)

@@ -182,7 +182,28 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
     }
 
     /// <inheritdoc/>
-    public IFile Open(string path, FileOpenMode mode)
+    public IFile Open(string path, FileOpenMode mode) => Open(path, mode, isDirect: false);
+
+    /// <inheritdoc/>
+    public IFile OpenDirect(string path) => Open(path, FileOpenMode.Read, isDirect: true);
+
+    /// <inheritdoc/>
+    /// <remarks>Each read counts as an operation. <see cref="BeforeOperation"/> runs on a reader thread, where it may block.</remarks>
+    public Task ReadAsync(ReadOnlyMemory<FileRead> reads, Memory<int> bytesRead)
+    {
+        QueuedReads queued = new(reads, bytesRead);
+        for (int index = 0; index < queued.Count; index++)
+        {
+            if (BeforeOperation is null && _inner is IReadQueue queue && queued[index].File is FaultyFile file)
+                file.Start(queued, index, queue);
+            else
+                ReaderThreads.Start(queued, index);
+        }
+
+        return queued.Task;
+    }
+
+    private FaultyFile Open(string path, FileOpenMode mode, bool isDirect)
     {
         int life = _life;
         Check(FileOperationKind.Open, path, out _);
@@ -192,7 +213,7 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
             CheckLife(life);
             bool exists = _inner.FileExists(full);
             if (mode == FileOpenMode.Read && !_contents.ContainsKey(full))
-                return new FaultyFile(this, path, life, content: null, _inner.Open(full, mode));
+                return new FaultyFile(this, path, life, content: null, isDirect ? _inner.OpenDirect(full) : _inner.Open(full, mode));
             if (!_contents.TryGetValue(full, out FaultyContent? content))
             {
                 IFile file = _inner.Open(full, mode == FileOpenMode.CreateOrTruncate && exists ? FileOpenMode.ReadWrite : mode);

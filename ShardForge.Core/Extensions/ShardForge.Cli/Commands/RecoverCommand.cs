@@ -45,7 +45,7 @@ internal static class RecoverCommand
             {
                 IEnumerable<string> others = (session.Get(also) ?? []).Select(FullPathOf);
                 foreach (string directory in others.Except([FullPathOf(session.DataDirectory!)], StringComparer.Ordinal))
-                    survivors.Add(StoppedNode.Open(directory, session.Console.Time));
+                    survivors.Add(session.OpenStopped(directory));
 
                 // A single directory comes back with all that it has, unless it shows that the nodes were lost in the middle of writes.
                 bool isPlainCopy = survivors.Count == 1 && !session.Get(strict) && !session.Get(assumeIdle);

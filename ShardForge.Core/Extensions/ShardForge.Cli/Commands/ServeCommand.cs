@@ -35,7 +35,8 @@ internal static class ServeCommand
             IConfiguration settings = flags.ReadSettings(session);
             using ILoggerFactory loggers = NodeServer.CreateLoggers(settings, LogLevel.Warning);
             using ServedStores stores = new();
-            ShardForgeConfig config = flags.ReadConfig(session, settings).OpenBackupStores(stores.Open) with { LoggerFactory = loggers };
+            ShardForgeConfig config = flags.ReadConfig(session, settings).OpenBackupStores(stores.Open).OpenColdStore(stores.Open);
+            config = config with { LoggerFactory = loggers };
             await using ShardForgeCluster node = await Task.Run(() => ShardForgeCluster.Open(config), CancellationToken.None);
             ShardForgeConsoleOptions console = new() { AllowActions = session.Get(allowActions), ShowData = session.Get(showData) };
             await using NodeServer? server = session.Get(http) is { } address ? await NodeServer.StartAsync(node, config, address, console)

@@ -2,7 +2,7 @@ using ShardForge.Backup;
 
 namespace ShardForge.Cli.Serving;
 
-/// <summary>Opens the backup stores that the settings of <c>serve</c> name by their address, and closes them after the node.</summary>
+/// <summary>Opens the object stores that the settings of <c>serve</c> name by their address, and closes them after the node.</summary>
 internal sealed class ServedStores : IDisposable
 {
     private readonly List<StoreAddress> _opened = [];

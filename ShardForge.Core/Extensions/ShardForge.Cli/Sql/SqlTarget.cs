@@ -32,6 +32,7 @@ internal sealed class SqlTarget : IAsyncDisposable
             DataDirectory = session.DataDirectory,
             StorageEngine = node.Engine == StorageEngines.InMemory().Name ? StorageEngines.InMemory() : StorageEngines.Parse(node.Engine),
             LocalAdministration = false,
+            ColdStorage = session.ColdStore is { } store ? new ColdStorageOptions { Store = store, After = TimeSpan.MaxValue } : null,
         }, cancellationToken);
         await session.TellAsync($"The node is not running: its database is opened for this call.");
         return new SqlTarget(opened.Admin, opened);

@@ -71,6 +71,14 @@ const disks = nodes => card('Disks', {}, table('Disks', [
   numeric('Log', node => node.statistics?.logBytes, bytes),
   numeric('Free', node => node.statistics?.diskFreeBytes, bytes),
   numeric('Volume', node => node.statistics?.diskBytes, bytes),
+  ...nodes.some(node => Number.isFinite(node.statistics?.coldBytes)) ? [
+    numeric('Cold', node => node.statistics?.coldBytes, bytes),
+    numeric('Cold cache', node => node.statistics?.coldCacheBytes, bytes),
+  ] : [],
+  {
+    title: 'Read queue',
+    cell: ({ statistics }) => statistics?.readQueue ? statistics.readQueue + (statistics.directReads ? ', direct' : '') : '–',
+  },
 ], nodes, { isGrid: true }));
 
 const trips = nodes => nodes.length > 1 && card('Round trips', {}, table('Round trips', [

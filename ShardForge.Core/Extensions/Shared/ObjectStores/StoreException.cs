@@ -1,7 +1,18 @@
 namespace ShardForge.Backup.ObjectStores;
 
 /// <summary>A request that failed permanently or ran out of retries. Outside callers see it as an <see cref="IOException"/>.</summary>
-internal sealed class StoreException(StoreErrorKind kind, string message, Exception error) : IOException(message, error)
+internal sealed class StoreException : IOException
 {
-    public StoreErrorKind Kind { get; } = kind;
+    /// <summary>E_ACCESSDENIED, by which a starting node tells a store that refuses it from one that is down.</summary>
+    private const int AccessDenied = unchecked((int)0x80070005);
+
+    public StoreException(StoreErrorKind kind, string message, Exception error)
+        : base(message, error)
+    {
+        Kind = kind;
+        if (kind == StoreErrorKind.Final)
+            HResult = AccessDenied;
+    }
+
+    public StoreErrorKind Kind { get; }
 }

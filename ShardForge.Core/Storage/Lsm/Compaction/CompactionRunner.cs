@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Storage.Lsm.Manifest;
 using ShardForge.Storage.Lsm.Reads;
 
@@ -92,7 +93,10 @@ internal sealed class CompactionRunner(
                 outputs.Delete(part.Edit);
 
             // Report the failure before ended(), which schedules the next compaction and must know about a full disk or a failure.
-            if (!(failure is OperationCanceledException && job.Manual is { Stop.IsCancellationRequested: true }))
+            // An object store that is down hinders no writes: the scheduler leaves cold SSTables alone until it answers.
+            if (failure is ObjectStoreUnavailableException)
+                LsmHealth.FailWaiters(job.Manual is null ? [] : [job.Manual.Completion], CompactionScheduler.StoreIsDown(failure.Message));
+            else if (!(failure is OperationCanceledException && job.Manual is { Stop.IsCancellationRequested: true }))
                 health.OnJobFailed(failure);
             ended(job);
             return;

@@ -63,6 +63,9 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         }
     }
 
+    public static ShardForgeException StoreIsDown(string reason) =>
+        new($"The compaction needs cold data. {reason} Try again later.", isTransient: true);
+
     /// <summary>Starts or schedules the compactions that are due when the engine has opened. The caller holds the gate.</summary>
     public void BeginLocked()
     {
@@ -81,7 +84,13 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     public async Task CompactAsync(KeyRange range, IProgress<StorageCompactionProgress>? progress, CancellationToken cancellationToken)
     {
         lock (_gate)
+        {
+            // Fail before the flush, so that retries do not fill level 0 with tiny SSTables.
+            if (range.Start.IsEmpty && !range.HasEnd && FindUnreadableLocked().Length > 0)
+                throw StoreIsDown("The object store is unavailable.");
             _comingRanges++;
+        }
+
         KeyRange own = range.HasEnd ? KeyRange.Between(range.Start.ToArray(), range.End.ToArray()) : KeyRange.From(range.Start.ToArray());
         ManualCompaction compaction = new(own, ManualPieceTables * _options.TableBytes, progress, cancellationToken);
         try
@@ -212,9 +221,25 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     {
         LsmVersion version = _contents.Versions.Current;
         if (!_manual.TryPeek(out ManualCompaction? manual) || manual.IsRunning)
-            return CompactionPicker.Pick(version, _options, _running, IsCalmLocked()) is not null;
+            return PickLocked(version) is not null;
         manual.Begin(version, _contents.Versions.NextFileNumber);
-        return manual.Stop.IsCancellationRequested || manual.Next(version) is not { } pick || CompactionPicker.CanRun(pick, _running);
+        return IsAbandoned(manual) || manual.Next(version) is not { } pick || CompactionPicker.CanRun(pick, _running);
+    }
+
+    private static bool IsAbandoned(ManualCompaction manual) => manual.Stop.IsCancellationRequested || manual.Completion.Task.IsFaulted;
+
+    /// <summary>Returns the cold SSTables while the object store is down, and none otherwise.</summary>
+    private TableFile[] FindUnreadableLocked() => _environment.Shared.Cold is not { IsDown: true } ? []
+        : [.. _contents.Versions.Current.Levels.SelectMany(static level => level).Where(static table => table.Stub is not null)];
+
+    private CompactionPick? PickLocked(LsmVersion version)
+    {
+        if (FindUnreadableLocked() is not [_, ..] cold)
+            return CompactionPicker.Pick(version, _options, _running, IsCalmLocked());
+
+        // The cold SSTables count as taken by another compaction. If that blocks level 0, merging it in place postpones a write stall.
+        List<CompactionPick> taken = [.. _running, new([new(0, cold)], OutputLevel: 0, [], IsMove: false)];
+        return CompactionPicker.Pick(version, _options, taken, IsCalmLocked()) ?? RunPicker.PickWithinLevelZero(version, _options, taken);
     }
 
     /// <summary>
@@ -274,7 +299,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         if (_manual.TryPeek(out ManualCompaction? manual) && !manual.IsRunning)
         {
             manual.Begin(version, _contents.Versions.NextFileNumber);
-            pick = manual.Stop.IsCancellationRequested ? null : manual.Next(version);
+            pick = IsAbandoned(manual) ? null : manual.Next(version);
             if (pick is null)
             {
                 ended = _manual.Dequeue();
@@ -288,7 +313,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         else
         {
             manual = null;
-            pick = CompactionPicker.Pick(version, _options, _running, IsCalmLocked());
+            pick = PickLocked(version);
             if (pick is null)
                 return null;
         }
@@ -331,7 +356,8 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
             return;
         }
 
-        Report(manual, ended: true);
+        if (!manual.Completion.Task.IsFaulted)
+            Report(manual, ended: true);
         manual.Completion.TrySetResult();
     }
 

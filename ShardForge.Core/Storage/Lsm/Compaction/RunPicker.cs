@@ -77,6 +77,19 @@ internal static class RunPicker
         return ratio <= 1 ? 0 : (int)Math.Floor(Math.Log(ratio, Math.Max(2, options.LevelZeroTables)));
     }
 
+    /// <summary>Merges the newest runs of level 0, down to the first that is cold, into one run that stays in level 0.</summary>
+    public static CompactionPick? PickWithinLevelZero(LsmVersion version, LsmOptions options, IReadOnlyList<CompactionPick> running)
+    {
+        List<SortedRun> runs = SortedRun.Of(version);
+        int count = runs.TakeWhile(static run => run.Level == 0 && run.Tables.All(static table => table.Stub is null)).Count();
+        if (count < Math.Max(2, options.LevelZeroTables))
+            return null;
+        CompactionPick pick = new(
+            [.. runs.Take(count).Select(static run => new CompactionInput(0, run.Tables))], OutputLevel: 0,
+            [.. runs.Skip(count).Select(static run => run.Tables)], IsMove: false);
+        return CompactionPicker.CanRun(pick, running) ? pick : null;
+    }
+
     /// <summary>Picks a trivial move for level 0 SSTables that overlap no other input, as sequential inserts produce.</summary>
     private static CompactionPick? PickMove(
         LsmVersion version, List<SortedRun> runs, LsmOptions options, IReadOnlyList<CompactionPick> running)

@@ -48,7 +48,9 @@ internal static class LevelChecker
         foreach (TableFile[] run in Runs(version))
         {
             place.Clear();
-            foreach (TableFile table in run)
+
+            // A check must not depend on the object store.
+            foreach (TableFile table in run.Where(static table => table.Stub is null))
             {
                 using Table.TableCursor cursor = new(fillCache: false);
                 cursor.Open(table.Reader);

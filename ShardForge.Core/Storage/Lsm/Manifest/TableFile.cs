@@ -1,3 +1,5 @@
+using ShardForge.Common;
+using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Manifest;
@@ -14,6 +16,7 @@ internal sealed class TableFile
     private TableReader? _reader;
     private int _references;
     private volatile bool _removed;
+    private volatile ColdStub? _stub;
 
     public TableFile(TableStore store, ulong number, TableSummary summary, int suffixBytes)
     {
@@ -27,6 +30,19 @@ internal sealed class TableFile
     }
 
     public ulong Number { get; }
+
+    public TableStore Store => _store;
+
+    /// <summary>The stub that stands for the SSTable while it is in the object store, or null while it is on the local disk.</summary>
+    public ColdStub? Stub { get => _stub; set => _stub = value; }
+
+    /// <summary>When the SSTable was written. Known only if the node has cold storage.</summary>
+    public DateTimeOffset WrittenAt { get; set; }
+
+    /// <summary>Whether the SSTable cannot be moved to the object store, because it is too small for a stub or is corrupt.</summary>
+    public bool StaysLocal { get; set; }
+
+    public bool IsRemoved => _removed;
 
     public TableSummary Summary { get; }
 
@@ -99,13 +115,28 @@ internal sealed class TableFile
     private TableReader Open()
     {
         lock (_gate)
-            return _reader ??= _store.OpenTable(this);
+        {
+            if (_reader is not null)
+                return _reader;
+            TableReader reader = _store.OpenTable(this);
+            reader.Owner = this;
+            Volatile.Write(ref _reader, reader);
+            return reader;
+        }
     }
 }
 
 /// <summary>The engine's services for opening and deleting SSTable files.</summary>
 internal abstract class TableStore
 {
+    public abstract IFileSystem FileSystem { get; }
+
+    /// <summary>The value of <see cref="TableFile.WrittenAt"/> for a new SSTable.</summary>
+    public abstract DateTimeOffset Now { get; }
+
+    /// <summary>Counts reads that are made asynchronously.</summary>
+    public abstract void CountQueuedReads(int count);
+
     /// <summary>Opens an SSTable and reads its footer and metadata. Blocks.</summary>
     public abstract TableReader OpenTable(TableFile table);
 

@@ -221,7 +221,7 @@ internal sealed class VersionSet : IDisposable
         {
             TableFile table = removed.TryGetValue(number, out TableFile? moved)
                 ? moved
-                : new TableFile(_store, number, summary, VersionSuffixBytes);
+                : new TableFile(_store, number, summary, VersionSuffixBytes) { WrittenAt = _store.Now };
             result[level] = Sort(level, result[level].Append(table));
         }
 

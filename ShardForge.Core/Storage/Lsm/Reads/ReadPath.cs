@@ -58,7 +58,7 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
 
     /// <summary>Reads many keys from one read state at one sequence number, in key order for block locality.</summary>
     public ValueTask<byte[]?[]> GetManyAsync(
-        IReadOnlyList<ReadOnlyMemory<byte>> keys, IStorageSnapshot? snapshot, CancellationToken cancellationToken)
+        IStorageEngine engine, IReadOnlyList<ReadOnlyMemory<byte>> keys, IStorageSnapshot? snapshot, CancellationToken cancellationToken)
     {
         environment.ThrowIfDisposed();
         ArgumentNullException.ThrowIfNull(keys);
@@ -70,22 +70,19 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
         }
 
         Array.Sort(sorted, static (left, right) => left.Key.Span.SequenceCompareTo(right.Key.Span));
-        byte[]?[] values = new byte[]?[sorted.Length];
-        ArrayBufferWriter<byte> value = new();
-        using ReadEpoch epoch = ReadEpoch.Enter();
-        ReadState state = contents.CurrentState();
-        ulong sequence = SequenceOf(snapshot);
-        foreach ((ReadOnlyMemory<byte> key, int place) in sorted)
+        ReadState state = contents.AcquireState();
+        MultiKeyRead read;
+        try
         {
-            if (cancellationToken.IsCancellationRequested)
-                return ValueTask.FromCanceled<byte[]?[]>(cancellationToken);
-            _counters.CountRead();
-            value.ResetWrittenCount();
-            if (state.TryGet(key.Span, sequence, value))
-                values[place] = value.WrittenSpan.ToArray();
+            read = new MultiKeyRead(environment, sorted, state, SequenceOf(snapshot));
+        }
+        catch
+        {
+            state.Release();
+            throw;
         }
 
-        return new(values);
+        return read.RunAsync(engine, cancellationToken);
     }
 
     public IStorageIterator Scan(KeyRange range, StorageScanOptions? options)

@@ -121,6 +121,8 @@ internal sealed class ReadState : IRetired
             {
                 if (reader.TrySeek(reader.FindBlock(key, seek), key, hash, seek, nextBlock: false, ref hit) && hit.Found.IsKey)
                     return Deliver(hit.Found.Trailer, hit.Found.Value, covered, value);
+                if (hit.IsDeferred)
+                    return false;
             }
             finally
             {

@@ -14,6 +14,9 @@ internal enum LsmVersionRead
     /// A tombstone, a range tombstone or an entry newer than the snapshot is in the way. The caller must fall back to a merging iterator.
     /// </summary>
     NeedsMerge,
+
+    /// <summary>The answer is in a block that has not been read yet (<see cref="DeferredReads"/>).</summary>
+    Deferred,
 }
 
 /// <summary>
@@ -60,7 +63,7 @@ internal readonly ref struct VersionSeek(ulong sequence, Span<byte> suffix, IBuf
         try
         {
             if (!table.TrySeek(block, key, hash, Trailer, nextBlock: true, ref hit) || !hit.Found.IsInGroup(key, SuffixBytes))
-                return LsmVersionRead.NotHere;
+                return hit.IsDeferred ? LsmVersionRead.Deferred : LsmVersionRead.NotHere;
 
             // An entry newer than the snapshot, or a tombstone, is rare enough to leave to the general path.
             if (EntryTrailer.Sequence(hit.Found.Trailer) > sequence || EntryTrailer.Kind(hit.Found.Trailer) != EntryKind.Put)

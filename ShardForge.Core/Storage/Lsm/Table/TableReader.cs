@@ -1,5 +1,7 @@
 using System.Runtime.InteropServices;
 using ShardForge.Common;
+using ShardForge.Storage.Lsm.Manifest;
+using ShardForge.Storage.Lsm.Reads;
 
 namespace ShardForge.Storage.Lsm.Table;
 
@@ -13,7 +15,7 @@ internal sealed unsafe class TableReader : IDisposable
     [ThreadStatic]
     private static ReadBuffer? s_threadBuffer;
 
-    private readonly IFile _file;
+    private volatile IFile _file;
     private readonly long _fileBytes;
     private readonly BlockCache _cache;
     private readonly LsmCounters _counters;
@@ -37,6 +39,14 @@ internal sealed unsafe class TableReader : IDisposable
 
     public string Path => _file.Path;
 
+    /// <summary>The file that blocks are read from now; see <see cref="ReplaceFile"/>.</summary>
+    public IFile File => _file;
+
+    /// <summary>
+    /// The SSTable in the manifest, or null if this one is not part of an engine. Only the former is read asynchronously.
+    /// </summary>
+    public TableFile? Owner { get; set; }
+
     public TableProperties Properties { get; private set; } = new();
 
     /// <summary>The SSTable's range tombstones, as the fragments that were written.</summary>
@@ -47,6 +57,9 @@ internal sealed unsafe class TableReader : IDisposable
 
     /// <summary>Returns where a data block starts in the file. For <see cref="BlockCount"/>, that is the end of the data.</summary>
     public long OffsetOf(int block) => block < BlockCount ? _index!.Handle(block).Offset : _dataEndOffset;
+
+    /// <summary>Returns a key at or above all keys of a block, and below those of the next.</summary>
+    public ReadOnlySpan<byte> SeparatorOf(int block) => _index!.Separator(block);
 
     /// <summary>Opens an SSTable. Takes ownership of <paramref name="file"/>, even on failure.</summary>
     /// <param name="file">The SSTable's file.</param>
@@ -109,6 +122,8 @@ internal sealed unsafe class TableReader : IDisposable
                 if (TrySeekBlock(number, key, hash, trailer, ref hit))
                     return true;
                 hit.Release();
+                if (hit.IsDeferred)
+                    break;
             }
 
             return false;
@@ -223,6 +238,28 @@ internal sealed unsafe class TableReader : IDisposable
         }
     }
 
+    /// <summary>Verifies the checksum of every data block, without the block cache.</summary>
+    public void VerifyChecksums(CancellationToken cancellationToken)
+    {
+        using ReadBuffer buffer = new();
+        for (int number = 0; number < BlockCount; number++)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            buffer.Read(_file, _tableId, _index!.Handle(number), _dataEndOffset);
+        }
+    }
+
+    /// <summary>
+    /// Switches to another file with the same bytes, when the SSTable moves to or from the object store. Cached blocks stay. The old file
+    /// is closed once no blocking read uses it; an asynchronous read of it fails and is repeated.
+    /// </summary>
+    public void ReplaceFile(IFile file)
+    {
+        IFile old = _file;
+        _file = file;
+        ReadEpoch.Retire(new RetiredFile(old));
+    }
+
     public void Dispose()
     {
         FreeMemory();
@@ -248,13 +285,16 @@ internal sealed unsafe class TableReader : IDisposable
             bool isLoose;
             try
             {
-                block = Read(number, fillCache: true, buffer, out isLoose);
+                block = ReadOrDefer(number, buffer, out isLoose);
             }
             finally
             {
                 buffer.Forget();
             }
 
+            hit.IsDeferred = block == null;
+            if (hit.IsDeferred)
+                return false;
             if (isLoose)
                 hit.Own(_cache, block);
             view = BlockView.Of(block);
@@ -272,6 +312,27 @@ internal sealed unsafe class TableReader : IDisposable
     /// <summary>Prefetches the header, tags and offsets of a typical block.</summary>
     private static void PrefetchHead(CachedBlock* block) => Prefetch.Lines(block, 384);
 
+    /// <summary>Reads a block for a point read. Returns null if that would have to wait, and the thread's reads are deferred.</summary>
+    private CachedBlock* ReadOrDefer(int number, ReadBuffer buffer, out bool isLoose)
+    {
+        if (Owner is null || DeferredReads.Current is not { } deferred)
+            return Read(number, fillCache: true, buffer, out isLoose);
+        BlockHandle handle = _index!.Handle(number);
+        IFile file = _file;
+        if ((deferred.Loads is { } loads && loads.TryGet(this, number, out ReadOnlySpan<byte> stored))
+            || buffer.TryReadNow(file, handle, out stored))
+        {
+            _counters.CountMiss();
+            return Admit(number, BlockReader.Check(file, _tableId, handle, stored), fillCache: true, out isLoose);
+        }
+
+        // The lookup is counted again when it is repeated.
+        _counters.CountReads(-1);
+        deferred.Miss()?.Add(this, number, handle);
+        isLoose = false;
+        return null;
+    }
+
     /// <summary>Reads a block from the file.</summary>
     /// <param name="number">The block's index.</param>
     /// <param name="fillCache">Whether to add the block to the cache. If so, the caller must be in a read epoch.</param>
@@ -280,9 +341,13 @@ internal sealed unsafe class TableReader : IDisposable
     private CachedBlock* Read(int number, bool fillCache, ReadBuffer buffer, out bool isLoose)
     {
         _counters.CountMiss();
+        return Admit(number, buffer.Read(_file, _tableId, _index!.Handle(number), _dataEndOffset, Owner?.Store), fillCache, out isLoose);
+    }
+
+    private CachedBlock* Admit(int number, StoredBlock stored, bool fillCache, out bool isLoose)
+    {
         BlockHandle handle = _index!.Handle(number);
         nint* cell = _index.Cell(number);
-        StoredBlock stored = buffer.Read(_file, _tableId, handle, _dataEndOffset);
         CachedBlock* block = Decode(stored, handle, _tagRoom);
 
         // The entry count is known only after decoding. Decode again if the tags need more room.
@@ -426,6 +491,11 @@ internal sealed unsafe class TableReader : IDisposable
             NativeMemory.AlignedFree(_filter);
         _filter = null;
     }
+
+    private sealed class RetiredFile(IFile file) : IRetired
+    {
+        public void OnUnreachable() => file.Dispose();
+    }
 }
 
 /// <summary>
@@ -434,6 +504,10 @@ internal sealed unsafe class TableReader : IDisposable
 internal unsafe ref struct TableHit
 {
     public BlockSearch Found;
+
+    /// <summary>Whether the block was not read, because that would have had to wait (<see cref="DeferredReads"/>).</summary>
+    public bool IsDeferred;
+
     private BlockCache? _cache;
     private CachedBlock* _block;
 

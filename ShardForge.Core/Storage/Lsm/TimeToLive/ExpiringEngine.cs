@@ -1,4 +1,5 @@
 using System.Buffers;
+using ShardForge.Storage.Lsm.Reads;
 
 namespace ShardForge.Storage.Lsm.TimeToLive;
 
@@ -44,8 +45,11 @@ internal sealed class ExpiringEngine : ITransactionalEngine, ILsmEngine
         ThrowIfDisposed();
         if (cancellationToken.IsCancellationRequested)
             return ValueTask.FromCanceled<byte[]?>(cancellationToken);
-        ArrayBufferWriter<byte> value = new();
-        return new(TryGet(key.Span, value) ? value.WrittenSpan.ToArray() : null);
+        return DeferredReads.RunAsync(_inner, (Engine: this, Key: key), static call =>
+        {
+            ArrayBufferWriter<byte> value = new();
+            return call.Engine.TryGet(call.Key.Span, value) ? value.WrittenSpan.ToArray() : null;
+        }, cancellationToken);
     }
 
     public ValueTask PutAsync(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, CancellationToken cancellationToken = default)

@@ -1,4 +1,5 @@
 using ShardForge.Common;
+using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Verify;
@@ -6,16 +7,20 @@ namespace ShardForge.Storage.Lsm.Verify;
 /// <summary>Verifies all live files of a closed directory: the marker, CURRENT, the manifest, every SSTable block and the logs.</summary>
 internal sealed class DirectoryCheck(IFileSystem files, string path, CancellationToken cancellationToken)
 {
+    /// <inheritdoc cref="TableCheck.Objects"/>
+    public ColdObjects? Objects { get; init; }
+
     public StorageVerification Verify()
     {
         using ClosedDirectory directory = ClosedDirectory.Open(files, path);
         List<StorageDamage> damage = [.. directory.Damage];
-        int fileCount = 3;
+        int fileCount = 3, unread = 0;
         long bytes = directory.Manifest?.EndOffset ?? 0, blocks = 0, entries = 0;
         foreach ((_, ulong number, TableSummary? summary) in directory.Tables)
         {
-            TableCheck table = new(files, directory.TablePath(number), number, summary, damage, cancellationToken);
+            TableCheck table = new(files, directory.TablePath(number), number, summary, damage, cancellationToken) { Objects = Objects };
             table.Run(sink: null);
+            unread += table.IsObjectUnread ? 1 : 0;
             fileCount++;
             bytes += table.Bytes;
             blocks += table.Blocks;
@@ -39,6 +44,7 @@ internal sealed class DirectoryCheck(IFileSystem files, string path, Cancellatio
             Bytes = bytes,
             Blocks = blocks + logs.Records,
             Entries = entries + logs.Operations,
+            UnreadObjects = unread,
         };
     }
 }

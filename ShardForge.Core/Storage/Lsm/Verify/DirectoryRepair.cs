@@ -53,7 +53,10 @@ internal sealed class DirectoryRepair(StorageEngineContext context, string targe
         string path = Path.Combine(target, LsmFiles.TableName(targetNumber));
         using IFile file = _files.Open(path, FileOpenMode.CreateNew);
         SstWriter writer = new(file, targetNumber, _options, suffixBytes, static _ => { });
-        TableCheck table = new(_files, source.TablePath(number), number, summary, _damage, cancellationToken);
+        TableCheck table = new(_files, source.TablePath(number), number, summary, _damage, cancellationToken)
+        {
+            Objects = context.Resources?.Cold?.Objects,
+        };
         table.Run(writer.Add);
         table.Tombstones.Sort(RangeTombstone.InBlockOrder);
         writer.AddTombstones(table.Tombstones);

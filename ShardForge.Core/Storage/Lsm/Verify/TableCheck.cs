@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using ShardForge.Common;
+using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Lsm.Table;
 
 namespace ShardForge.Storage.Lsm.Verify;
@@ -27,6 +28,12 @@ internal sealed unsafe class TableCheck(
     private ulong _lastTrailer;
     private bool _hasLast;
 
+    /// <summary>The store of cold SSTables. Without it, only the blocks in a stub are verified, and no entries can be passed on.</summary>
+    public ColdObjects? Objects { get; init; }
+
+    /// <summary>Whether the SSTable is cold, and its object was left out because there is no store.</summary>
+    public bool IsObjectUnread { get; private set; }
+
     public long Blocks { get; private set; }
 
     public long Entries { get; private set; }
@@ -50,7 +57,15 @@ internal sealed unsafe class TableCheck(
             return;
         }
 
-        using IFile file = files.Open(path, FileOpenMode.Read);
+        SequentialColdReader? reader = Objects is null ? null : new(Objects, cancellationToken);
+        if (!Try(() => ColdFile.Open(files, path, reader), out IFile? opened))
+            return;
+        using IFile file = opened!;
+        ColdStub? stub = (file as ColdFile)?.Stub;
+        IsObjectUnread = stub is not null && reader is null;
+        if (IsObjectUnread && sink is not null)
+            throw stub!.StoreIsNotSet();
+        bool isWhole = stub is null || (reader is not null && Try(() => reader.Check(stub)));
         Bytes = file.Length;
         if (summary is not null && Bytes != summary.Bytes)
             Report(
@@ -58,7 +73,8 @@ internal sealed unsafe class TableCheck(
         if (!Try(() => TableFormat.ReadFooter(file, Bytes), out TableFooter footer)
             || !TryReadIndex(file, footer, out List<BlockHandle> blocks))
         {
-            Scan(file, sink);
+            if (isWhole)
+                Scan(file, sink);
             return;
         }
 
@@ -69,12 +85,12 @@ internal sealed unsafe class TableCheck(
         foreach (BlockHandle handle in blocks)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            if (Try(() => TableFormat.CheckHandle(path, Bytes, handle)))
+            if (Try(() => TableFormat.CheckHandle(path, Bytes, handle)) && (isWhole || stub!.Locate(handle.Offset).At is not null))
                 TryReadBlock(file, footer.TableId, handle, (view, _) => Walk(view.WithTrailersAbove(_sequenceBase), handle.Offset, sink));
         }
 
         CheckProperties(file, footer);
-        if (summary is not null && IsIntact && Entries != summary.Entries)
+        if (summary is not null && IsIntact && !IsObjectUnread && Entries != summary.Entries)
             Report(0, $"the manifest says that this table has {summary.Entries:N0} entries, and it has {Entries:N0}.");
     }
 
@@ -103,7 +119,7 @@ internal sealed unsafe class TableCheck(
             TryReadBlock(file, footer.TableId, properties.Tombstones, (view, _) => WalkTombstones(view));
         if (!properties.Filter.IsNone && Try(() => TableFormat.CheckHandle(path, Bytes, properties.Filter)))
             CheckFilter(file, footer.TableId, properties.Filter);
-        if (IsIntact && properties.Entries != Entries)
+        if (IsIntact && !IsObjectUnread && properties.Entries != Entries)
             Report(footer.Properties.Offset, $"the properties say {properties.Entries:N0} entries, and there are {Entries:N0}.");
     }
 
@@ -185,7 +201,8 @@ internal sealed unsafe class TableCheck(
         for (long offset = TableFormat.HeaderBytes; Entries < summary.Entries;)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            int read = file.Read(window, offset);
+            if (!Try(() => file.Read(window, offset), out int read))
+                return;
             if (!TryFindBlock(window.AsSpan(0, read), offset, out int bytes))
             {
                 Report(offset, "without an index no intact block is found here; the rest of the table is lost.");

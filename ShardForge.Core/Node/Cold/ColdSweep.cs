@@ -1,0 +1,172 @@
+using ShardForge.Backup;
+using ShardForge.Backup.Stores;
+using ShardForge.Storage;
+using ShardForge.Storage.Lsm.Cold;
+
+namespace ShardForge.Node.Cold;
+
+/// <summary>Compares a node's objects with its stubs, and deletes those that no stub has named for a day. One caller at a time.</summary>
+/// <remarks>
+/// <para>A copy of a data directory has the same ids and stubs as the original, so each would delete objects that the other needs. To
+/// notice that, every run of a node replaces its <i>owner marker</i>, an object with a random name. A node that sees a marker which its own
+/// directory has not written deletes nothing.</para>
+/// <para>Uploads run in the same loop, so an object without a stub is never about to get one. A stub that moves between directories can
+/// escape one scan, but a deletion needs every scan of a day to miss it.</para>
+/// </remarks>
+internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectStore store, ColdObjects objects, string prefix)
+{
+    private static readonly TimeSpan s_grace = TimeSpan.FromDays(1), s_listTimeout = TimeSpan.FromMinutes(10);
+
+    private readonly string _markerPrefix = $"{prefix}owner-";
+    private ColdLedger? _ledger;
+    private string? _marker;
+
+    /// <summary>A marker of another copy of this directory, or null. Any thread may read it.</summary>
+    public string? ForeignMarker { get; private set; }
+
+    /// <summary>The stubs whose objects are not in the store. Any thread may read the list.</summary>
+    public IReadOnlyList<ColdStub> Lost { get; private set; } = [];
+
+    /// <summary>When the next object may be deleted, or null if none is waiting.</summary>
+    public DateTimeOffset? NextDeletion { get; private set; }
+
+    /// <summary>Whether the last sweep found a replica that is not open, and so left the unnamed objects alone.</summary>
+    public bool IsPostponed { get; private set; }
+
+    /// <summary>Writes the ledger and this run's marker, unless that is done. Call this before an upload.</summary>
+    public async Task ClaimAsync()
+    {
+        if (_marker is not null)
+            return;
+        ColdLedger ledger = await LoadAsync().ConfigureAwait(false);
+        string marker = $"{_markerPrefix}{Guid.NewGuid():N}";
+        ledger.Markers.Add(marker);
+        await BlockAsync(ledger.Save).ConfigureAwait(false);
+        await CallAsync(async token =>
+        {
+            using MemoryStream content = new([1]);
+            await store.PutAsync(marker, content, onlyIfAbsent: false, token).ConfigureAwait(false);
+        }).ConfigureAwait(false);
+        await RemoveMarkersAsync(ledger, kept: 1).ConfigureAwait(false);
+        _marker = marker;
+    }
+
+    public async Task RunAsync()
+    {
+        ColdLedger ledger = await LoadAsync().ConfigureAwait(false);
+        bool isWhole = AreAllOpen();
+        StubScan scan = null!;
+        await BlockAsync(() => scan = StubScan.Of(core.Location.Files, Roots(), core.Stopping)).ConfigureAwait(false);
+        IsPostponed = !isWhole || !AreAllOpen();
+        HashSet<string> listed = await ColdObjects.CallAsync(ListAsync, s_listTimeout, core.Stopping).ConfigureAwait(false);
+        HashSet<string> tables = new(listed.Where(ColdStore.IsTable), StringComparer.Ordinal);
+        ColdStub[] lost = [.. scan.Named.Values.Where(stub => IsOwn(stub.Name) && !tables.Contains(stub.Name))];
+        if (lost.Length > 0 && tables.Count == 0)
+        {
+            objects.NoteEmpty(prefix);
+            throw new IOException($"The store has none of the objects below {prefix}.");
+        }
+
+        Lost = lost;
+        ForeignMarker = listed.FirstOrDefault(name => IsMarker(name) && !ledger.Markers.Contains(name));
+        if (_marker is not null && !listed.Contains(_marker))
+            _marker = null;
+        if (tables.Count > 0)
+            await ClaimAsync().ConfigureAwait(false);
+
+        DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
+        bool mayDelete = ForeignMarker is null && !IsPostponed && scan.Error is null;
+        foreach (string name in ledger.Unnamed.Keys.Where(name => ForeignMarker is not null || !IsUnnamed(name)).ToArray())
+            ledger.Unnamed.Remove(name);
+        foreach (string name in tables.Where(name => mayDelete && IsUnnamed(name)))
+            ledger.Unnamed.TryAdd(name, now);
+        if (mayDelete)
+            tables.ExceptWith(await DeleteDueAsync(ledger, scan, now).ConfigureAwait(false));
+        NextDeletion = mayDelete && ledger.Unnamed.Count > 0 ? ledger.Unnamed.Values.Min() + s_grace : null;
+
+        bool isEmpty = tables.Count == 0 && scan.Named.Count == 0 && mayDelete;
+        if (isEmpty)
+            await RemoveMarkersAsync(ledger, kept: 0).ConfigureAwait(false);
+        await BlockAsync(isEmpty && core.Config.ColdStorage!.BringBack ? ledger.Delete : ledger.Save).ConfigureAwait(false);
+        if (scan.Error is { } error)
+            throw new IOException($"No objects are deleted while a stub may be unreadable: {error.Message}", error);
+
+        bool IsUnnamed(string name) => tables.Contains(name) && !scan.Named.ContainsKey(name);
+    }
+
+    private static async Task BlockAsync(Action work)
+    {
+        StorageThreads threads = new();
+        await using (threads.ConfigureAwait(false))
+            await threads.RunAsync("cold storage", work).ConfigureAwait(false);
+    }
+
+    private bool IsOwn(string name) => name.StartsWith(prefix, StringComparison.Ordinal);
+
+    private bool IsMarker(string name) => name.StartsWith(_markerPrefix, StringComparison.Ordinal);
+
+    // The stubs of a replica that is not open may be on a disk that is missing.
+    private bool AreAllOpen() => core.Metadata.State.ReplicasOn(core.NodeId)
+        .All(replica => replica.Shard == ShardId.Metadata || replicas.FindShard(replica.Shard) is { Fault: null });
+
+    // Each disk with replicas also has the checkpoints and snapshots that link to their files.
+    private string[] Roots() =>
+    [
+        .. core.Location.ShardFolders.Concat(replicas.Shards.Select(static replica => Path.GetDirectoryName(replica.Options.Directory)!))
+            .Distinct(StringComparer.Ordinal)
+            .SelectMany(static shards => new[] { shards, Path.Combine(Path.GetDirectoryName(shards)!, "tmp") }),
+    ];
+
+    private async Task<ColdLedger> LoadAsync()
+    {
+        if (_ledger is not null)
+            return _ledger;
+        ColdLedger ledger = new(core.Location.Files, core.Location.Path);
+        await BlockAsync(ledger.Load).ConfigureAwait(false);
+        return _ledger = ledger;
+    }
+
+    private Task CallAsync(Func<CancellationToken, Task> call) => ColdObjects.CallAsync(call, ColdObjects.Timeout, core.Stopping);
+
+    private async Task<HashSet<string>> ListAsync(CancellationToken cancellationToken)
+    {
+        HashSet<string> names = new(StringComparer.Ordinal);
+        await foreach (StoredObject found in store.ListAsync(prefix, cancellationToken).ConfigureAwait(false))
+            names.Add(found.Name);
+        return names;
+    }
+
+    private async Task RemoveMarkersAsync(ColdLedger ledger, int kept)
+    {
+        _marker = null;
+        while (ledger.Markers.Count > kept)
+        {
+            string old = ledger.Markers[0];
+            await CallAsync(token => store.DeleteAsync(old, token)).ConfigureAwait(false);
+            ledger.Markers.RemoveAt(0);
+        }
+    }
+
+    private async Task<string[]> DeleteDueAsync(ColdLedger ledger, StubScan scan, DateTimeOffset now)
+    {
+        string[] due = [.. ledger.Unnamed.Where(each => now - each.Value >= s_grace).Select(static each => each.Key)];
+        if (due.Length == 0)
+            return due;
+
+        // A stub whose removal is not durable would come back after a power failure.
+        await BlockAsync(() =>
+        {
+            foreach (string directory in scan.Directories.Concat(Roots()).Where(core.Location.Files.DirectoryExists))
+                scan.Try(() => core.Location.Files.FlushDirectory(directory));
+        }).ConfigureAwait(false);
+        if (scan.Error is not null)
+            return [];
+        foreach (string name in due)
+        {
+            await CallAsync(token => store.DeleteAsync(name, token)).ConfigureAwait(false);
+            ledger.Unnamed.Remove(name);
+        }
+
+        return due;
+    }
+}

@@ -1,0 +1,227 @@
+using System.Buffers;
+using System.Diagnostics;
+using ShardForge.Backup;
+using ShardForge.Backup.Stores;
+using ShardForge.Common;
+using ShardForge.Mvcc;
+using ShardForge.Node.Monitoring;
+using ShardForge.Replication;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Types;
+using ShardForge.Storage.Lsm;
+using ShardForge.Storage.Lsm.Cold;
+using ShardForge.Storage.Lsm.Manifest;
+
+namespace ShardForge.Node.Cold;
+
+/// <summary>The background loops of cold storage: one moves SSTables and sweeps the store, and one watches whether it answers.</summary>
+/// <remarks>Rounds follow real time. The ages of SSTables and objects follow the node's clock.</remarks>
+internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectStore store, ColdObjects objects)
+{
+    public const string TaskName = "cold storage";
+
+    private const int RoundsPerProbe = 10, BackoffRoundsMax = 15;
+
+    /// <summary>A change causes this many sweeps, because the files of a compaction are deleted shortly after it ends.</summary>
+    private const int SweepsPerChange = 2;
+
+    /// <summary>Sweeps that changes cause take at most one part in this many of the time.</summary>
+    private const int SweepShare = 10;
+
+    private static readonly TimeSpan s_sweepInterval = TimeSpan.FromHours(1);
+
+    /// <summary>
+    /// The versions of user keys and of the rows of user tables. Locks, transaction records and the catalog stay local, so that a replica
+    /// can open, apply its log and split while the store is down. A user table's storage id is negative, or above those of the catalog.
+    /// </summary>
+    private static readonly KeyRange[] s_movable =
+    [
+        MvccKey.VersionRange(KeyRange.All),
+        MvccKey.VersionRange(KeyRange.Between(StartOfTable(long.MinValue), StartOfTable(0))),
+        MvccKey.VersionRange(KeyRange.From(StartOfTable(Oids.FirstUserId))),
+    ];
+
+    private readonly ColdStorageOptions _options = core.Config.ColdStorage!;
+    private volatile ColdSweep? _sweep;
+    private volatile string? _failure;
+    private DateTimeOffset? _sweptAt;
+    private long _uploadedBytes, _roundCount, _goneBytes, _sweepEnd;
+    private TimeSpan _sweepTime;
+    private int _sweepsWanted;
+
+    public long UploadedBytes => Interlocked.Read(ref _uploadedBytes);
+
+    /// <summary>The number of rounds that have ended without an error and without finding an SSTable to move.</summary>
+    public long IdleRoundCount => Interlocked.Read(ref _roundCount);
+
+    public Task RunAsync(Guid clusterId)
+    {
+        string prefix = ColdStart.PrefixOf(clusterId, core.Directory.Identity.InstanceId);
+        ColdSweep sweep = _sweep = new ColdSweep(core, replicas, store, objects, prefix);
+        return core.Tasks.Watch(TaskName, Task.WhenAll(MoveAsync(sweep, prefix), WatchAsync(prefix)));
+    }
+
+    public IEnumerable<HealthProblem> FindProblems()
+    {
+        string node = core.NodeId;
+        if (objects.Outage is { } outage)
+        {
+            yield return Problem(
+                $"Node {node} cannot reach its cold storage, so its reads of cold data fail: {ProblemText.Sentence(outage)}",
+                "Check the store, the network and the credentials. The node continues by itself when the store answers.");
+        }
+        else if (_failure is { } failure)
+        {
+            yield return Problem($"Node {node} cannot move or delete cold data: {ProblemText.Sentence(failure)}",
+                "Remove the cause. The node keeps trying.");
+        }
+
+        if (_sweep?.Lost is [var first, ..] lost)
+        {
+            yield return Problem($"The cold storage of node {node} has lost {lost.Count:N0} of its objects, such as {first.Name}.",
+                "Put the objects back. Otherwise restart the node with an empty directory, or restore a backup if it has the only copy.");
+        }
+
+        if (_sweep?.ForeignMarker is { } marker)
+        {
+            yield return Problem($"Another copy of the data directory of node {node} has used its cold storage, so no objects are deleted.",
+                $"When the other copy is gone for good, delete the object {marker}.");
+        }
+
+        HealthProblem Problem(string text, string remedy) => HealthProblem.Degraded(HealthProblemKinds.ColdStorage, node, text, remedy);
+    }
+
+    private static ReadOnlyMemory<byte> StartOfTable(long storageId)
+    {
+        ArrayBufferWriter<byte> prefix = new();
+        KeyEncoding.AppendInteger(prefix, storageId);
+        return NamespaceKey.Prefix(KeyNamespace.Tables, prefix.WrittenSpan).Start;
+    }
+
+    private async Task<bool> PauseAsync(TimeSpan pause)
+    {
+        await Task.Delay(pause, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return !core.Stopping.IsCancellationRequested;
+    }
+
+    private async Task WatchAsync(string prefix)
+    {
+        bool wasDown = false;
+        for (long round = 0; await PauseAsync(core.ColdRound).ConfigureAwait(false); round++)
+        {
+            if (objects.Outage is not null || round % RoundsPerProbe == 0)
+                await objects.ProbeAsync(prefix).ConfigureAwait(false);
+            string? outage = objects.Outage;
+            if (core.Stopping.IsCancellationRequested)
+                return;
+            if (outage is not null && !wasDown)
+                core.Logger.LogColdStoreDown(core.NodeId, outage);
+            else if (outage is null && wasDown)
+                core.Logger.LogColdStoreBack(core.NodeId);
+            wasDown = outage is not null;
+        }
+    }
+
+    private async Task MoveAsync(ColdSweep sweep, string prefix)
+    {
+        int failures = 0;
+        for (TimeSpan pause = core.ColdRound; await PauseAsync(pause).ConfigureAwait(false);)
+        {
+            pause = core.ColdRound;
+            if (objects.Outage is not null)
+                continue;
+            try
+            {
+                if (await RunRoundAsync(sweep, prefix).ConfigureAwait(false))
+                    pause = TimeSpan.Zero;
+                else
+                    Interlocked.Increment(ref _roundCount);
+                (failures, _failure) = (0, null);
+                core.Tasks.NoteSuccess(TaskName);
+            }
+            catch (Exception error)
+            {
+                if (core.Stopping.IsCancellationRequested)
+                    return;
+                if (failures == 0)
+                    core.Logger.LogColdRoundFailed(core.NodeId, error);
+                if (error is not ObjectStoreUnavailableException)
+                    objects.CountError();
+                _failure = error.Message;
+                core.Tasks.NoteFailure(TaskName, error);
+                pause = new Backoff(core.ColdRound, BackoffRoundsMax * core.ColdRound).After(++failures);
+            }
+        }
+    }
+
+    /// <summary>Sweeps if that is due, and moves one SSTable of each replica. Returns whether there may be more to move.</summary>
+    private async Task<bool> RunRoundAsync(ColdSweep sweep, string prefix)
+    {
+        // A failure must not keep the other steps from running.
+        List<Task> steps = [SweepIfDueAsync(sweep)];
+        await steps[0].ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        bool hasFound = false;
+        foreach (ShardReplica replica in replicas.Shards)
+        {
+            if (objects.Outage is not null || core.Stopping.IsCancellationRequested)
+                break;
+            Task<bool> move = MoveOneAsync(replica, sweep, prefix);
+            steps.Add(move);
+            await ((Task)move).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            hasFound |= move.IsCompletedSuccessfully && await move.ConfigureAwait(false);
+        }
+
+        await Task.WhenAll(steps).ConfigureAwait(false);
+        return hasFound;
+    }
+
+    private async Task SweepIfDueAsync(ColdSweep sweep)
+    {
+        // This changes exactly when a stub has appeared or disappeared other than by an upload.
+        long goneBytes = UploadedBytes - replicas.Shards.Sum(static replica => replica.EngineStatistics?.ColdBytes ?? 0);
+        if (goneBytes != _goneBytes)
+            (_goneBytes, _sweepsWanted) = (goneBytes, SweepsPerChange);
+        DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
+        bool isWanted = _sweepsWanted > 0 || sweep.IsPostponed || sweep.ForeignMarker is not null || sweep.Lost.Count > 0;
+        if (_sweptAt is { } last && (now - last).Duration() < s_sweepInterval && !(sweep.NextDeletion <= now)
+            && !(isWanted && Stopwatch.GetElapsedTime(_sweepEnd) >= SweepShare * _sweepTime))
+            return;
+        long begun = Stopwatch.GetTimestamp();
+        _sweptAt = null;
+        await sweep.RunAsync().ConfigureAwait(false);
+        (_sweptAt, _sweepEnd, _sweepTime) = (now, Stopwatch.GetTimestamp(), Stopwatch.GetElapsedTime(begun));
+        _sweepsWanted = Math.Max(0, _sweepsWanted - 1);
+    }
+
+    private async Task<bool> MoveOneAsync(ShardReplica replica, ColdSweep sweep, string prefix)
+    {
+        try
+        {
+            if (replica.Fault is not null || replica.Engine is not LsmEngine { Cold: var tables })
+                return false;
+            tables.Resume();
+            DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
+            TableFile? table = _options.BringBack ? tables.FindCold()
+                : now - DateTimeOffset.MinValue > _options.After ? tables.FindOld(now - _options.After) : null;
+            if (table is null)
+                return false;
+            if (_options.BringBack && !core.Directory.HasRoomFor(table.Bytes))
+                throw new IOException($"The disk has no room for the cold data of shard {replica.Shard.Value}.");
+            if (!_options.BringBack)
+                await sweep.ClaimAsync().ConfigureAwait(false);
+            string name = $"{prefix}{Guid.NewGuid():N}{ColdStore.TableSuffix}";
+            bool isMoved = await core.Tasks.RunAsync(
+                _options.BringBack ? "cold download" : "cold upload", ProblemText.Size(table.Bytes), replica.Shard.Value,
+                _ => _options.BringBack ? tables.BringBackAsync(table, core.Stopping)
+                    : tables.MoveOutAsync(table, name, s_movable, core.Stopping)).ConfigureAwait(false);
+            if (isMoved && !_options.BringBack)
+                Interlocked.Add(ref _uploadedBytes, table.Bytes);
+            return true;
+        }
+        catch (ObjectDisposedException)
+        {
+            // A snapshot has replaced the engine, or the replica is closed.
+            return false;
+        }
+    }
+}

@@ -1,0 +1,133 @@
+using ShardForge.Common;
+
+namespace ShardForge.Storage.Lsm.Cold;
+
+/// <summary>A node's cold storage, as all its engines read it: the object store behind a cache on the local disk. Thread-safe.</summary>
+/// <remarks><code>
+/// TableReader ─► ColdFile ─┬─► the stub
+///                          └─► ColdTier ─► ColdCache, or ColdObjects ─► the store
+/// ColdTables moves an engine's SSTables. ColdFileSystem shows cold SSTables with their real bytes, for snapshots and checks.
+/// </code></remarks>
+/// <param name="objects">The store, or null for a tool that was given none and can read only the stubs.</param>
+/// <param name="cache">The cache, which the tier disposes.</param>
+/// <param name="time">The clock by which SSTables age.</param>
+internal sealed class ColdTier(ColdObjects? objects, ColdCache cache, TimeProvider time) : IColdReader, IDisposable
+{
+    /// <summary>The most requests that readers have in flight.</summary>
+    private const int RequestsMax = 32;
+
+    private const int ChunkBytes = ColdStub.ChunkBytes;
+    private const long OfflineCacheBytes = 64 * 1024 * 1024;
+
+    private readonly Lock _gate = new();
+    private readonly Dictionary<(string Name, int First, int Count), Task<byte[]>> _fetches = [];
+    private readonly Queue<TaskCompletionSource> _waiting = new();
+    private int _requestCount;
+
+    public ColdObjects? Objects => objects;
+
+    public TimeProvider Time => time;
+
+    public long CacheBytes => cache.Bytes;
+
+    public bool IsDown => objects?.Outage is not null;
+
+    /// <summary>Creates the tier of a tool that reads a stopped node. Its cache is in memory.</summary>
+    public static ColdTier Offline(IColdStore? store) => new(
+        store is null ? null : new ColdObjects(store, CancellationToken.None),
+        new ColdCache(new InMemoryFileSystem(), Path.GetFullPath("/cold/cache"), OfflineCacheBytes, static () => true),
+        TimeProvider.System);
+
+    /// <summary>Fills a buffer if the cache has the bytes in memory.</summary>
+    public bool TryReadNow(ColdStub stub, Span<byte> target, long offset)
+    {
+        for (int bytes; !target.IsEmpty; target = target[bytes..], offset += bytes)
+        {
+            (int chunk, int at, bytes) = Split(offset, target.Length);
+            if (!cache.TryRead((stub.Name, chunk), at, target[..bytes], mayBlock: false))
+                return false;
+        }
+
+        return true;
+    }
+
+    public void Read(ColdStub stub, Span<byte> target, long offset)
+    {
+        for (int bytes; !target.IsEmpty; target = target[bytes..], offset += bytes)
+        {
+            (int chunk, int at, bytes) = Split(offset, target.Length);
+            if (!cache.TryRead((stub.Name, chunk), at, target[..bytes], mayBlock: true))
+                bytes = Copy(FetchAsync(stub, chunk, at + (long)target.Length).GetAwaiter().GetResult(), at, target);
+        }
+    }
+
+    /// <inheritdoc cref="Read"/>
+    public async Task ReadAsync(ColdStub stub, Memory<byte> target, long offset)
+    {
+        for (int bytes; !target.IsEmpty; target = target[bytes..], offset += bytes)
+        {
+            (int chunk, int at, bytes) = Split(offset, target.Length);
+            if (!await cache.TryReadAsync((stub.Name, chunk), at, target[..bytes]).ConfigureAwait(false))
+                bytes = Copy(await FetchAsync(stub, chunk, at + (long)target.Length).ConfigureAwait(false), at, target.Span);
+        }
+    }
+
+    public void Dispose() => cache.Dispose();
+
+    /// <summary>Returns the chunk of an offset, the offset within it, and how many of the wanted bytes it has.</summary>
+    private static (int Chunk, int At, int Bytes) Split(long offset, int wanted)
+    {
+        (long chunk, long at) = Math.DivRem(offset, ChunkBytes);
+        return ((int)chunk, (int)at, Math.Min(wanted, ChunkBytes - (int)at));
+    }
+
+    private static int Copy(byte[] fetched, int at, Span<byte> target)
+    {
+        int bytes = Math.Min(target.Length, fetched.Length - at);
+        fetched.AsSpan(at, bytes).CopyTo(target);
+        return bytes;
+    }
+
+    /// <summary>Fetches a chunk, with the following ones that are wanted and not cached. Equal fetches share one request.</summary>
+    private Task<byte[]> FetchAsync(ColdStub stub, int first, long wantedBytes)
+    {
+        ColdObjects store = objects ?? throw stub.StoreIsNotSet();
+        int count = 1, countMax = Math.Min(ColdObjects.ChunksMax, ColdStub.CountChunks(wantedBytes));
+        while (count < countMax && !cache.Contains((stub.Name, first + count)))
+            count++;
+        TaskCompletionSource turn = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        lock (_gate)
+        {
+            if (_fetches.TryGetValue((stub.Name, first, count), out Task<byte[]>? fetch))
+                return fetch;
+            fetch = _fetches[(stub.Name, first, count)] = FetchInTurnAsync(turn.Task, store, stub, first, count);
+            if (_requestCount++ < RequestsMax)
+                turn.SetResult();
+            else
+                _waiting.Enqueue(turn);
+            return fetch;
+        }
+    }
+
+    private async Task<byte[]> FetchInTurnAsync(Task turn, ColdObjects store, ColdStub stub, int first, int count)
+    {
+        await turn.ConfigureAwait(false);
+        try
+        {
+            byte[] fetched = await store.FetchAsync(stub, first, count).ConfigureAwait(false);
+            for (int at = 0; at < fetched.Length; at += ChunkBytes)
+                cache.Add((stub.Name, first + (at / ChunkBytes)), fetched.AsSpan(at, Math.Min(ChunkBytes, fetched.Length - at)));
+            return fetched;
+        }
+        finally
+        {
+            lock (_gate)
+            {
+                _fetches.Remove((stub.Name, first, count));
+                _requestCount--;
+                if (_waiting.TryDequeue(out TaskCompletionSource? next))
+                    next.SetResult();
+            }
+        }
+    }
+}
