@@ -39,6 +39,15 @@ internal static unsafe partial class RocksDbNative
     [LibraryImport(Library)]
     public static partial byte rocksdb_get_into_buffer(
         nint db, nint options, byte* key, nuint keyBytes, byte* buffer, nuint bufferBytes, nuint* valueBytes, byte* found, byte** error);
+    [LibraryImport(Library)] public static partial void rocksdb_options_set_use_direct_reads(nint options, byte value);
+    [LibraryImport(Library)] public static partial void rocksdb_readoptions_set_async_io(nint options, byte value);
+    [LibraryImport(Library)] public static partial nint rocksdb_get_default_column_family_handle(nint db);
+    [LibraryImport(Library)]
+    public static partial void rocksdb_batched_multi_get_cf(
+        nint db, nint options, nint family, nuint count, byte** keys, nuint* keyBytes, nint* values, byte** errors, byte isSorted);
+    [LibraryImport(Library)] public static partial void rocksdb_pinnableslice_destroy(nint value);
+    [LibraryImport(Library)]
+    public static partial void rocksdb_compact_range(nint db, byte* start, nuint startBytes, byte* end, nuint endBytes);
     [LibraryImport(Library)] public static partial void rocksdb_flush(nint db, nint options, byte** error);
     [LibraryImport(Library)] public static partial void rocksdb_wait_for_compact(nint db, nint options, byte** error);
     [LibraryImport(Library)] public static partial nint rocksdb_writebatch_create();
