@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Binder.Aggregates;
 
@@ -9,6 +10,7 @@ internal sealed class AggregateList
     private readonly List<AggregateCall> _calls = [];
 
     private readonly List<Subquery> _inner = [];
+    private readonly Dictionary<int, List<AggregateCall>> _byHash = [];
 
     public IReadOnlyList<AggregateCall> Calls => _calls;
 
@@ -24,9 +26,24 @@ internal sealed class AggregateList
     /// <summary>Adds a call unless an identical call exists, and returns the slot of its result.</summary>
     public int Add(AggregateCall call)
     {
-        if (_calls.Find(call.IsSame) is { } same)
+        int hash = HashOf(call.Reads.OfType<BoundExpression>());
+        if (!_byHash.TryGetValue(hash, out List<AggregateCall>? alike))
+            _byHash[hash] = alike = [];
+        if (alike.Find(call.IsSame) is { } same)
             return same.Slot;
+        alike.Add(call);
         _calls.Add(call);
         return call.Slot;
     }
+
+    /// <summary>Hashes the columns and constants of expressions. Expressions that match each other have the same hash.</summary>
+    private static int HashOf(IEnumerable<BoundExpression> values) => values.Aggregate(0, static (hash, value) => HashCode.Combine(
+        hash, value switch
+        {
+            SlotValue { Subquery: null } column => column.Slot,
+            ConstantValue { Value.IsNull: false, Type.Format: IntegerFormat } number => number.Value.Integer.GetHashCode(),
+            ConstantValue { Value.Reference: string text, Type.IsString: true } => text.GetHashCode(StringComparison.Ordinal),
+            RoutineValue => 0,
+            _ => HashOf(value.Operands),
+        }));
 }

@@ -44,6 +44,9 @@ internal class EvaluationRun
     /// <remarks>The threads of a pushed-down scan may race here, which at worst computes a value twice.</remarks>
     public Memo MemoOf(object owner)
     {
+        // A run without parameters may be one of the static ones, which must not keep expressions alive.
+        if (Parameters.Length == 0)
+            return new Memo(owner, next: null);
         Memo? memo = _memos;
         while (memo is not null && memo.Owner != owner)
             memo = memo.Next;

@@ -4,6 +4,7 @@ using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Planner.Costs;
 
@@ -110,7 +111,17 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
             || statistics.Bounds.Length + statistics.CommonValues.Length == 0)
             return null;
         double common = statistics.CommonFractions.Where((_, i) => Passes(statistics.CommonValues[i])).Sum();
-        return common + (statistics.OtherFraction * (statistics.Bounds.Count(Passes) + 0.1) / (statistics.Bounds.Length + 0.2));
+        (int passed, int count) = (statistics.Bounds.Count(Passes), statistics.Bounds.Length);
+        bool isLinear = statistics.Type.Format is IntegerFormat
+            || statistics.Type == SqlTypes.Date || statistics.Type == SqlTypes.Timestamp || statistics.Type == SqlTypes.TimestampTz;
+        if (!isLinear || passed == 0 || passed == count)
+            return common + (statistics.OtherFraction * (passed + 0.1) / (count + 0.2));
+
+        // The values are assumed to be spread evenly over the bucket that contains the constant.
+        (int inside, int outside) = bound.Symbol[0] == '<' ? (passed - 1, passed) : (count - passed, count - passed - 1);
+        double from = statistics.Bounds[inside].Integer, width = statistics.Bounds[outside].Integer - from;
+        double part = width == 0 ? 0 : (constant.Integer - from) / width;
+        return common + (statistics.OtherFraction * (passed - 1 + part) / (count - 1));
 
         bool Passes(SqlValue value) => statistics.Type.Format.Compare(value, constant) is var order
             && (order == 0 ? bound.Symbol.Length == 2 : order < 0 == (bound.Symbol[0] == '<'));

@@ -133,12 +133,15 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         plan.Estimates.AffectPlan = true;
         BoundExpression[] operands = [.. choice.Operands];
         List<PlanNode> scans = [];
-        double cost = 0;
+
+        // A long OR that cannot be hashed makes a single scan expensive too, because each row is tested against every operand.
+        double cost = 0, costMax = operands.Length > ExcludedScansMax && HashedConditions.Of(operands) is null
+            ? single.Cost * (1 + (operands.Length * CostModel.Condition)) : single.Cost;
         foreach ((int i, BoundExpression operand) in operands.Index())
         {
             AccessPath part = ChooseIndex([.. Conjunction.Split(operand), .. conditions.Where(other => other != choice)], [], out _);
             cost += part.Cost + CostModel.Rerun;
-            if (cost >= single.Cost)
+            if (cost >= costMax || part.Cost >= single.Cost)
                 return null;
             scans.Add(i == 0 || operands.Length > ExcludedScansMax ? part.Node : new FilterNode(part.Node,
                 [new BooleanTestValue(new LogicValue(isAnd: false, operands[..i]), expected: true, isNegated: true)]));
