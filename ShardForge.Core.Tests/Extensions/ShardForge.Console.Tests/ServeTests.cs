@@ -26,7 +26,7 @@ public sealed class ServeTests
     public async Task A_node_stops_cleanly_on_SIGTERM_and_comes_back_with_its_data_behind_a_password()
     {
         await using (ToolProcess first = new(_folder, $"serve --data data {FreePorts} --trust-local --node-id n1 --cluster orders "
-            + "--shards 2 --labels zone=a --listen 127.0.0.1:0 --members n1=127.0.0.1:7400"))
+            + "--shards 2 --labels zone=a --listen 127.0.0.1:0 --members n1=127.0.0.1:7400 --tikv 127.0.0.1:0"))
         {
             await first.WaitUntilReadyAsync();
             await QueryAsync(first.ConnectionString, "create table t (n int primary key); insert into t values (17)");
@@ -34,6 +34,7 @@ public sealed class ServeTests
             JsonNode status = await local.ReadAsync("status");
             Assert.That(((string?)status["overview"]!["cluster"], (int)status["shards"]!), Is.EqualTo(("orders", 2)));
             Assert.That((string?)status["overview"]!["nodes"]![0]!["id"], Is.EqualTo("n1"));
+            Assert.That((string?)status["overview"]!["nodes"]![0]!["gateways"]!["TiKV"], Does.StartWith("http://127.0.0.1:"));
             Assert.That((bool)(await local.ReadAsync("user"))["allowActions"]!, Is.False);
             local.Http.DefaultRequestHeaders.Add("X-Forwarded-For", "10.0.0.1");
             Assert.That(await local.GetStatusAsync("data"), Is.EqualTo(HttpStatusCode.Forbidden), "a proxy is not a local client");
@@ -104,6 +105,7 @@ public sealed class ServeTests
     [TestCase("serve --data data --settings typo.json", 2, "Did you mean ShardCount?")]
     [TestCase("serve --data data --shards 1 --postgres 127.0.0.1:0 --http TAKEN", 2, "--http cannot listen on")]
     [TestCase("serve --data data --settings store.json", 64, "For a folder, set Folder.")]
+    [TestCase("serve --data data --tikv 0.0.0.0:2379", 64, "--tikv needs a loopback address")]
     [TestCase("demo --data data", 64, "it takes no --data")]
     public async Task A_mistake_is_explained_without_a_stack_trace(string arguments, int code, string message)
     {

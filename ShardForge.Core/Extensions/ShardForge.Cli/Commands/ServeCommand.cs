@@ -18,6 +18,7 @@ internal static class ServeCommand
     {
         ServeFlags flags = new();
         Option<IPEndPoint?> http = Address("--http", "Serve the web console, /live and /ready here.");
+        Option<IPEndPoint?> tikv = Address("--tikv", "Serve TiKV's RawKV clients on this loopback address.");
         Option<bool> allowActions = new("--allow-actions") { Description = "Let the console change the cluster." };
         Option<bool> showData = new("--show-data") { Description = "Let the console show keys and offer its SQL editor." };
         ToolCommand command = new("serve", "Runs a node with the PostgreSQL listener and the web console, until Ctrl+C or SIGTERM.",
@@ -25,13 +26,15 @@ internal static class ServeCommand
             "shardforge serve --data n1 --node-id n1 --listen 10.0.0.1:7400 --members n1=10.0.0.1:7400,n2=10.0.0.2:7400,n3=10.0.0.3:7400",
             "shardforge serve --settings /etc/orders/node.json")
         {
-            http, allowActions, showData,
+            http, tikv, allowActions, showData,
         };
         flags.AddTo(command);
         return host.Run(command, async (session, token) =>
         {
             if (session.Get(host.Options.Node) is not null)
                 throw new UsageException("serve runs a node and connects to none. Name it with --node-id, and give it --listen.");
+            if (session.Get(tikv) is { } open && !IPAddress.IsLoopback(open.Address))
+                throw new UsageException("--tikv needs a loopback address, because serve cannot authenticate TiKV's clients.");
             IConfiguration settings = flags.ReadSettings(session);
             using ILoggerFactory loggers = NodeServer.CreateLoggers(settings, LogLevel.Warning);
             using ServedStores stores = new();
@@ -41,8 +44,12 @@ internal static class ServeCommand
             ShardForgeConsoleOptions console = new() { AllowActions = session.Get(allowActions), ShowData = session.Get(showData) };
             await using NodeServer? server = session.Get(http) is { } address ? await NodeServer.StartAsync(node, config, address, console)
                 : null;
+            await using TiKvServer? gateway = session.Get(tikv) is { } grpc ? await TiKvServer.StartAsync(node, settings, loggers, grpc)
+                : null;
             await session.Output.WriteLineAsync($"Node {node.NodeId} keeps its data in {Path.GetFullPath(config.DataDirectory!)}.");
             await TellAddressesAsync(session, node, server);
+            if (gateway is not null)
+                await session.Output.WriteLineAsync($"TiKV:     {gateway.Address}");
             if (config.Postgres is { TrustLocal: false, AdministratorPassword: null })
             {
                 await session.TellAsync(

@@ -102,7 +102,7 @@ internal sealed class NodeServer(WebApplication app) : IAsyncDisposable
     }
 
     /// <summary>Keeps the host from handling signals itself, because the command does that.</summary>
-    private sealed class CommandLifetime : IHostLifetime
+    internal sealed class CommandLifetime : IHostLifetime
     {
         public Task WaitForStartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
