@@ -118,6 +118,37 @@ public interface IStorageEngine : IAsyncDisposable
     /// <param name="cancellationToken">Cancels the checkpoint and removes the partial copy.</param>
     ValueTask CheckpointAsync(string directory, CancellationToken cancellationToken = default);
 
+    /// <summary>
+    /// Reads the engine's stored data and verifies its checksums (a scrub), while reads and writes go on. The call blocks its thread.
+    /// </summary>
+    /// <remarks>The default implementation scans all entries. An engine overrides it to cover files or parts that no scan reads.</remarks>
+    /// <param name="progress">Receives the number of bytes after each step. It may block to slow the scrub, or throw to end it.</param>
+    /// <param name="cancellationToken">Cancels the scrub.</param>
+    /// <exception cref="CorruptionException">Stored data is corrupt.</exception>
+    void Scrub(Action<long> progress, CancellationToken cancellationToken = default)
+    {
+        const int StepBytes = 256 * 1024;
+        ArgumentNullException.ThrowIfNull(progress);
+        for (byte[]? from = []; from is not null;)
+        {
+            // Each step has its own iterator, so that a slow scrub keeps no old data alive.
+            cancellationToken.ThrowIfCancellationRequested();
+            long bytes = 0;
+            using (IStorageIterator iterator = Scan(KeyRange.From(from), new StorageScanOptions { BypassesCache = true }))
+            {
+                for (from = null; from is null && iterator.MoveNext();)
+                {
+                    if (bytes >= StepBytes)
+                        from = iterator.Key.ToArray();
+                    else
+                        bytes += iterator.Key.Length + iterator.Value.Length;
+                }
+            }
+
+            progress(bytes);
+        }
+    }
+
     /// <summary>Returns the engine's current counters and sizes.</summary>
     StorageStatistics GetStatistics();
 }

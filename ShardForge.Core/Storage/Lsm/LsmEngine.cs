@@ -4,6 +4,7 @@ using ShardForge.Storage.Lsm.Compaction;
 using ShardForge.Storage.Lsm.Ingestion;
 using ShardForge.Storage.Lsm.Manifest;
 using ShardForge.Storage.Lsm.Reads;
+using ShardForge.Storage.Lsm.Verify;
 using ShardForge.Storage.Lsm.Wal;
 
 namespace ShardForge.Storage.Lsm;
@@ -20,7 +21,7 @@ namespace ShardForge.Storage.Lsm;
 /// <see cref="MemtableFlusher"/> → <see cref="TableOutputs"/> → <see cref="VersionSet"/> → <see cref="CompactionScheduler"/> →
 /// <see cref="CompactionRunner"/>. <see cref="ReadPath"/> serves reads. <see cref="TableIngestion"/> and <see cref="LsmCheckpoint"/> import
 /// and export whole SSTables, and <see cref="LsmRecovery"/> runs at open. All of them use <see cref="LsmJobs"/>, <see cref="LsmHealth"/>
-/// and <see cref="LsmEnvironment"/>. The folder <c>Verify</c> checks closed directories, and <c>TimeToLive</c> adds expiry (TTL) on top of
+/// and <see cref="LsmEnvironment"/>. The folder <c>Verify</c> checks the files, and <c>TimeToLive</c> adds expiry (TTL) on top of
 /// the engine.
 /// <para><b>Threads.</b> The write latch serializes writers, which never fsync while holding it. Readers take no latch: they enter an epoch
 /// (<see cref="ReadEpoch"/>) or add a reference to the read state, then read the visible sequence number. The node's workers run one flush
@@ -213,6 +214,13 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
         }
 
         return new(_checkpoint.WriteAsync(directory, cancellationToken));
+    }
+
+    public void Scrub(Action<long> progress, CancellationToken cancellationToken = default)
+    {
+        ThrowIfDisposed();
+        ArgumentNullException.ThrowIfNull(progress);
+        OpenEngineCheck.Run(_environment, _contents, progress, cancellationToken);
     }
 
     public StorageStatistics GetStatistics() => LsmStatistics.Read(_environment, _contents, _compactions);

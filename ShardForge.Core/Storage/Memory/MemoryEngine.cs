@@ -158,6 +158,14 @@ internal sealed class MemoryEngine : ITransactionalEngine, IStorageCommitter
     public IStorageIterator Scan(KeyRange range, StorageScanOptions? options = null) =>
         new MemoryIterator(this, StateFor(options?.Snapshot), range);
 
+    public void Scrub(Action<long> progress, CancellationToken cancellationToken = default)
+    {
+        ThrowIfDisposed();
+        ArgumentNullException.ThrowIfNull(progress);
+        if (_context.Directory is { } directory)
+            MemoryImage.Check(Files, directory, progress, cancellationToken);
+    }
+
     public IStorageSnapshot CreateSnapshot() => new MemorySnapshot(this, StateFor(null));
 
     public async ValueTask<IStorageTransaction> BeginTransactionAsync(CancellationToken cancellationToken = default)

@@ -61,6 +61,22 @@ internal static class MemoryImage
             : throw new CorruptionException(path, file.Length, $"The image ends after {editor.Count:N0} of {entryCount:N0} entries.");
     }
 
+    /// <summary>Verifies the checksums without loading the entries.</summary>
+    /// <exception cref="CorruptionException">The image is corrupt.</exception>
+    public static void Check(IFileSystem files, string directory, Action<long> progress, CancellationToken cancellationToken)
+    {
+        using IFile file = files.Open(Path.Combine(directory, FileName), FileOpenMode.Read);
+        (_, _, uint headerCrc) = ReadHeader(file, out _);
+        byte[] buffer = [];
+        for (long offset = HeaderBytes; offset < file.Length;)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            int bytes = BlockHeaderBytes + ReadBlock(file, offset, headerCrc, ref buffer);
+            offset += bytes;
+            progress(bytes);
+        }
+    }
+
     /// <exception cref="ConfigurationException">The image has a newer format.</exception>
     public static void CheckFormat(IFileSystem files, string directory)
     {

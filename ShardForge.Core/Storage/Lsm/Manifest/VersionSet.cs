@@ -160,6 +160,21 @@ internal sealed class VersionSet : IDisposable
         }
     }
 
+    /// <summary>Verifies that CURRENT and the manifest can be read up to the last durable edit. Blocks.</summary>
+    /// <exception cref="CorruptionException">One of the two files is corrupt.</exception>
+    public void CheckManifest()
+    {
+        lock (_applyGate)
+        {
+            ManifestState stored = ManifestState.Read(_files, _directory, CurrentFile.Read(_files, _directory));
+            if (stored.Number == ManifestNumber && stored.EndOffset < ManifestDurableOffset)
+            {
+                throw new CorruptionException(
+                    Path.Combine(_directory, ManifestFormat.FileName(stored.Number)), stored.EndOffset, "a durable edit is invalid.");
+            }
+        }
+    }
+
     /// <summary>Builds an edit that describes the full state, to start a new manifest.</summary>
     public VersionEdit Snapshot(LsmVersion version, ulong lastSequence, ulong logNumber)
     {

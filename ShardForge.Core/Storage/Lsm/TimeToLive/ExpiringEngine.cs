@@ -130,6 +130,8 @@ internal sealed class ExpiringEngine : ITransactionalEngine, ILsmEngine
     public ValueTask CheckpointAsync(string directory, CancellationToken cancellationToken = default) =>
         _inner.CheckpointAsync(directory, cancellationToken);
 
+    public void Scrub(Action<long> progress, CancellationToken cancellationToken = default) => _inner.Scrub(progress, cancellationToken);
+
     public StorageStatistics GetStatistics() => _inner.GetStatistics();
 
     public ValueTask DisposeAsync() => _inner.DisposeAsync();

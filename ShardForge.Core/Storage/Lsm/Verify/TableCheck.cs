@@ -27,6 +27,9 @@ internal sealed unsafe class TableCheck(
     private ulong _lastTrailer;
     private bool _hasLast;
 
+    /// <summary>Receives the stored size of each data block before it is read.</summary>
+    public Action<long>? Progress { get; init; }
+
     public long Blocks { get; private set; }
 
     public long Entries { get; private set; }
@@ -69,6 +72,7 @@ internal sealed unsafe class TableCheck(
         foreach (BlockHandle handle in blocks)
         {
             cancellationToken.ThrowIfCancellationRequested();
+            Progress?.Invoke(handle.Bytes);
             if (Try(() => TableFormat.CheckHandle(path, Bytes, handle)))
                 TryReadBlock(file, footer.TableId, handle, (view, _) => Walk(view.WithTrailersAbove(_sequenceBase), handle.Offset, sink));
         }
