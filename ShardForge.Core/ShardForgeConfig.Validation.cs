@@ -9,7 +9,7 @@ namespace ShardForge;
 public sealed partial record ShardForgeConfig
 {
     internal const int NameBytesMax = 128, ShardCountMax = 4_096, MembersMax = 1_000;
-    private const int LabelsMax = 16, LabelLengthMax = 63;
+    private const int LabelsMax = 16, LabelLengthMax = 63, ShardDirectoriesMax = 64;
     private const long MaxShardBytesMin = 64 * 1024, MoveBytesPerSecondMin = 64 * 1024, MemoryBytesMin = 64 * 1024 * 1024;
     private static readonly TimeSpan s_operationTimeoutMax = TimeSpan.FromDays(1), s_historyWindowMax = TimeSpan.FromDays(365);
 
@@ -43,12 +43,28 @@ public sealed partial record ShardForgeConfig
             $"is 0{Convert.ToString((int)DataDirectoryMode.GetValueOrDefault(), toBase: 8)} in octal; allowed are 0700 to 0777");
         Require(ClusterSecret is null || ClusterSecret.Trim().Length > 0, nameof(ClusterSecret),
             "is blank; give a long random text, or null for none");
+        ValidateDisks();
         ValidateBackupStores();
         ValidateLabels();
         ValidateLimits();
         ValidateAddresses();
         PeerTls?.WithFilesAsFunctions().Validate();
         Postgres?.Validate();
+    }
+
+    private void ValidateDisks()
+    {
+        const string NeedsData = "is set, and DataDirectory is not; a node in memory has no other directories";
+        Require(LogDirectory is null || LogDirectory.Trim().Length > 0, nameof(LogDirectory),
+            "is blank; give a path, or null to keep the log in DataDirectory");
+        Require(LogDirectory is null || DataDirectory is not null, nameof(LogDirectory), NeedsData);
+        Require(ShardDirectories is not null, nameof(ShardDirectories), "is null; leave it empty to keep the replicas in DataDirectory");
+        Require(ShardDirectories!.Count <= ShardDirectoriesMax, nameof(ShardDirectories),
+            $"has {ShardDirectories.Count} entries; allowed are {ShardDirectoriesMax}");
+        Require(!ShardDirectories.Any(string.IsNullOrWhiteSpace), nameof(ShardDirectories), "has a blank entry");
+        Require(ShardDirectories.Count == 0 || DataDirectory is not null, nameof(ShardDirectories), NeedsData);
+        Require(ScrubBytesPerSecond is null or >= MoveBytesPerSecondMin, nameof(ScrubBytesPerSecond),
+            $"is {ScrubBytesPerSecond:N0}; it has to be at least {MoveBytesPerSecondMin:N0}, or null");
     }
 
     private void ValidateBackupStores()

@@ -39,6 +39,25 @@ public sealed partial record ShardForgeConfig
     public string? DataDirectory { get; init; }
 
     /// <summary>
+    /// The directory for the node's write-ahead log, which is best on a fast disk of its own. With null, the default, the log is in
+    /// <see cref="DataDirectory"/>. If the setting changes, the next open moves the log. See <c>docs/disks.md</c>.
+    /// </summary>
+    public string? LogDirectory { get; init; }
+
+    /// <summary>
+    /// The directories over which the node spreads its shard replicas, one for each disk and at most 64. If the list is empty, the default,
+    /// they are in <see cref="DataDirectory"/>, which may also be listed. A directory that is taken off the list is emptied in the
+    /// background. If a disk fails, its replicas are rebuilt from other nodes. See <c>docs/disks.md</c>.
+    /// </summary>
+    public IReadOnlyList<string> ShardDirectories { get; init; } = [];
+
+    /// <summary>
+    /// The rate, in bytes per second, at which the node reads its files in the background to find corruption (scrubbing). At least 64 KiB,
+    /// or null to turn off scrubbing and the periodic comparison of replicas. Default 16 MiB.
+    /// </summary>
+    public long? ScrubBytesPerSecond { get; init; } = 16L * 1024 * 1024;
+
+    /// <summary>
     /// The Unix permissions of the directories that the node creates, 0700 to 0777; files get the same without the execute bits. Null, the
     /// default, makes a new data directory private to the user (0700 and 0600), and keeps the permissions of one that exists. It has no
     /// effect on Windows.

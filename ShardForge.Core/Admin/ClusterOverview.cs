@@ -142,6 +142,16 @@ public sealed record NodeStatistics
     /// <summary>The name of the node's storage engine, such as <c>lsm</c>, or null for a node of an older version.</summary>
     public string? StorageEngine { get; init; }
 
+    /// <summary>The node's directories, beginning with its data directory. The list is empty if the data is in memory.</summary>
+    public IReadOnlyList<DiskOverview> Disks
+    {
+        get => field ?? [];
+        init;
+    }
+
+    /// <summary>When the node last finished verifying all its files in the background, or null if it has not done so yet.</summary>
+    public DateTimeOffset? ScrubbedAt { get; init; }
+
     /// <summary>The size of the replicas' data in bytes: their files, and their write buffers that are not flushed yet.</summary>
     public long DataBytes { get; init; }
 

@@ -16,22 +16,23 @@ internal static class OfflineRepair
     public static async Task<DataVerification> VerifyAsync(string directory, CancellationToken cancellationToken)
     {
         OverlayFileSystem files = new();
-        List<StorageDamage> damage = [];
+        StoppedDisks disks = new(directory);
+        List<StorageDamage> damage = [.. disks.Missing];
         List<string> skipped = [];
         int replicas = 0, fileCount = 0;
         long bytes = 0;
         foreach ((string name, ulong magic) in new[] { (MetadataFile.FormationName, MetadataFile.FormationMagic),
             (MetadataFile.TopologyName, MetadataFile.TopologyMagic) })
             CheckMetadata(files, Path.Combine(directory, name), magic, damage);
-        if (CheckLog(files, directory) is { } broken)
+        if (disks.HasLog && CheckLog(files, disks.LogPath) is { } broken)
             damage.Add(broken);
-        foreach (string path in files.ListFiles(Path.Combine(directory, "log")))
+        foreach (string path in disks.HasLog ? files.ListFiles(disks.LogPath) : [])
         {
             fileCount++;
             bytes += new FileInfo(path).Length;
         }
 
-        foreach (string generation in GenerationsOf(files, directory))
+        foreach ((string generation, _) in GenerationsOf(files, disks))
         {
             cancellationToken.ThrowIfCancellationRequested();
             replicas++;
@@ -63,19 +64,24 @@ internal static class OfflineRepair
         if (Directory.Exists(target) && Directory.EnumerateFileSystemEntries(target).Any())
             throw new InvalidOperationException($"{target} is not empty. Nothing was written.");
         OverlayFileSystem files = new();
-        if (CheckLog(files, directory) is { } broken)
+        StoppedDisks disks = new(directory);
+        if (CheckLog(files, disks.LogPath) is { } broken)
             throw new CorruptionException(broken.Path, broken.Offset, $"{broken.Reason} Nothing was written.");
         bool existed = Directory.Exists(target);
-        List<StorageDamage> damage = [];
+        List<StorageDamage> damage = [.. disks.Missing];
         int copied = 0, repaired = 0;
         long entries = 0;
         try
         {
             CopyFiles(directory, target, cancellationToken);
-            CopyFiles(Path.Combine(directory, "log"), Path.Combine(target, "log"), cancellationToken);
-            foreach (string generation in GenerationsOf(files, directory))
+            CopyFiles(disks.LogPath, Path.Combine(target, "log"), cancellationToken);
+
+            // The copy has everything in one directory, and must not lay claim to the original's disks.
+            if (NodeIdentity.Read(files, directory) is { HasOtherDisks: true } identity)
+                (identity with { HasOtherDisks = false }).Write(PhysicalFileSystem.Instance, target);
+            foreach ((string generation, string name) in GenerationsOf(files, disks).DistinctBy(static each => each.Name))
             {
-                string copy = Path.Combine(target, Path.GetRelativePath(directory, generation));
+                string copy = Path.Combine(target, name);
                 StorageVerification found = await TryVerifyAsync(files, generation, cancellationToken).ConfigureAwait(false);
                 if (found.IsIntact)
                 {
@@ -105,9 +111,8 @@ internal static class OfflineRepair
     }
 
     /// <summary>Returns the corruption that startup would find in the write-ahead log, or null if there is none.</summary>
-    private static StorageDamage? CheckLog(OverlayFileSystem files, string directory)
+    private static StorageDamage? CheckLog(OverlayFileSystem files, string path)
     {
-        string path = Path.Combine(directory, "log");
         try
         {
             using LogRecovery? log = LogRecovery.Read(new LogSegmentStore(files, path));
@@ -131,9 +136,12 @@ internal static class OfflineRepair
         }
     }
 
-    private static IEnumerable<string> GenerationsOf(OverlayFileSystem files, string directory) =>
-        files.ListDirectories(Path.Combine(directory, "shards")).Order(StringComparer.Ordinal).SelectMany(replica =>
-            files.ListDirectories(replica).Order(StringComparer.Ordinal));
+    /// <summary>Lists the directories of all generations, each with its name relative to its disk.</summary>
+    private static IEnumerable<(string Path, string Name)> GenerationsOf(OverlayFileSystem files, StoppedDisks disks) =>
+        from disk in disks.Present
+        from replica in files.ListDirectories(Path.Combine(disk, "shards")).Order(StringComparer.Ordinal)
+        from generation in files.ListDirectories(replica).Order(StringComparer.Ordinal)
+        select (generation, Path.GetRelativePath(disk, generation));
 
     /// <summary>Verifies a replica's files. Files of an engine that cannot be verified count as intact and are copied unchanged.</summary>
     private static async Task<StorageVerification> TryVerifyAsync(
@@ -156,7 +164,7 @@ internal static class OfflineRepair
         foreach (string file in Directory.EnumerateFiles(source))
         {
             cancellationToken.ThrowIfCancellationRequested();
-            if (Path.GetFileName(file) is not (LockName or ReserveName))
+            if (Path.GetFileName(file) is not (LockName or ReserveName or DiskMap.FileName))
                 File.Copy(file, Path.Combine(target, Path.GetFileName(file)));
         }
     }

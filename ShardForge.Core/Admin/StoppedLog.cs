@@ -14,11 +14,11 @@ internal static class StoppedLog
     /// Opens the log. The caller must close it with <see cref="NodeLog.KillAsync"/>, because a clean shutdown would write.
     /// </summary>
     public static NodeLog Open(OverlayFileSystem files, string directory, string nodeId) =>
-        NodeLog.Open(files, Path.Combine(directory, "log"), OptionsOf(nodeId));
+        NodeLog.Open(files, new StoppedDisks(directory).LogPath, OptionsOf(nodeId));
 
     /// <summary>Passes every command in the log's files to a callback, including commands that are no longer in a Raft log.</summary>
     public static async Task ReadCommandsAsync(string directory, string nodeId, Action<ReplicaId, ReadOnlySpan<byte>> found) =>
-        await NodeLog.Open(new OverlayFileSystem(), Path.Combine(directory, "log"), OptionsOf(nodeId) with { CommandFound = found })
+        await NodeLog.Open(new OverlayFileSystem(), new StoppedDisks(directory).LogPath, OptionsOf(nodeId) with { CommandFound = found })
             .KillAsync().ConfigureAwait(false);
 
     /// <summary>Reads the last entries of a shard's Raft log, oldest first.</summary>

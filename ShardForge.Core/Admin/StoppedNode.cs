@@ -71,12 +71,15 @@ public sealed class StoppedNode : IAsyncDisposable
     public async Task<StoppedNodeOverview> InspectAsync(CancellationToken cancellationToken = default)
     {
         StoppedReplicaSet replicas = await OpenReplicasAsync(cancellationToken).ConfigureAwait(false);
+        StoppedDisks disks = new(_directory);
         return new StoppedNodeOverview
         {
             Node = _identity.NodeId,
             Cluster = _identity.ClusterName,
             ClusterId = _identity.ClusterId == Guid.Empty ? null : _identity.ClusterId,
             Engine = _identity.Engine,
+            LogDirectory = disks.LogDirectory,
+            ShardDirectories = disks.ShardDirectories,
             Starts = _identity.OpenCount,
             FeatureLevel = _state?.FeatureLevel ?? 0,
             Nodes = [.. _state?.Nodes.Where(static node => !node.IsRemoved).Select(static node => node.NodeId) ?? []],
@@ -199,7 +202,8 @@ public sealed class StoppedNode : IAsyncDisposable
         _lock.Dispose();
     }
 
-    private static ClusterState? ReadState(IFileSystem files, string path)
+    /// <summary>Reads the newest cluster state in a data directory, or returns null if there is none.</summary>
+    internal static ClusterState? ReadState(IFileSystem files, string path)
     {
         // The topology file caches the changes since formation. If it is unreadable, the formation file is used instead.
         foreach ((string name, ulong magic) in new[] { (MetadataFile.TopologyName, MetadataFile.TopologyMagic),

@@ -18,6 +18,16 @@ public sealed record StoppedNodeOverview
     /// <summary>The storage engine that wrote the data.</summary>
     public required string Engine { get; init; }
 
+    /// <summary>The directory of the node's write-ahead log, or null if the log is in the data directory.</summary>
+    public string? LogDirectory { get; init; }
+
+    /// <summary>The directories of the node's replicas, or an empty list if it keeps them all in the data directory.</summary>
+    public IReadOnlyList<string> ShardDirectories
+    {
+        get => field ?? [];
+        init;
+    }
+
     /// <summary>How many times the node has been started.</summary>
     public long Starts { get; init; }
 

@@ -19,7 +19,7 @@ namespace ShardForge.Admin;
 /// An engine's files end at its last flush. Later writes exist only in the node's log, and are applied in memory here. Uncommitted entries
 /// are applied too, since only the running cluster can tell them from committed ones.
 /// </remarks>
-internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
+internal sealed class StoppedReplicaSet(TimeProvider time, StoppedDisks disks) : IAsyncDisposable
 {
     private const long ReadBytes = 4 * 1024 * 1024;
 
@@ -35,7 +35,8 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
     public static async Task<StoppedReplicaSet> OpenAsync(
         string directory, NodeIdentity identity, ClusterState? state, TimeProvider time, CancellationToken cancellationToken)
     {
-        StoppedReplicaSet set = new(time);
+        StoppedDisks disks = new(directory);
+        StoppedReplicaSet set = new(time, disks);
         OverlayFileSystem files = new();
         NodeLog log = StoppedLog.Open(files, directory, identity.NodeId);
         try
@@ -43,9 +44,8 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
             foreach (IReplicaLog replica in log.Replicas)
             {
                 ReplicaDescriptor descriptor = ReplicaDescriptor.Decode(log.GetDescriptor(replica.Replica).Span);
-                if (descriptor.Shard != ShardId.Metadata && state is not null)
-                    await set.AddAsync(log, replica, descriptor, files, directory, identity, state, cancellationToken)
-                        .ConfigureAwait(false);
+                if (descriptor.Shard != ShardId.Metadata && state is not null && disks.FindReplica(replica) is { } path)
+                    await set.AddAsync(log, replica, descriptor, files, path, identity, state, cancellationToken).ConfigureAwait(false);
             }
 
             return set;
@@ -129,7 +129,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
 
     public IReadOnlyList<string> DescribeGaps(ClusterState? state, string nodeId)
     {
-        List<string> gaps = [];
+        List<string> gaps = [.. disks.Missing.Select(static disk => disk.Reason)];
         if (state is null)
             return gaps;
         int missing = state.Shards.Count(shard => !_replicas.Exists(replica => replica.Replica.Shard == shard.Shard));
@@ -161,7 +161,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time) : IAsyncDisposable
             Shard = descriptor.Shard,
             Replica = log.Replica,
             NodeId = identity.NodeId,
-            Directory = Path.Combine(directory, "shards", log.Replica.ToString()),
+            Directory = directory,
             Generation = log.Generation,
             StorageEngine = EngineOf(identity.Engine, directory),
             Resources = _resources,

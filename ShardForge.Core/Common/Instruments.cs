@@ -33,6 +33,8 @@ internal sealed class Instruments
     public const string RoundTrip = "shardforge.link.round_trip", LinkQueued = "shardforge.link.queued";
     public const string NodesDisconnected = "shardforge.nodes.disconnected", CertificateExpiresIn = "shardforge.certificate.expires_in";
     public const string HealthProblems = "shardforge.health.problems";
+    public const string DisksFailed = "shardforge.disks.failed", ScrubRead = "shardforge.scrub.read";
+    public const string ReplicasCorrupt = "shardforge.replicas.corrupt", ReplicasRebuilt = "shardforge.replicas.rebuilt";
 
     private const string Seconds = "s", Bytes = "By", Entries = "{entry}", Replicas = "{replica}", Shards = "{shard}";
 
@@ -75,7 +77,11 @@ internal sealed class Instruments
         Gauge(SqlConnections, "{connection}", "PostgreSQL clients that are logged in to this node.", static now => now.SqlConnections);
         Gauge(StorageSize, Bytes, "Disk space used by this node's storage engines.", static now => now.StorageBytes);
         Gauge(CompactionDebt, Bytes, "Bytes that pending compactions have to read.", static now => now.CompactionDebtBytes);
-        Gauge(DiskFree, Bytes, "Free space on the data directory's volume.", static now => now.DiskFreeBytes);
+        Gauge(DiskFree, Bytes, "Free space on the fullest volume of the node's directories.", static now => now.DiskFreeBytes);
+        Gauge(DisksFailed, "{disk}", "Directories of this node that are missing or failing.", static now => now.DisksFailed);
+        Gauge(ReplicasCorrupt, Replicas, "Running replicas here that are corrupt or differ.", static now => now.ReplicasCorrupt);
+        Total(ReplicasRebuilt, Replicas, "Replicas that this node has rebuilt from other nodes.", static now => now.ReplicasRebuilt);
+        Total(ScrubRead, Bytes, "Bytes that background scrubbing has verified.", static now => now.ScrubbedBytes);
         Gauge(LinkQueued, Bytes, "Bytes queued for sending to other nodes.", static now => now.LinkQueuedBytes);
         Gauge(ClosedTimestampAge, Seconds, "Staleness of follower reads on the slowest replica.", static now => now.ClosedTimestampAge);
         Gauge(HoldAge, Seconds, "Age of the oldest snapshot or hold that keeps old versions.", static now => now.HoldAge);

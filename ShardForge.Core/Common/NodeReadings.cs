@@ -25,6 +25,14 @@ internal sealed record NodeReadings
 
     public long? DiskFreeBytes { get; init; }
 
+    public long? DisksFailed { get; init; }
+
+    public long? ReplicasCorrupt { get; init; }
+
+    public long? ReplicasRebuilt { get; init; }
+
+    public long? ScrubbedBytes { get; init; }
+
     public long? LinkQueuedBytes { get; init; }
 
     /// <summary>The age in seconds. All ages and times in this record use seconds.</summary>

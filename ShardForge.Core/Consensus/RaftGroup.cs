@@ -52,6 +52,12 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
     private RaftGroup(RaftNode node, ShardId shard, IReplicaLog log, IRaftStateMachine stateMachine, RaftGroupOptions openedAs)
     {
         Node = node;
+        Options = node.Options with
+        {
+            TemporaryDirectory = openedAs.TemporaryDirectory ?? node.Options.TemporaryDirectory,
+            HasRoom = openedAs.HasRoom ?? node.Options.HasRoom,
+            HasRoomFor = openedAs.HasRoomFor ?? node.Options.HasRoomFor,
+        };
         OpenedAs = openedAs;
         StateMachine = stateMachine;
         Shard = shard;
@@ -102,7 +108,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     internal RaftNode Node { get; }
 
-    internal RaftNodeOptions Options => Node.Options;
+    /// <summary>The node's options, with the space and the temporary directory of this replica's disk.</summary>
+    internal RaftNodeOptions Options { get; }
 
     internal RaftGroupOptions OpenedAs { get; }
 

@@ -119,4 +119,13 @@ internal sealed record RaftGroupOptions
     /// one replica of a group; the other new replicas wait two extra maximum election timeouts.
     /// </summary>
     public bool IsPreferredFirstLeader { get; init; }
+
+    /// <summary>Replaces <see cref="RaftNodeOptions.TemporaryDirectory"/> with a directory on the replica's own disk.</summary>
+    public string? TemporaryDirectory { get; init; }
+
+    /// <summary>Replaces <see cref="RaftNodeOptions.HasRoom"/> for the replica's own disk.</summary>
+    public Func<bool>? HasRoom { get; init; }
+
+    /// <summary>Replaces <see cref="RaftNodeOptions.HasRoomFor"/> for the replica's own disk.</summary>
+    public Func<long, bool>? HasRoomFor { get; init; }
 }

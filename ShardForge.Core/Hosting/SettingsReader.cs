@@ -109,6 +109,14 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.NodeId)] = static (config, value) => config with { NodeId = value.Text() },
         [nameof(ShardForgeConfig.DataDirectory)] = static (config, value) =>
             config with { DataDirectory = value.IsNull ? null : value.Text() },
+        [nameof(ShardForgeConfig.LogDirectory)] = static (config, value) =>
+            config with { LogDirectory = value.IsNull ? null : value.Text() },
+        [nameof(ShardForgeConfig.ShardDirectories)] = static (config, value) => config with
+        {
+            ShardDirectories = value.List(static text => text, static text => text.Split(',', StringSplitOptions.TrimEntries)),
+        },
+        [nameof(ShardForgeConfig.ScrubBytesPerSecond)] = static (config, value) =>
+            config with { ScrubBytesPerSecond = value.IsNull ? null : value.Number<long>() },
         [nameof(ShardForgeConfig.DataDirectoryMode)] = static (config, value) =>
             config with { DataDirectoryMode = value.IsNull ? null : value.Parse(FilePermissions.Parse) },
         [nameof(ShardForgeConfig.ClusterSecret)] = static (config, value) =>

@@ -146,7 +146,8 @@ internal sealed class MetadataService : IAsyncDisposable
         }
     }
 
-    private ClusterState Record =>
+    /// <summary>The result of <see cref="Formed"/>, once it has one.</summary>
+    public ClusterState Record =>
         _record ?? throw new InvalidOperationException($"Node {NodeId} has no formation record yet: await Formed first.");
 
     /// <summary>Loads the stored cluster state, and starts forming or joining the cluster if the node is not a member yet.</summary>
@@ -211,10 +212,10 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <summary>Starts the loops that plan and carry out placement.</summary>
     /// <param name="findGroup">Finds a shard's open Raft group on this node.</param>
     /// <param name="split">Splits a shard that this node leads, and returns true if the split is committed.</param>
-    /// <param name="mayLead">Tells whether a node's disk lets it lead. If null, every node may lead.</param>
+    /// <param name="mayLead">Tells whether a node's disk and files let it lead a shard. If null, every node may lead.</param>
     public void StartPlacement(
         Func<ShardId, IRaftGroup?> findGroup, Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split,
-        Func<string, bool>? mayLead = null) =>
+        Func<string, ShardId, bool>? mayLead = null) =>
         _placement = Task.WhenAll(
             RunAsync("placement planning", new PlacementLoop(_options, _known, _client, _stop.Token).RunAsync),
             RunAsync("placement steps", new GroupStepRunner(_options, _known, _client, findGroup, split, mayLead, _stop.Token).RunAsync));

@@ -49,6 +49,9 @@ internal enum PeerService : ushort
 
     /// <summary>A node's statement statistics, slow statements, table sizes and events.</summary>
     SqlMonitor = 20,
+
+    /// <summary>A copy or a hash of a replica's state, for rebuilding and comparing replicas.</summary>
+    ReplicaReads = 26,
 }
 
 /// <summary>

@@ -12,6 +12,7 @@ using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
 using ShardForge.Replication;
+using ShardForge.Replication.Apply;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
 using ShardForge.Sql.Session;
@@ -51,7 +52,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
 
     public bool TryCancelTask(long id) => node.Transactions.Tasks.TryCancel(id);
 
-    public NodeReport GetReport() => node.Monitor.GetReport(node.Sql);
+    public NodeReport GetReport() => node.Monitor.GetReport(node.Sql, node.Repair.Scrubber.EndedAt);
 
     public IReadOnlyList<LockOverview> GetLocks(int countMax)
     {
@@ -191,7 +192,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
 
     /// <summary>
     /// Verifies the node's files online. Each engine writes a checkpoint of hard links and that copy is verified, so that files cannot
-    /// change or disappear during the check.
+    /// change or disappear during the check. A corrupt replica is then rebuilt, and an intact one is compared with the others.
     /// </summary>
     public Task<DataVerification> VerifyAsync(CancellationToken cancellationToken) =>
         node.Transactions.Tasks.RunCancellableAsync("scrub", detail: null, ScrubAsync, cancellationToken);
@@ -199,14 +200,14 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
     private async Task<DataVerification> ScrubAsync(BackgroundJob job, CancellationToken cancellationToken)
     {
         DataVerification found = new();
-        if (node.Config.DataDirectory is not { } directory)
+        if (node.Config.DataDirectory is null)
             return found with { Skipped = ["The node keeps its data in memory: there are no files."] };
-        string root = Path.GetFullPath(directory);
         foreach (ShardReplica replica in ReplicasFor(job))
         {
-            string copy = Path.Combine(root, "tmp",
+            string copy = Path.Combine((node.Disks.Find(replica.Replica) ?? node.Disks.Home).TemporaryDirectory,
                 string.Create(CultureInfo.InvariantCulture, $"verify-{replica.Replica}-{Guid.NewGuid():N}"));
             IFileSystem files = replica.Options.FileSystem;
+            EngineHandle engine = replica.Handle;
             try
             {
                 await replica.Engine.CheckpointAsync(copy, cancellationToken).ConfigureAwait(false);
@@ -221,6 +222,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
                     Damage = [.. found.Damage, .. checkedFiles.Damage.Select(damage =>
                         damage with { Path = damage.Path.Replace(copy, FolderOf(replica), StringComparison.Ordinal) })],
                 };
+                if (!checkedFiles.IsIntact)
+                    engine.NoteReadError(new CorruptionException(found.Damage[^1].Path, found.Damage[^1].Offset, "the file is invalid."));
             }
             catch (Exception error) when (error is ConfigurationException or ObjectDisposedException or NotSupportedException)
             {
@@ -230,6 +233,11 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
             {
                 files.DeleteDirectory(copy);
             }
+
+            Dictionary<string, string>? differing =
+                await node.Repair.Comparison.RunAsync(replica.Shard, bytesPerSecond: null, cancellationToken).ConfigureAwait(false);
+            foreach ((string nodeId, string verdict) in differing ?? [])
+                found = found with { Damage = [.. found.Damage, new($"shard {replica.Shard.Value} on node {nodeId}", 0, verdict)] };
         }
 
         job.Error = found.IsIntact ? null : $"Corruption was found in {found.Damage[0].Path}.";

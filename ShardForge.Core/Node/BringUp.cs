@@ -1,4 +1,7 @@
+using ShardForge.Consensus.Members;
+using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 
 namespace ShardForge.Node;
 
@@ -9,15 +12,17 @@ namespace ShardForge.Node;
 /// <param name="maps">Receives the first shard map.</param>
 /// <param name="replicas">Opens the replicas, in parallel.</param>
 /// <param name="folders">Deletes the directories of removed replicas first.</param>
+/// <param name="faults">Is told of the replicas that have to be rebuilt.</param>
 /// <param name="startLoops">Starts the background loops, given the state with which the cluster was formed.</param>
 internal sealed class BringUp(
-    NodeCore core, ShardMaps maps, OpenReplicas replicas, ReplicaFolders folders, Func<ClusterState, Task> startLoops)
+    NodeCore core, ShardMaps maps, OpenReplicas replicas, ReplicaFolders folders, ReplicaFaults faults,
+    Func<ClusterState, Task> startLoops)
 {
     private Task _running = Task.CompletedTask, _loops = Task.CompletedTask;
 
     /// <summary>
     /// Starts the bring-up. If the node is already a member, its replicas are open when this returns, so a replica error fails the node's
-    /// open.
+    /// open, unless the replica can be rebuilt from another node.
     /// </summary>
     public async Task StartAsync(CancellationToken cancellationToken)
     {
@@ -49,13 +54,27 @@ internal sealed class BringUp(
         // afterwards.
         core.ThrowIfRejected();
         Task[] opening = [.. core.Directory.Log.Replicas.Select(
-            log => replicas.OpenAsync(log, record, created.Contains(log.Replica), cancellationToken))];
+            log => OpenAsync(log, record, created.Contains(log.Replica), cancellationToken))];
         await Task.WhenAll(opening).ConfigureAwait(false);
         if (core.Metadata.Rejection is { } rejection)
             core.Raft.FailAll(rejection);
         core.ThrowIfRejected();
         _loops = startLoops(record);
         core.BroughtUp.TrySetResult();
+    }
+
+    private async Task OpenAsync(IReplicaLog log, ClusterState record, bool isNew, CancellationToken cancellationToken)
+    {
+        ShardId shard = ReplicaDescriptor.Decode(core.Directory.Log.GetDescriptor(log.Replica).Span).Shard;
+        try
+        {
+            await replicas.OpenAsync(log, record, isNew, cancellationToken).ConfigureAwait(false);
+        }
+        catch (Exception error) when (shard != ShardId.Metadata && ReplicaFaults.IsLossOfFiles(error)
+            && RaftConfiguration.Decode(log.LastConfiguration.Configuration.Span).Members.Any(member => member.Replica != log.Replica))
+        {
+            faults.Note(shard, log.Replica, error);
+        }
     }
 
     /// <summary>Creates the logs of the replicas that the formation record assigns to this node and that it has never had (R40).</summary>

@@ -1,6 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata.Formats;
+using ShardForge.Node.Disks;
 using ShardForge.Storage;
 
 namespace ShardForge.Node;
@@ -11,11 +12,9 @@ namespace ShardForge.Node;
 /// </summary>
 internal sealed class DataLocation
 {
-    private readonly ShardForgeConfig _config;
-
-    private DataLocation(ShardForgeConfig config, IFileSystem files, string path)
+    private DataLocation(IFileSystem files, string path, DiskPlan plan)
     {
-        _config = config;
+        Plan = plan;
         Files = files;
         Path = path;
     }
@@ -23,6 +22,9 @@ internal sealed class DataLocation
     public IFileSystem Files { get; }
 
     public string Path { get; }
+
+    /// <summary>The node's directories, as they were found before any lock was taken.</summary>
+    public DiskPlan Plan { get; }
 
     /// <summary>Whether the node is a member of a formed cluster already.</summary>
     public bool IsFormed { get; private init; }
@@ -55,17 +57,11 @@ internal sealed class DataLocation
                 System.IO.Path.Combine(path, "node"), 0, "it is missing, but the directory belongs to a node of a formed cluster.");
         identity?.Check(path, config.NodeId, config.ClusterName, config.StorageEngine.Name);
         (config.StorageEngine as IAddOnEngineFactory)?.Load();
-        StoredFormats.Check(files, path, config.StorageEngine);
-        return new DataLocation(config, files, path) { IsFormed = isFormed };
+        DiskPlan plan = new(config, files, path, identity);
+        foreach (Disk disk in plan.Disks.Where(static disk => disk.Missing is null))
+            StoredFormats.Check(files, disk.Path, config.StorageEngine);
+        return new DataLocation(files, path, plan) { IsFormed = isFormed };
     }
-
-    /// <summary>
-    /// A replica's directory, or null if there is no data directory and the engine bypasses the file system seam, so that it stays in
-    /// memory.
-    /// </summary>
-    public string? GetReplicaPath(ReplicaId replica) =>
-        _config.DataDirectory is not null || _config.StorageEngine.UsesFileSystem
-            ? System.IO.Path.Combine(Path, "shards", replica.ToString()) : null;
 
     private static string FullPath(ShardForgeConfig config)
     {

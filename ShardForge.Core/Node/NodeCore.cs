@@ -9,6 +9,7 @@ using ShardForge.Metadata;
 using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Messages;
 using ShardForge.Network;
+using ShardForge.Node.Disks;
 using ShardForge.Storage;
 
 namespace ShardForge.Node;
@@ -92,6 +93,9 @@ internal sealed class NodeCore
     /// <summary>The data directory, which has the node log.</summary>
     public DataDirectory Directory { get; private set; } = null!;
 
+    /// <summary>The data directory and the node's other directories.</summary>
+    public NodeDisks Disks { get; private set; } = null!;
+
     /// <summary>Memory and threads that the storage engines of all replicas share.</summary>
     public StorageResources Resources { get; private set; } = null!;
 
@@ -124,10 +128,10 @@ internal sealed class NodeCore
             SilenceAlarm = _environment.SilenceAlarm ?? defaults.SilenceAlarm,
         });
         Own = new AdvertisedAddress(Config.Members.GetValueOrDefault(Config.NodeId) ?? Config.AdvertisedEndPoint ?? Network.ListenEndPoint);
-        Directory = await OpenDirectoryAsync().ConfigureAwait(false);
+        await OpenDirectoriesAsync().ConfigureAwait(false);
         Resources = new StorageResources(Config.StorageResources)
         {
-            DiskIsFull = OnDiskFull,
+            DiskIsFull = Disks.ReportFull,
             JobEnded = OnStorageJobEnded,
             SpareBytesMax = Memory.SpareBufferBytes,
         };
@@ -189,21 +193,27 @@ internal sealed class NodeCore
         Network.Start();
     }
 
-    private Task<DataDirectory> OpenDirectoryAsync()
+    private async Task OpenDirectoriesAsync()
     {
         NodeLogOptions defaults = Config.DataDirectory is null ? NodeLogOptions.InMemory : new();
         int segmentBytes = _environment.LogSegmentBytes ?? defaults.SegmentBytes;
-        return DataDirectory.OpenAsync(Location.Files, Location.Path, Config.NodeId, Config.ClusterName, Config.StorageEngine.Name,
-            defaults with
-            {
-                SegmentBytes = segmentBytes,
-                CacheBytesMax = Math.Min(defaults.CacheBytesMax, Memory.LogCacheBytes),
-                FirstSegmentBytes = Math.Min(defaults.FirstSegmentBytes, segmentBytes),
-                RetainedBytesPerReplica = Config.DataDirectory is null ? 0 : RetainedLogBytesPerReplica,
-                DiskReserveBytes = Config.DataDirectory is null ? 0 : _environment.DiskReserveBytes,
-                Logger = Loggers.CreateLogger("ShardForge.Log"),
-                Instruments = Instruments,
-            });
+        NodeLogOptions options = defaults with
+        {
+            SegmentBytes = segmentBytes,
+            CacheBytesMax = Math.Min(defaults.CacheBytesMax, Memory.LogCacheBytes),
+            FirstSegmentBytes = Math.Min(defaults.FirstSegmentBytes, segmentBytes),
+            RetainedBytesPerReplica = Config.DataDirectory is null ? 0 : RetainedLogBytesPerReplica,
+            DiskReserveBytes = Config.DataDirectory is null ? 0 : _environment.DiskReserveBytes,
+            Logger = Loggers.CreateLogger("ShardForge.Log"),
+            Instruments = Instruments,
+        };
+        Disks = new NodeDisks(this, await DiskSetup.RunAsync(Config, Location, options, Logger).ConfigureAwait(false),
+            options.DiskReserveBytes);
+        LogPlace? place = Disks.LogDisk is { IsHome: false } disk ? new(disk.LogDirectory, () => disk.HasRoom, disk.ReportFull) : null;
+        Directory = await DataDirectory.OpenAsync(
+            Location.Files, Location.Path, Config.NodeId, Config.ClusterName, Config.StorageEngine.Name, options, place)
+                .ConfigureAwait(false);
+        Disks.Start();
     }
 
     // Peers are dialled while the metadata service is still starting, so the first handshakes are built from the directory. The service
@@ -224,9 +234,6 @@ internal sealed class NodeCore
 
     /// <summary>Reloads the extra election timeout that allows for slow links.</summary>
     public void ReloadElectionSlack() => Raft.Slack = _environment.ElectionSlack?.Invoke() ?? TimeSpan.Zero;
-
-    /// <summary>Called when an engine finds the disk full. Releases the disk reserve, so that deletes can continue.</summary>
-    public void OnDiskFull() => Directory.Reserve?.ReportFull();
 
     private void OnStorageJobEnded(Exception? error)
     {

@@ -89,7 +89,7 @@ internal static partial class NodeEvents
     public static partial void LogWaits(this ILogger logger, string node, string problems);
 
     [LoggerMessage(EventId = 1023, Level = LogLevel.Warning,
-        Message = "Node {Node}: transferred {Count} leaderships, because its disk is full or failing or it is drained")]
+        Message = "Node {Node}: transferred {Count} leaderships, because of a full or failing disk, a corrupt replica or a drain")]
     public static partial void LogEvacuated(this ILogger logger, string node, int count);
 
     [LoggerMessage(EventId = 1030, Level = LogLevel.Error,
@@ -99,4 +99,40 @@ internal static partial class NodeEvents
     [LoggerMessage(EventId = 1031, Level = LogLevel.Information,
         Message = "Node {Node}: {What} is open again")]
     public static partial void LogReopened(this ILogger logger, string node, string what);
+
+    [LoggerMessage(EventId = 1060, Level = LogLevel.Information,
+        Message = "Node {Node}: its log was moved from {From} to {To}")]
+    public static partial void LogLogMoved(this ILogger logger, string node, string from, string to);
+
+    [LoggerMessage(EventId = 1061, Level = LogLevel.Error,
+        Message = "Node {Node}: the directory {Path} is missing or failing: {Why}")]
+    public static partial void LogDiskLost(this ILogger logger, string node, string path, string why);
+
+    [LoggerMessage(EventId = 1062, Level = LogLevel.Information,
+        Message = "Node {Node}: the directory {Path} is back")]
+    public static partial void LogDiskBack(this ILogger logger, string node, string path);
+
+    [LoggerMessage(EventId = 1063, Level = LogLevel.Information,
+        Message = "Node {Node}: the directory {Path} is no longer used")]
+    public static partial void LogDiskRemoved(this ILogger logger, string node, string path);
+
+    [LoggerMessage(EventId = 1064, Level = LogLevel.Error,
+        Message = "Node {Node}: {What} is corrupt")]
+    public static partial void LogCorrupt(this ILogger logger, string node, string what, Exception error);
+
+    [LoggerMessage(EventId = 1065, Level = LogLevel.Warning,
+        Message = "Node {Node}: {Path} is corrupt, and is written again")]
+    public static partial void LogRewritten(this ILogger logger, string node, string path, Exception error);
+
+    [LoggerMessage(EventId = 1066, Level = LogLevel.Information,
+        Message = "Node {Node}: its replica of shard {Shard} was copied from node {Source} to {Path}")]
+    public static partial void LogCopied(this ILogger logger, string node, ShardId shard, string source, string path);
+
+    [LoggerMessage(EventId = 1067, Level = LogLevel.Warning,
+        Message = "Node {Node}: its replica of shard {Shard} could not be copied; retrying: {Why}")]
+    public static partial void LogNotCopied(this ILogger logger, string node, ShardId shard, string why);
+
+    [LoggerMessage(EventId = 1068, Level = LogLevel.Error,
+        Message = "Node {Node}: the replicas of shard {Shard} are not equal: {Verdict}")]
+    public static partial void LogDiffers(this ILogger logger, string node, ShardId shard, string verdict);
 }

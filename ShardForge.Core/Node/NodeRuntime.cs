@@ -6,9 +6,12 @@ using ShardForge.Backup.Schedule;
 using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Settings;
 using ShardForge.Network;
+using ShardForge.Node.Disks;
 using ShardForge.Node.Monitoring;
+using ShardForge.Node.Repair;
 using ShardForge.Replication;
 using ShardForge.Routing;
 using ShardForge.Sql.Executor.Pushdown;
@@ -31,10 +34,10 @@ namespace ShardForge.Node;
 /// </code>
 /// <para>Shared services are in <see cref="NodeCore"/>. Local replicas are tracked by <see cref="ShardMaps"/>, <see cref="OpenReplicas"/>,
 /// <see cref="SplitChildren"/>, <see cref="ReplicaFaults"/>, <see cref="ReplicaFolders"/>. The background loops are
-/// <see cref="ReplicaHosting"/>, <see cref="LogRelease"/>, <see cref="IdleShardMaintenance"/>, <see cref="AutoSplitter"/>. Requested
-/// operations are <see cref="ShardSplits"/>, <see cref="NodeRemoval"/>, <see cref="LeadershipTransferOnStop"/>. Status comes from
-/// <see cref="Readiness"/>, <see cref="StatusReport"/>, <see cref="NodeMonitor"/>. Administrators enter through
-/// <see cref="NodeAdministration"/>.</para>
+/// <see cref="ReplicaHosting"/>, <see cref="LogRelease"/>, <see cref="IdleShardMaintenance"/>, <see cref="AutoSplitter"/>,
+/// <see cref="NodeRepair"/>. Requested operations are <see cref="ShardSplits"/>, <see cref="NodeRemoval"/>,
+/// <see cref="LeadershipTransferOnStop"/>. Status comes from <see cref="Readiness"/>, <see cref="StatusReport"/>,
+/// <see cref="NodeMonitor"/>. Administrators enter through <see cref="NodeAdministration"/>.</para>
 /// <para>Whatever was started is stopped in reverse order, also when a later step of the opening fails.</para>
 /// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "Closed in order by StopAsync, with all that it wires.")]
@@ -46,6 +49,9 @@ internal sealed class NodeRuntime
     private const int LongCallTimes = 6;
 
     private readonly NodeCore _core;
+    private readonly HostingSignal _signal = new();
+    private readonly ReplicaSettings _settings;
+    private readonly ReplicaFolders _folders;
     private readonly ShardMaps _maps;
     private readonly SplitChildren _children;
     private readonly OpenReplicas _replicas;
@@ -74,17 +80,16 @@ internal sealed class NodeRuntime
         _snapshots = new OpenSnapshots(config.TimeProvider);
         _snapshotWatch = new SnapshotWatch(_snapshots, config.NodeId, _core.Loggers.CreateLogger("ShardForge.Transactions"));
 
-        HostingSignal signal = new();
-        ReplicaSettings settings = new(_core, signal);
-        ReplicaFolders folders = new(_core);
+        _settings = new ReplicaSettings(_core, _signal);
+        _folders = new ReplicaFolders(_core);
         _maps = new ShardMaps(_core);
-        _children = new SplitChildren(_core, settings, signal);
-        _replicas = new OpenReplicas(_core, _maps, settings, _children);
+        _children = new SplitChildren(_core, _settings, _folders, _signal);
+        _replicas = new OpenReplicas(_core, _maps, _settings, _children);
         _faults = new ReplicaFaults(_core, _replicas);
         _release = new LogRelease(_core, _replicas);
         _quiet = new IdleShardMaintenance(_core, _replicas, _release);
-        _hosting = new ReplicaHosting(_core, _replicas, _children, _faults, folders, _release, signal);
-        _bringUp = new BringUp(_core, _maps, _replicas, folders, StartLoops);
+        _hosting = new ReplicaHosting(_core, _replicas, _children, _faults, _folders, _release, _signal);
+        _bringUp = new BringUp(_core, _maps, _replicas, _folders, _faults, StartLoops);
     }
 
     public ShardForgeConfig Config => _core.Config;
@@ -117,6 +122,11 @@ internal sealed class NodeRuntime
     public NodeMonitor Monitor { get; private set; } = null!;
 
     public NodeGateways Gateways => _core.Gateways;
+
+    /// <summary>Scrubbing, and the rebuilding, moving and comparison of replicas.</summary>
+    public NodeRepair Repair { get; private set; } = null!;
+
+    public NodeDisks Disks => _core.Disks;
 
     public MetadataService Metadata => _core.Metadata;
 
@@ -197,11 +207,9 @@ internal sealed class NodeRuntime
         Monitor = new NodeMonitor(_core, _replicas, _faults, Router, _snapshotWatch);
         Monitor.Own.Add(Scheduler.FindProblems);
         _replicas.IsLeadershipMoving = Monitor.Evacuation.IsImminent;
-        if (_core.Directory.Reserve is { } reserve)
-        {
-            reserve.BecameFull += _release.WantAll;
-            reserve.BecameFull += Monitor.Evacuation.Wake;
-        }
+        _core.Disks.BecameFull += _release.WantAll;
+        _core.Disks.BecameFull += Monitor.Evacuation.Wake;
+        StartRepair();
 
         _status = new StatusReport(_core, _maps, _replicas, _faults, Router, _readiness, _snapshotWatch, _quiet.Written, Monitor.Problems);
         _splits = new ShardSplits(_core, _maps, _replicas, Router, Transactions);
@@ -213,11 +221,25 @@ internal sealed class NodeRuntime
         _administration = new NodeAdministration(this, hasFolder: _core.Location.Files is PhysicalFileSystem);
         _core.StartLinks();
         _saying = _core.Tasks.Watch("readiness logging", _status.RunAsync());
-        Telemetry = new NodeTelemetry(_core, _replicas, _status, Transactions.Feeds);
+        Telemetry = new NodeTelemetry(_core, _replicas, _status, Transactions.Feeds, Repair);
         await _core.Instruments.Ready.ConfigureAwait(false);
         _core.Instruments.Show(Telemetry.Read);
         await _bringUp.StartAsync(cancellationToken).ConfigureAwait(false);
         _core.Logger.LogOpened(Config.NodeId, Config.ClusterName, _core.Directory.Identity.OpenCount, ListenEndPoint);
+    }
+
+    private void StartRepair()
+    {
+        ReplicaReadService reads = new(_core, _replicas);
+        ReplicaCopier copier = new(_core, _replicas, _hosting, _folders, reads, log => _settings.Of(log.Replica, generation: 1,
+            ReplicaDescriptor.Decode(_core.Directory.Log.GetDescriptor(log.Replica).Span), ClusterState.Settings, _children));
+        DiskWatch watch = new(_core, _replicas, _faults, _signal);
+        ReplicaComparison comparison = new(_core, _replicas, reads);
+        Repair = new NodeRepair(_core, _replicas, _faults, _signal, watch, reads,
+            new ReplicaMover(_core, _replicas, _faults, _folders, copier, Router), comparison,
+            new Scrubber(_core, _replicas, watch, comparison));
+        Monitor.Own.Add(Repair.FindProblems);
+        _core.Network.Register(PeerService.ReplicaReads, reads);
     }
 
     private void StartClient(PeerShardLink shardLink)
@@ -320,6 +342,7 @@ internal sealed class NodeRuntime
             _core.Tasks.Watch(ErasedRangePurge.TaskName, new ErasedRangePurge(_core, _replicas, _release).RunAsync()),
             transactions.RunAsync(_core.Stopping),
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
+            Repair.RunAsync(),
             new NodeLabelPublisher(_core).RunAsync(),
             _core.Tasks.Watch("backup schedule", Scheduler.RunAsync()),
             Sql.SweepLeasesAsync(),
@@ -437,6 +460,7 @@ internal sealed class NodeRuntime
         await _core.EndStepAsync("administration", _administration.DisposeAsync).ConfigureAwait(false);
         await _core.CancelAsync().ConfigureAwait(false);
         await _core.EndStepAsync("loops", () => new ValueTask(Task.WhenAll(_bringUp.WaitForEndAsync(), _saying))).ConfigureAwait(false);
+        Repair.EndReads();
 
         if (!isKilled)
         {
@@ -452,6 +476,7 @@ internal sealed class NodeRuntime
         _core.Resources.Dispose();
         _gates.Dispose();
         await _core.EndStepAsync("directory", isKilled ? _core.Directory.KillAsync : _core.Directory.DisposeAsync).ConfigureAwait(false);
+        await _core.EndStepAsync("disks", _core.Disks.DisposeAsync).ConfigureAwait(false);
         _pool.Dispose();
         if (!isKilled)
             _core.Logger.LogStopped(Config.NodeId);
@@ -482,6 +507,8 @@ internal sealed class NodeRuntime
         _gates.Dispose();
         if (_core.Directory is { } directory)
             await _core.EndStepAsync("directory", directory.DisposeAsync).ConfigureAwait(false);
+        if (_core.Disks is { } disks)
+            await _core.EndStepAsync("disks", disks.DisposeAsync).ConfigureAwait(false);
         _pool.Dispose();
     }
 }

@@ -2,6 +2,7 @@ using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
 using ShardForge.Metadata.History;
+using ShardForge.Node.Repair;
 using ShardForge.Replication;
 using ShardForge.Storage;
 using ShardForge.Transactions.History;
@@ -14,7 +15,8 @@ namespace ShardForge.Node;
 /// <param name="replicas">The node's open replicas.</param>
 /// <param name="status">The node's view of the cluster.</param>
 /// <param name="feeds">The change feeds that are open on the node.</param>
-internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, StatusReport status, OpenFeeds feeds)
+/// <param name="repair">The scrubbing and rebuilding of replicas.</param>
+internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, StatusReport status, OpenFeeds feeds, NodeRepair repair)
 {
     /// <summary>The status of the node's background loops and long-running tasks.</summary>
     public IReadOnlyList<BackgroundTaskStatus> Tasks => core.Tasks.All;
@@ -62,7 +64,11 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
             ProposalsPending = replicas.Shards.Sum(static replica => (long)replica.WritesUnderWay),
             StorageBytes = storage.DiskBytes,
             CompactionDebtBytes = storage.CompactionDebtBytes,
-            DiskFreeBytes = DiskFreeBytes(),
+            DiskFreeBytes = core.Config.DataDirectory is null ? null : core.Disks.All.Min(static disk => disk.Measure()?.FreeBytes),
+            DisksFailed = core.Disks.All.Count(static disk => (disk.Missing ?? disk.Failure) is not null),
+            ReplicasCorrupt = repair.UnsoundCount,
+            ReplicasRebuilt = repair.Mover.RebuiltCount,
+            ScrubbedBytes = repair.Scrubber.Bytes,
             LinkQueuedBytes = state.Nodes.Sum(node => core.Network.GetStatistics(node.NodeId)?.QueuedBytes ?? 0),
             ClosedTimestampAge = AgeOf(OldestClosed()),
             HoldAge = HoldAge(state, now),
@@ -105,20 +111,6 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
     private double? AgeOf(Timestamp? moment) => moment is { IsZero: false } known
         ? Math.Max(0, (core.Metadata.Timestamps.LastKnown.Time - known.Time).TotalSeconds)
         : null;
-
-    private long? DiskFreeBytes()
-    {
-        if (core.Config.DataDirectory is null)
-            return null;
-        try
-        {
-            return core.Location.Files.GetFreeBytes(core.Location.Path);
-        }
-        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
-        {
-            return null;
-        }
-    }
 
     private double? CertificateExpiresIn()
     {

@@ -5,6 +5,7 @@ using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Group;
+using ShardForge.Node.Disks;
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
@@ -68,6 +69,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
             return;
         }
 
+        Disk disk = core.Disks.Locate(log, isNew);
         NewChild? child = children.Take(log.Replica);
         ShardReplicaOptions options = settings.Of(log.Replica, log.Generation, descriptor, record.Settings, children) with
         {
@@ -85,8 +87,8 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         IRaftGroup shardGroup;
         try
         {
-            shardGroup = await core.Raft.OpenGroupAsync(descriptor.Shard, log, gate, GroupOptions(log.Replica, preferred, isNew),
-                cancellationToken).ConfigureAwait(false);
+            shardGroup = await core.Raft.OpenGroupAsync(descriptor.Shard, log, gate,
+                core.Disks.On(disk, GroupOptions(log.Replica, preferred, isNew)), cancellationToken).ConfigureAwait(false);
         }
         catch
         {

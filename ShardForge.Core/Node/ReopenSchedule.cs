@@ -28,7 +28,10 @@ internal sealed class ReopenSchedule
         {
             int count = _stops.TryGetValue(replica, out Stop? before) && !(before.OpenedAt is { } opened && now - opened >= s_proven)
                 ? before.Count + 1 : 1;
-            Stop stop = new(shard, fault, count, now + s_backoff.After(count), IsFinal: !mayOpen || Faults.IsFatal(fault), OpenedAt: null);
+            Stop stop = new(shard, fault, count, now + s_backoff.After(count), IsFinal: !mayOpen || Faults.IsFatal(fault), OpenedAt: null)
+            {
+                Replica = replica,
+            };
             _stops[replica] = stop;
             return stop;
         }
@@ -80,6 +83,13 @@ internal sealed class ReopenSchedule
             return _stops.Values.FirstOrDefault(stop => stop.Shard == shard && stop.OpenedAt is null);
     }
 
+    /// <summary>The replicas that are closed, with the reason.</summary>
+    public Stop[] FindAll()
+    {
+        lock (_stops)
+            return [.. _stops.Values.Where(static stop => stop.OpenedAt is null)];
+    }
+
     /// <summary>The faults that are final, or have stopped a replica three times in a row with the last one less than a minute
     /// ago.</summary>
     public Exception[] FindPersistent(TimeSpan now)
@@ -87,7 +97,7 @@ internal sealed class ReopenSchedule
         lock (_stops)
         {
             return [.. _stops.Values
-                .Where(stop => stop.OpenedAt is { } opened ? stop.Count >= 3 && now - opened < s_proven : stop.IsFinal || stop.Count >= 3)
+                .Where(stop => stop.OpenedAt is { } opened ? stop.Count >= 3 && now - opened < s_proven : stop.IsPersistent)
                 .Select(static stop => stop.Fault)];
         }
     }
@@ -101,6 +111,10 @@ internal sealed class ReopenSchedule
     /// <param name="OpenedAt">When the replica was reopened, or null if it is still closed.</param>
     internal sealed record Stop(ShardId Shard, Exception Fault, int Count, TimeSpan DueAt, bool IsFinal, TimeSpan? OpenedAt)
     {
+        public ReplicaId Replica { get; init; }
+
+        public bool IsPersistent => IsFinal || Count >= 3;
+
         /// <summary>Describes the fault and whether the replica will be reopened.</summary>
         public string Describe(TimeSpan now) => IsFinal
             ? $"{Fault.Message} It stays closed until the node is started again."

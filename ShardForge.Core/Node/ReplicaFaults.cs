@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using ShardForge.Common;
+using ShardForge.Node.Disks;
 
 namespace ShardForge.Node;
 
@@ -22,7 +23,7 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
     public void Note(ShardId shard, ReplicaId replica, Exception fault, bool mayOpen = true)
     {
         ReopenSchedule.Stop stop = _stopped.Note(shard, replica, fault, Now, mayOpen);
-        core.Logger.LogFault(core.NodeId, NameOf(shard), stop.Describe(Now), fault);
+        core.Logger.LogFault(core.NodeId, NameOf(shard), Describe(stop), fault);
     }
 
     /// <summary>Records that the node's log has failed, which stops all replicas, or could not be reopened.</summary>
@@ -30,6 +31,22 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
 
     /// <inheritdoc cref="ReopenSchedule.FindPersistent"/>
     public IEnumerable<Exception> Persistent => _stopped.FindPersistent(Now);
+
+    /// <summary>The shard replicas that are closed because of a fault.</summary>
+    public IEnumerable<ReopenSchedule.Stop> Stopped =>
+        _stopped.FindAll().Where(static stop => stop.Shard != s_logOfAll && stop.Shard != ShardId.Metadata);
+
+    /// <summary>Whether another node has a replica of the shard, from which this node's can be rebuilt.</summary>
+    public bool HasPeers(ShardId shard) =>
+        core.Metadata.State.FindShard(shard)?.Group.Replicas.Any(member => !core.IsThisNode(member.NodeId)) == true;
+
+    /// <summary>Whether a stopped replica is rebuilt from another node, because its files are corrupt or their disk has failed.</summary>
+    public bool IsRebuilt(ReopenSchedule.Stop stop) => core.Config.DataDirectory is not null && HasPeers(stop.Shard)
+        && (IsLossOfFiles(stop.Fault) || core.Disks.Find(stop.Replica) is { Failure: not null });
+
+    /// <summary>Whether an error or one of its causes says that a replica's files are corrupt or gone.</summary>
+    public static bool IsLossOfFiles(Exception? error) =>
+        error is CorruptionException or DiskMissingException || (error is not null && IsLossOfFiles(error.InnerException));
 
     public bool IsLogNoted => _stopped.Find(s_logOfAll) is not null;
 
@@ -67,7 +84,7 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
     public string? WhyStopped(ShardId shard)
     {
         if (_stopped.Find(shard) is { } stop)
-            return stop.Describe(Now);
+            return Describe(stop);
         if (FaultOf(shard) is not { } fault)
             return null;
         if (core.Directory.Log.Failure is null)
@@ -79,9 +96,12 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
     public Exception? FinalFaultOf(ShardId shard)
     {
         if (_stopped.Find(shard) is { } stop)
-            return stop.IsFinal ? stop.Fault : null;
-        return FaultOf(shard) is { } fault && Faults.IsFatal(fault) ? fault : null;
+            return stop.IsFinal && !IsRebuilt(stop) ? stop.Fault : null;
+        return FaultOf(shard) is { } fault && Faults.IsFatal(fault) && !(IsLossOfFiles(fault) && HasPeers(shard)) ? fault : null;
     }
+
+    private string Describe(ReopenSchedule.Stop stop) =>
+        IsRebuilt(stop) ? $"{stop.Fault.Message} It is rebuilt from another node." : stop.Describe(Now);
 
     private static string NameOf(ShardId shard) => shard == s_logOfAll ? "the node log" : $"the replica of shard {shard}";
 }

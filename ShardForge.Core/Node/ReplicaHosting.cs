@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Consensus.NodeLog;
@@ -18,6 +19,7 @@ namespace ShardForge.Node;
 /// its group may still be the leader and the others hold an election only when it falls silent. It is then recovered from its files as
 /// after a crash: first the node's log, then the replicas.
 /// </remarks>
+[SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
 internal sealed class ReplicaHosting(
     NodeCore core, OpenReplicas replicas, SplitChildren children, ReplicaFaults faults, ReplicaFolders folders, LogRelease release,
     HostingSignal signal)
@@ -29,6 +31,8 @@ internal sealed class ReplicaHosting(
     /// </summary>
     private static readonly TimeSpan s_hostInterval = TimeSpan.FromSeconds(1);
 
+    private readonly SemaphoreSlim _turn = new(1, 1);       // held during a round, and while a replica's files are replaced
+
     /// <summary>Runs the loop. It never throws: errors are logged and the step is retried.</summary>
     public async Task RunAsync(ClusterState record)
     {
@@ -38,23 +42,7 @@ internal sealed class ReplicaHosting(
             ClusterState state = core.Metadata.State;
             try
             {
-                if (core.Metadata.Rejection is null)
-                    await CloseStoppedAsync().ConfigureAwait(false);
-                foreach (ReplicaId gone in state.GoneOf(core.Directory.Log.Replicas.Select(static log => log.Replica)))
-                    await RemoveReplicaAsync(gone).ConfigureAwait(false);
-
-                if (core.Metadata.Rejection is null)
-                {
-                    await OpenClosedAsync(record).ConfigureAwait(false);
-                    foreach (HostedReplica added in state.ReplicasToAddOn(core.NodeId).Where(added => MayHost(state, added)))
-                        await AddReplicaAsync(added, record).ConfigureAwait(false);
-                    foreach (HostedReplica child in state.ChildrenOn(core.NodeId))
-                    {
-                        if (IsOrphan(child))
-                            await AddReplicaAsync(child, record).ConfigureAwait(false);
-                    }
-                }
-
+                await WithTurnAsync(() => ReconcileAsync(state, record)).ConfigureAwait(false);
                 core.Tasks.NoteSuccess(TaskName);
 
                 // On shutdown this wait is cancelled before the metadata service stops.
@@ -74,6 +62,54 @@ internal sealed class ReplicaHosting(
         }
     }
 
+    /// <summary>Closes a replica and gives it other files, between two rounds. The next round opens it, even if that has failed.</summary>
+    public Task ReplaceFilesAsync(ShardId shard, ReplicaId replica, Func<Task> replace) => WithTurnAsync(async () =>
+    {
+        try
+        {
+            await replicas.CloseAsync(shard, replica).ConfigureAwait(false);
+            await replace().ConfigureAwait(false);
+            faults.Forget(replica);
+        }
+        finally
+        {
+            signal.Wake();
+        }
+    });
+
+    private async Task WithTurnAsync(Func<Task> work)
+    {
+        await _turn.WaitAsync(core.Stopping).ConfigureAwait(false);
+        try
+        {
+            await work().ConfigureAwait(false);
+        }
+        finally
+        {
+            _turn.Release();
+        }
+    }
+
+    private async Task ReconcileAsync(ClusterState state, ClusterState record)
+    {
+        if (core.Metadata.Rejection is null)
+            await CloseStoppedAsync().ConfigureAwait(false);
+        foreach (ReplicaId gone in state.GoneOf(core.Directory.Log.Replicas.Select(static log => log.Replica)))
+            await RemoveReplicaAsync(gone).ConfigureAwait(false);
+
+        if (core.Metadata.Rejection is null)
+        {
+            await OpenClosedAsync(record).ConfigureAwait(false);
+            foreach (HostedReplica added in state.ReplicasToAddOn(core.NodeId).Where(added => MayHost(state, added)))
+                await AddReplicaAsync(added, record).ConfigureAwait(false);
+            foreach (HostedReplica child in state.ChildrenOn(core.NodeId))
+            {
+                if (IsOrphan(child))
+                    await AddReplicaAsync(child, record).ConfigureAwait(false);
+            }
+        }
+    }
+
     /// <summary>
     /// Closes stopped replicas, or reopens a failed log when that is due. Replicas are reopened by <see cref="OpenClosedAsync"/>.
     /// </summary>
@@ -87,11 +123,11 @@ internal sealed class ReplicaHosting(
 
         foreach ((ShardId shard, IRaftGroup group) in replicas.Groups)
         {
-            if (faults.FaultOf(shard) is not { } fault)
+            if ((core.Disks.FaultOf(group.LocalReplica) ?? faults.FaultOf(shard)) is not { } fault)
                 continue;
 
             // An engine that keeps everything in memory has no files to recover from.
-            bool hasFiles = shard == ShardId.Metadata || core.Location.GetReplicaPath(group.LocalReplica) is not null;
+            bool hasFiles = shard == ShardId.Metadata || core.Disks.PathOf(group.LocalReplica) is not null;
             faults.Note(shard, group.LocalReplica, fault, hasFiles);
             await replicas.CloseAsync(shard, group.LocalReplica).ConfigureAwait(false);
         }
@@ -174,18 +210,12 @@ internal sealed class ReplicaHosting(
     /// <summary>Creates an empty replica that is not yet a member of its group. The group's leader catches it up.</summary>
     private async Task AddReplicaAsync(HostedReplica added, ClusterState record)
     {
-        if (replicas.FindGroup(added.Shard)?.LocalReplica == added.Replica)
+        // A replica that was created before is open, has since been removed, or is reopened like any other.
+        if (core.Directory.Log.WasCreated(added.Replica))
             return;
-        IReplicaLog? log = core.Directory.Log.Replicas.FirstOrDefault(log => log.Replica == added.Replica);
-        if (log is null && core.Directory.Log.WasCreated(added.Replica))
-            return;         // it was created and has since been removed
-        if (log is null)
-        {
-            folders.Clear(added.Replica);
-            log = await core.Directory.Log.CreateReplicaAsync(added.Replica, added.EncodeDescriptor(), added.EncodeConfiguration(),
-                core.Stopping).ConfigureAwait(false);
-        }
-
+        folders.Clear(added.Replica);
+        IReplicaLog log = await core.Directory.Log.CreateReplicaAsync(added.Replica, added.EncodeDescriptor(), added.EncodeConfiguration(),
+            core.Stopping).ConfigureAwait(false);
         await replicas.OpenAsync(log, record, isNew: true, core.Stopping).ConfigureAwait(false);
         core.Logger.LogAdded(core.NodeId, added.Replica, added.Shard);
     }

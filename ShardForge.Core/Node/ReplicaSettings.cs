@@ -24,7 +24,7 @@ internal sealed class ReplicaSettings(NodeCore core, HostingSignal signal)
             Shard = descriptor.Shard,
             Replica = replica,
             NodeId = core.NodeId,
-            Directory = core.Location.GetReplicaPath(replica),
+            Directory = core.Disks.PathOf(replica),
             Generation = generation,
             StorageEngine = core.Config.StorageEngine,
             Resources = core.Resources,
@@ -38,10 +38,17 @@ internal sealed class ReplicaSettings(NodeCore core, HostingSignal signal)
             LoggerFactory = core.Loggers,
             Instruments = core.Instruments,
             Horizon = settings.Horizon,
-            DiskIsFull = core.OnDiskFull,
+            DiskIsFull = (core.Disks.Find(replica) ?? core.Disks.Home).ReportFull,
             Stopped = signal.Wake,
+            Damaged = error => OnDamaged(descriptor.Shard, error),
             Children = children,
         };
+
+    private void OnDamaged(ShardId shard, Exception error)
+    {
+        core.Logger.LogCorrupt(core.NodeId, $"the replica of shard {shard}", error);
+        signal.Wake();
+    }
 
     private long ProposalBytesMax() =>
         Math.Min(core.Config.Limits.ProposalBytesMax, GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / ProposalsMemoryShare);

@@ -10,7 +10,7 @@ namespace ShardForge.Node;
 
 /// <summary>Creates the child replicas of a split (R40) from the parent's state at the split's index in the parent's log.</summary>
 /// <remarks><see cref="ReplicaHosting"/> opens the children. Until then, this class holds the engine of an in-memory child.</remarks>
-internal sealed class SplitChildren(NodeCore core, ReplicaSettings settings, HostingSignal signal) : IChildHost
+internal sealed class SplitChildren(NodeCore core, ReplicaSettings settings, ReplicaFolders folders, HostingSignal signal) : IChildHost
 {
     private readonly ConcurrentDictionary<ReplicaId, NewChild> _newChildren = new();
 
@@ -26,11 +26,12 @@ internal sealed class SplitChildren(NodeCore core, ReplicaSettings settings, Hos
             return;
         HostedReplica hosted = new(split.Child, own.Replica, slots, split.Epoch, split.Replicas, PrefersToLead: false);
         EngineHandle? engine = null;
-        if (core.Location.GetReplicaPath(own.Replica) is { } path)
+        if (parent.Options.Directory is not null)
         {
-            // Delete the remains of an earlier attempt. The log is created last, and only the log makes the replica exist.
-            if (core.Location.Files.DirectoryExists(path))
-                core.Location.Files.DeleteDirectory(path);
+            // Delete the remains of an earlier attempt. The log is created last, and only the log makes the replica exist. The child
+            // stays on its parent's disk, where it can share the parent's files.
+            folders.Clear(own.Replica);
+            string path = core.Disks.Find(parent.Replica)!.DirectoryOf(own.Replica);
             await parent.WriteSnapshotAsync(Path.Combine(path, "1"), cancellationToken).ConfigureAwait(false);
         }
         else
@@ -48,6 +49,7 @@ internal sealed class SplitChildren(NodeCore core, ReplicaSettings settings, Hos
                 await parent.CopyToAsync(engine.Engine, cancellationToken).ConfigureAwait(false);
             await core.Directory.Log.CreateReplicaAsync(own.Replica, hosted.EncodeDescriptor(), hosted.EncodeConfiguration(), index, term,
                 cancellationToken).ConfigureAwait(false);
+            core.Disks.Place(own.Replica, core.Disks.Find(parent.Replica)!);
             isCreated = true;
         }
         finally

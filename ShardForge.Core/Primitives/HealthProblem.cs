@@ -74,6 +74,21 @@ public static class HealthProblemKinds
     /// <summary>A disk returns I/O errors.</summary>
     public const string DiskFailing = "disk-failing";
 
+    /// <summary>One of a node's directories is gone, as when its disk is unmounted.</summary>
+    public const string DiskMissing = "disk-missing";
+
+    /// <summary>A directory that was removed from a node's settings still has replicas.</summary>
+    public const string DiskEmptying = "disk-emptying";
+
+    /// <summary>A running replica has a corrupt file.</summary>
+    public const string ReplicaCorrupt = "replica-corrupt";
+
+    /// <summary>A replica's data differs from that of the shard's other replicas.</summary>
+    public const string ReplicaDiffers = "replica-differs";
+
+    /// <summary>A node's write-ahead log has a corrupt segment.</summary>
+    public const string LogCorrupt = "log-corrupt";
+
     /// <summary>Shards refuse writes, because too many of their replicas are on full disks.</summary>
     public const string WritesRefused = "writes-refused";
 

@@ -31,7 +31,7 @@ internal sealed class ReplicaCore
     {
         Options = options;
         Stopping = stopping;
-        Responses = new ShardResponses(options.Shard, options.NodeId);
+        Responses = new ShardResponses(options.Shard, options.NodeId, OnRequestFailed);
         Logger = options.LoggerFactory.CreateLogger("ShardForge.Replication");
         Continuations = options.RunContinuationsInline ? TaskCreationOptions.None : TaskCreationOptions.RunContinuationsAsynchronously;
         Engine = new EngineGenerations(options, engine);
@@ -138,5 +138,12 @@ internal sealed class ReplicaCore
             _split = null;
         if (fate == CommandOutcome.NotWritten && _leader == split.Leader)
             _shape = _appliedShape;
+    }
+
+    // The errors of a stopped replica only repeat its fault.
+    private void OnRequestFailed(Exception error)
+    {
+        if (_fault is null)
+            Engine.Handle.NoteReadError(error);
     }
 }

@@ -2,6 +2,7 @@ using ShardForge.Consensus;
 using ShardForge.Consensus.Snapshots;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Apply;
+using ShardForge.Replication.Copies;
 using ShardForge.Replication.Feed;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Locks;
@@ -161,6 +162,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>The current generation's engine.</summary>
     internal IStorageEngine Engine => _core.Engine.Current;
 
+    /// <summary>The current generation, with what is known to be wrong with its files.</summary>
+    internal EngineHandle Handle => _core.Engine.Handle;
+
     /// <summary>Opens the current generation, deletes the others, and loads the applied state.</summary>
     /// <exception cref="InvalidDataException">The engine's content is not valid replica data.</exception>
     public static async ValueTask<ShardReplica> OpenAsync(ShardReplicaOptions options, CancellationToken cancellationToken = default)
@@ -314,6 +318,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>Copies the state into another engine, for replicas without a directory. No entries are applied meanwhile.</summary>
     public ValueTask CopyToAsync(IStorageEngine target, CancellationToken cancellationToken) =>
         _snapshots.CopyToAsync(target, cancellationToken);
+
+    /// <inheritdoc cref="ApplyLoop.ReadAt"/>
+    public ReplicaStateReader ReadAt(LogIndex index) => _apply.ReadAt(index);
 
     /// <summary>Makes all applied entries durable in the engine.</summary>
     public ValueTask FlushAsync(CancellationToken cancellationToken) => _core.Engine.FlushAsync(cancellationToken);

@@ -124,6 +124,9 @@ internal sealed record ShardReplicaOptions
     /// <summary>Called, on any thread, when a fault has stopped the replica.</summary>
     public Action? Stopped { get; init; }
 
+    /// <summary>Called, on any thread, when a read has shown the replica's files to be corrupt. The replica goes on.</summary>
+    public Action<Exception>? Damaged { get; init; }
+
     /// <summary>Creates the child's replica when this shard is split. If null, the shard cannot be split.</summary>
     public IChildHost? Children { get; init; }
 

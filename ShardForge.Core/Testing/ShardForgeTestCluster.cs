@@ -354,6 +354,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     Labels = owner._options.LabelsOf?.Invoke(index) ?? config.Labels,
                     StorageEngine = owner._options.StorageEngineOf?.Invoke(index) ?? config.StorageEngine,
                 };
+                labelled = owner._options.Configure?.Invoke(index, labelled) ?? labelled;
                 _cluster = await ShardForgeCluster.OpenWithoutWaitAsync(labelled, new NodeEnvironment
                 {
                     FileSystem = files,

@@ -80,6 +80,9 @@ public sealed record ShardForgeTestClusterOptions
     /// <summary>Returns the labels of each node by index, at each start of the node. If null, no node has labels.</summary>
     internal Func<int, IReadOnlyDictionary<string, string>>? LabelsOf { get; init; }
 
+    /// <summary>Changes the settings of each node by index, at each start of the node.</summary>
+    internal Func<int, ShardForgeConfig, ShardForgeConfig>? Configure { get; init; }
+
     /// <summary>Every node's <see cref="ShardForgeConfig.BackupStores"/>. Empty by default.</summary>
     public IReadOnlyDictionary<string, BackupStoreOptions> BackupStores { get; init; } = new Dictionary<string, BackupStoreOptions>();
 

@@ -6,7 +6,7 @@ namespace ShardForge.Consensus.NodeLog;
 /// <remarks><code>
 /// LOCK      held while the directory is open; a second opener is refused
 /// node      <see cref="NodeIdentity"/>
-/// log/      <see cref="NodeLog"/>
+/// log/      <see cref="NodeLog"/>, unless it has a disk of its own
 /// shards/   <see cref="ShardsDirectory"/>: one directory per replica and generation, owned by the layer above
 /// reserve   space set aside for a full disk: <see cref="DiskReserve"/>
 /// tmp/      emptied at open
@@ -19,13 +19,15 @@ internal sealed class DataDirectory : IAsyncDisposable
 {
     private readonly IDisposable _lock;
     private readonly NodeLogOptions _logOptions;
+    private readonly LogPlace _logPlace;
     private NodeLog _log;
 
     private DataDirectory(
         IFileSystem files, string path, IDisposable held, NodeIdentity identity, NodeLog log, NodeLogOptions logOptions,
-        DiskReserve? reserve)
+        DiskReserve? reserve, LogPlace logPlace)
     {
         _logOptions = logOptions;
+        _logPlace = logPlace;
         Reserve = reserve;
         Files = files;
         Path = path;
@@ -50,17 +52,20 @@ internal sealed class DataDirectory : IAsyncDisposable
     /// <summary>The disk reserve, or null if there is none, as with an in-memory file system.</summary>
     public DiskReserve? Reserve { get; }
 
-    /// <summary>Whether writes that use more disk space are admitted (R34).</summary>
-    public bool HasRoom => Log.HasRoom && Reserve is null or { HasRoom: true };
+    /// <summary>Whether the log's disk admits writes that use more space (R34).</summary>
+    public bool HasRoom => Log.HasRoom && _logPlace.HasRoom();
 
     /// <summary>
     /// Whether a snapshot of this size fits without causing writes to be refused. If they are refused already, a snapshot of up to an
     /// eighth of the free space is still accepted, so that a replica does not stay behind for lack of a few bytes. Does blocking file I/O.
     /// </summary>
-    public bool HasRoomFor(long bytes)
+    public bool HasRoomFor(long bytes) => HasRoomFor(bytes, Path, Reserve);
+
+    /// <summary>Like the other overload, for any of the node's directories.</summary>
+    public bool HasRoomFor(long bytes, string directory, DiskReserve? reserve)
     {
-        long free = Files.GetFreeBytes(Path);
-        return bytes <= Math.Max(HasRoom ? free - (Reserve?.MarginBytes ?? 0) : 0, free / 8);
+        long free = Files.GetFreeBytes(directory);
+        return bytes <= Math.Max(HasRoom && reserve is null or { HasRoom: true } ? free - (reserve?.MarginBytes ?? 0) : 0, free / 8);
     }
 
     public string ShardsDirectory => System.IO.Path.Combine(Path, "shards");
@@ -74,13 +79,15 @@ internal sealed class DataDirectory : IAsyncDisposable
     /// <param name="clusterName">The cluster to which the directory must belong.</param>
     /// <param name="engine">The name of the storage engine that the directory must use.</param>
     /// <param name="options">The log's options. This method decides whether the log must exist.</param>
+    /// <param name="logPlace">Where the log is, or null if it is in this directory.</param>
     /// <exception cref="ConfigurationException">The directory is in use, belongs to another node, cluster or engine, or has a newer
     /// format.</exception>
     /// <exception cref="CorruptionException">The directory is corrupt. Nothing was changed.</exception>
     public static async Task<DataDirectory> OpenAsync(
-        IFileSystem files, string path, string nodeId, string clusterName, string engine, NodeLogOptions? options = null)
+        IFileSystem files, string path, string nodeId, string clusterName, string engine, NodeLogOptions? options = null,
+        LogPlace? logPlace = null)
     {
-        IDisposable held = TakeLock(files, path);
+        IDisposable held = TakeLock(files, path, "DataDirectory");
         try
         {
             NodeIdentity? found = NodeIdentity.Read(files, path);
@@ -89,10 +96,11 @@ internal sealed class DataDirectory : IAsyncDisposable
             identity = identity with { OpenCount = identity.OpenCount + 1 };
             options ??= new();
             DiskReserve? reserve = options.DiskReserveBytes > 0 ? new(files, path, options.DiskReserveBytes, nodeId, options.Logger) : null;
-            options = options with { NodeName = nodeId, DiskIsFull = reserve is null ? null : reserve.ReportFull };
+            logPlace ??= new(System.IO.Path.Combine(path, "log"), () => reserve is null or { HasRoom: true }, () => reserve?.ReportFull());
+            options = options with { NodeName = nodeId, DiskIsFull = logPlace.ReportFull };
             NodeLog log = NodeLog.Open(
-                files, System.IO.Path.Combine(path, "log"), options with { MustExist = found is not null, MustBeFresh = found is null });
-            DataDirectory directory = new(files, path, held, identity, log, options with { MustExist = true }, reserve);
+                files, logPlace.Directory, options with { MustExist = found is not null, MustBeFresh = found is null });
+            DataDirectory directory = new(files, path, held, identity, log, options with { MustExist = true }, reserve, logPlace);
             await directory.BeginAsync().ConfigureAwait(false);
             return directory;
         }
@@ -119,7 +127,7 @@ internal sealed class DataDirectory : IAsyncDisposable
     public async Task ReopenLogAsync()
     {
         await Log.DisposeAsync().ConfigureAwait(false);
-        Volatile.Write(ref _log, NodeLog.Open(Files, System.IO.Path.Combine(Path, "log"), _logOptions));
+        Volatile.Write(ref _log, NodeLog.Open(Files, _logPlace.Directory, _logOptions));
     }
 
     /// <summary>Closes the directory without a clean shutdown, as if the process were killed.</summary>
@@ -139,7 +147,8 @@ internal sealed class DataDirectory : IAsyncDisposable
         _lock.Dispose();
     }
 
-    private static IDisposable TakeLock(IFileSystem files, string path)
+    /// <summary>Creates a directory of a node if it is missing, and locks it. An error names the given setting.</summary>
+    public static IDisposable TakeLock(IFileSystem files, string path, string setting)
     {
         try
         {
@@ -150,11 +159,11 @@ internal sealed class DataDirectory : IAsyncDisposable
                 physical.Permissions.Apply(path);
             return files.TryLock(System.IO.Path.Combine(path, "LOCK"))
                 ?? throw new ConfigurationException(
-                    "DataDirectory", $"{path} is in use: another node, of this process or another one, holds its LOCK.");
+                    setting, $"{path} is in use: another node, of this process or another one, holds its LOCK.");
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            throw new ConfigurationException("DataDirectory", $"{path} cannot be used: {error.Message}", error);
+            throw new ConfigurationException(setting, $"{path} cannot be used: {error.Message}", error);
         }
     }
 
@@ -183,3 +192,9 @@ internal sealed class DataDirectory : IAsyncDisposable
         }
     }
 }
+
+/// <summary>The directory of the node log, and the reserve of its disk.</summary>
+/// <param name="Directory">The directory of the segments.</param>
+/// <param name="HasRoom">Tells whether the disk admits writes that use more space.</param>
+/// <param name="ReportFull">Reports that a write has found the disk full.</param>
+internal sealed record LogPlace(string Directory, Func<bool> HasRoom, Action ReportFull);

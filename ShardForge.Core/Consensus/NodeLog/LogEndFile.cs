@@ -64,6 +64,8 @@ internal static class LogEndFile
         return new LogPosition(BinaryPrimitives.ReadInt64LittleEndian(bytes[32..]), BinaryPrimitives.ReadInt64LittleEndian(bytes[40..]));
     }
 
+    public static bool Is(string path) => Path.GetFileName(path) is Name;
+
     public static bool Exists(IFileSystem files, string directory) => files.FileExists(Path.Combine(directory, Name));
 
     public static void Remove(IFileSystem files, string directory)

@@ -27,6 +27,8 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
 
     public IFileSystem Files => files;
 
+    public static bool IsSegment(string path) => path.EndsWith(SegmentSuffix, StringComparison.Ordinal);
+
     /// <summary>Creates a segment, recycling a freed file of the same size if there is one.</summary>
     public LogSegment Create(in LogSegmentHeader header)
     {

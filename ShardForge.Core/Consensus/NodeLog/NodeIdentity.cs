@@ -10,6 +10,7 @@ namespace ShardForge.Consensus.NodeLog;
 /// text | length 2 | UTF-8 |                            little-endian; crc: CRC-32C of all other fields; ids big-endian
 /// </code>
 /// The file is replaced atomically: write a temporary file, fsync, rename, and fsync the directory. The only format version is 1.
+/// Bit 16 of the version is set while the node has other directories, so that builds that would not look there refuse to open it.
 /// <para>The instance id is chosen at random when the directory is created. The open count is durably incremented at each open, before the
 /// node contacts others. Together they let peers detect a copied or rolled-back directory.</para>
 /// </remarks>
@@ -17,7 +18,7 @@ internal sealed record NodeIdentity
 {
     private const string Name = "node", NewName = "node.new";
     private const ulong Magic = 0x0145_444F_4E4B_4853;                      // "SHKNODE" 1
-    private const int Version = 1, HeadBytes = 56, CrcAt = 12, TextBytesMax = 1024;
+    private const int Version = 1, OtherDisksFlag = 1 << 16, HeadBytes = 56, CrcAt = 12, TextBytesMax = 1024;
 
     public required string NodeId { get; init; }
 
@@ -32,6 +33,9 @@ internal sealed record NodeIdentity
     public Guid ClusterId { get; init; }
 
     public long OpenCount { get; init; }
+
+    /// <summary>Whether the log or replicas may be in other directories.</summary>
+    public bool HasOtherDisks { get; init; }
 
     /// <summary>Reads the identity, or returns null if the directory has none yet.</summary>
     /// <exception cref="CorruptionException">The file is corrupt.</exception>
@@ -52,7 +56,7 @@ internal sealed record NodeIdentity
         if (stored != computed)
             throw new CorruptionException(path, 0, $"CRC-32C stored {stored:x8}, computed {computed:x8}.");
         int version = BinaryPrimitives.ReadInt32LittleEndian(all[8..]);
-        if (version != Version)
+        if ((version & ~OtherDisksFlag) != Version)
             throw new ConfigurationException(
                 "DataDirectory", $"{path} has format {version}; this build reads {Version}. Nothing was changed.");
         ReadOnlySpan<byte> rest = all[HeadBytes..];
@@ -61,6 +65,7 @@ internal sealed record NodeIdentity
             InstanceId = new Guid(all.Slice(16, 16), bigEndian: true),
             ClusterId = new Guid(all.Slice(32, 16), bigEndian: true),
             OpenCount = BinaryPrimitives.ReadInt64LittleEndian(all[48..]),
+            HasOtherDisks = (version & OtherDisksFlag) != 0,
             NodeId = ReadText(ref rest, path),
             ClusterName = ReadText(ref rest, path),
             Engine = ReadText(ref rest, path),
@@ -87,7 +92,7 @@ internal sealed record NodeIdentity
         byte[] nodeId = Text(NodeId), clusterName = Text(ClusterName), engine = Text(Engine);
         byte[] bytes = new byte[HeadBytes + 6 + nodeId.Length + clusterName.Length + engine.Length];
         BinaryPrimitives.WriteUInt64LittleEndian(bytes, Magic);
-        BinaryPrimitives.WriteInt32LittleEndian(bytes.AsSpan(8), Version);
+        BinaryPrimitives.WriteInt32LittleEndian(bytes.AsSpan(8), HasOtherDisks ? Version | OtherDisksFlag : Version);
         InstanceId.TryWriteBytes(bytes.AsSpan(16), bigEndian: true, out _);
         ClusterId.TryWriteBytes(bytes.AsSpan(32), bigEndian: true, out _);
         BinaryPrimitives.WriteInt64LittleEndian(bytes.AsSpan(48), OpenCount);

@@ -319,7 +319,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
             if (committed?.Invoke() >= index)
                 return ValueTask.FromCanceled(new CancellationToken(canceled: true));
             Invariant.Require(generation > _sentGeneration);
-            Invariant.Require(index.Value > _compactedIndex);
+            Invariant.Require(index.Value >= _compactedIndex);
             Invariant.Require(term <= _term);
             _log.CheckRoom(isForCommands: false, configuration.Length);
             bool keepsTail = index.Value <= _lastIndex && TermAtLocked(index.Value) == term;

@@ -30,6 +30,18 @@ internal sealed partial class MetadataReplica
         }
     }
 
+    /// <summary>Verifies the checksum of the saved image, if there is one.</summary>
+    /// <exception cref="CorruptionException">The image is corrupt.</exception>
+    public void CheckImage() =>
+        MetadataFile.TryLoad(_options.FileSystem, ImagePath(_options.Directory, Volatile.Read(ref _generation)), MetadataFile.ImageMagic);
+
+    /// <summary>Saves the current image even if it has not changed, to replace a corrupt file.</summary>
+    public Task RewriteAsync()
+    {
+        lock (_gate)
+            return _closed ? _lastSave : _lastSave = SaveAfterAsync(_lastSave);
+    }
+
     private async ValueTask SaveIfDueAsync()
     {
         if (Image.AppliedIndex.Value - Math.Max(_savedIndex.Value, _triedIndex.Value) < EntriesPerImageMax)

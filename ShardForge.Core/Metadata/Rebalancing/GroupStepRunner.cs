@@ -18,11 +18,11 @@ namespace ShardForge.Metadata.Rebalancing;
 /// <param name="client">Records a step's completion in the metadata group.</param>
 /// <param name="findGroup">Finds a shard's open Raft group on this node.</param>
 /// <param name="split">Splits a shard that this node leads, and returns true if the split is committed.</param>
-/// <param name="mayLead">Tells whether a node's disk lets it lead. If null, every node may lead.</param>
+/// <param name="mayLead">Tells whether a node's disk and files let it lead a shard. If null, every node may lead.</param>
 /// <param name="stop">Cancelled when the node stops.</param>
 internal sealed class GroupStepRunner(
     MetadataOptions options, KnownClusterState known, MetadataClient client, Func<ShardId, IRaftGroup?> findGroup,
-    Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split, Func<string, bool>? mayLead, CancellationToken stop)
+    Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split, Func<string, ShardId, bool>? mayLead, CancellationToken stop)
 {
     /// <summary>
     /// The timeout after which a step is restarted. The limit far exceeds the time to copy the largest shard, because each attempt copies
@@ -168,7 +168,8 @@ internal sealed class GroupStepRunner(
         if (_ledSince.TryAdd(shard.Shard, now) || Stopwatch.GetElapsedTime(_ledSince[shard.Shard], now) < s_preferenceInterval)
             return false;
         _ledSince[shard.Shard] = now;
-        return shard.Group.NodeOf(shard.PreferredLeader) is { } nodeId && client.IsReachable(nodeId) && mayLead?.Invoke(nodeId) != false;
+        return shard.Group.NodeOf(shard.PreferredLeader) is { } nodeId && client.IsReachable(nodeId)
+            && mayLead?.Invoke(nodeId, shard.Shard) != false;
     }
 
     private async Task TransferToPreferredAsync(ShardInfo shard, IRaftGroup raft)

@@ -1,10 +1,11 @@
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
+using ShardForge.Node.Disks;
 using ShardForge.Replication;
 
 namespace ShardForge.Node.Monitoring;
 
-/// <summary>Tells whether this node's disk is low on space, full or failing.</summary>
+/// <summary>Tells whether one of this node's disks is low on space, full or failing.</summary>
 /// <remarks>The space is the last reading of the <see cref="DiskReserve"/>, so only <see cref="Measure"/> does I/O. Thread-safe.</remarks>
 internal sealed class DiskHealth(NodeCore core, OpenReplicas replicas, ReplicaFaults faults)
 {
@@ -19,8 +20,7 @@ internal sealed class DiskHealth(NodeCore core, OpenReplicas replicas, ReplicaFa
     private volatile Exception? _failure;
     private long _dataBytes;
 
-    public bool IsFull =>
-        !core.Directory.HasRoom || (core.Directory.Reserve is { Space: { } space } reserve && space.FreeBytes < reserve.MarginBytes);
+    public bool IsFull => core.Disks.All.Any(IsFullAndUsed);
 
     /// <summary>Whether the node should hand its leaders to other nodes.</summary>
     public bool CannotLead => IsFull || _failure is not null;
@@ -32,23 +32,12 @@ internal sealed class DiskHealth(NodeCore core, OpenReplicas replicas, ReplicaFa
             ?? faults.Persistent.Select(DeviceErrorIn).FirstOrDefault(static error => error is not null)
             ?? replicas.Shards.Where(static replica => replica.Stall.Count >= StallsMax)
                 .Select(static replica => DeviceErrorIn(replica.Stall.Cause)).FirstOrDefault(static error => error is not null);
-        if (core.Directory.Reserve?.Space is { } space && IsScarce(space))
+        if (core.Disks.All.Any(static disk => disk.Reserve?.Space is { } space && IsScarce(space)))
             Interlocked.Exchange(ref _dataBytes, replicas.Shards.Sum(DataBytesOf));
     }
 
-    /// <summary>Measures the volume now, or returns null if the data is in memory or the volume does not answer.</summary>
-    public VolumeSpace? Measure()
-    {
-        try
-        {
-            return core.Directory.Reserve?.Measure()
-                ?? (core.Config.DataDirectory is null ? null : core.Location.Files.SpaceOf(core.Location.Path));
-        }
-        catch (Exception error) when (error is IOException or UnauthorizedAccessException or ArgumentException)
-        {
-            return null;
-        }
-    }
+    /// <summary>Measures the data directory's volume now, or returns null if the data is in memory or the volume does not answer.</summary>
+    public VolumeSpace? Measure() => core.Config.DataDirectory is null ? null : core.Disks.Home.Measure();
 
     public IEnumerable<HealthProblem> FindProblems()
     {
@@ -60,20 +49,29 @@ internal sealed class DiskHealth(NodeCore core, OpenReplicas replicas, ReplicaFa
                 "Check the device and the system log, and restart the node on a working disk. Other nodes lead its shards if they can.");
         }
 
-        if (IsFull)
+        IReadOnlyList<Disk> disks = core.Disks.All;
+        foreach (Disk disk in disks)
         {
-            yield return HealthProblem.Degraded(HealthProblemKinds.DiskFull, node, $"The disk of node {node} is full.",
-                "Free space on its data volume, or enlarge the volume. Until then, other nodes lead its shards if they can.");
-        }
-        else if (core.Directory.Reserve?.Space is { } space && IsScarce(space)
-            && space.FreeBytes < Math.Max(PlentyBytes, Interlocked.Read(ref _dataBytes)))
-        {
-            yield return HealthProblem.Degraded(HealthProblemKinds.DiskLow, node,
-                $"The disk of node {node} is nearly full: {ProblemText.Size(space.FreeBytes)} of "
-                + $"{ProblemText.Size(space.TotalBytes!.Value)} are free.",
-                "Free space on its data volume, enlarge the volume, or add a node.");
+            (string subject, string volume) = disks.Count == 1 ? ($"The disk of node {node}", "its data volume")
+                : ($"The disk of {disk.Path} on node {node}", "that volume");
+            if (IsFullAndUsed(disk))
+            {
+                yield return HealthProblem.Degraded(HealthProblemKinds.DiskFull, node, $"{subject} is full.",
+                    $"Free space on {volume}, or enlarge the volume. Until then, other nodes lead its shards if they can.");
+            }
+            else if (disk.Reserve?.Space is { } space && IsScarce(space)
+                && space.FreeBytes < Math.Max(PlentyBytes, Interlocked.Read(ref _dataBytes) / disks.Count))
+            {
+                yield return HealthProblem.Degraded(HealthProblemKinds.DiskLow, node,
+                    $"{subject} is nearly full: {ProblemText.Size(space.FreeBytes)} of "
+                    + $"{ProblemText.Size(space.TotalBytes!.Value)} are free.",
+                    $"Free space on {volume}, enlarge the volume, or add a node.");
+            }
         }
     }
+
+    private bool IsFullAndUsed(Disk disk) => disk == core.Disks.LogDisk ? disk.IsFull || !core.Directory.HasRoom
+        : disk.IsFull && (disk.IsHome || core.Disks.CountOn(disk) > 0);
 
     private static long DataBytesOf(ShardReplica replica) =>
         replica.EngineStatistics is { } engine ? engine.DiskBytes + engine.MemtableBytes : 0;
@@ -81,7 +79,7 @@ internal sealed class DiskHealth(NodeCore core, OpenReplicas replicas, ReplicaFa
     private static bool IsScarce(VolumeSpace space) => space.FreeBytes < space.TotalBytes / LowShare;
 
     /// <summary>Returns the innermost I/O error among the causes, unless it is a lack of space or of file descriptors.</summary>
-    private static Exception? DeviceErrorIn(Exception? error)
+    public static Exception? DeviceErrorIn(Exception? error)
     {
         Exception? found = null;
         for (; error is not null; error = error.InnerException)

@@ -5,7 +5,7 @@ using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Node.Monitoring;
 
-/// <summary>Transfers this node's leaderships to other nodes while its disk is full or failing.</summary>
+/// <summary>Transfers this node's leaderships to other nodes while its disk is full or failing, and those of corrupt replicas.</summary>
 /// <remarks>
 /// The preferred leaders in the metadata do not change, so nothing has to be written, and the ordinary transfer to the preferred leader
 /// brings the shards back once the node reports that it can lead again. A shard stays if a transfer would not help, because too many of its
@@ -27,6 +27,12 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
 
     /// <summary>Whether a node's disk lets it lead, as far as this node knows.</summary>
     public bool MayLead(string nodeId) => core.IsThisNode(nodeId) ? !disk.CannotLead : peers.Of(nodeId) is not { CannotLead: true };
+
+    /// <summary>Whether a node's disk lets it lead, and its replica of the shard is not known to be corrupt or to differ.</summary>
+    public bool MayLead(string nodeId, ShardId shard) => MayLead(nodeId) && (core.IsThisNode(nodeId)
+        ? replicas.FindShard(shard) is not { Handle.IsSound: false }
+        : peers.Of(nodeId)?.Problems.Any(problem => problem.Kind is HealthProblemKinds.ReplicaCorrupt or HealthProblemKinds.ReplicaDiffers
+            && problem.Shards.Contains(shard.Value)) != true);
 
     /// <summary>Whether another node is about to lead a shard, so that a write should be retried there instead of being refused.</summary>
     public bool IsImminent(ShardId shard)
@@ -80,6 +86,8 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
         IEnumerable<IRaftGroup?> groups = disk.CannotLead ? replicas.Groups.Select(static open => open.Value)
             : LeaderRanks.Of(state).IsDrained(core.NodeId) ? state.Shards.Where(IsStranded).Select(shard => replicas.FindGroup(shard.Shard))
             : [];
+        groups = groups.Union(
+            replicas.Shards.Where(static replica => !replica.Handle.IsSound).Select(replica => replicas.FindGroup(replica.Shard)));
         return [.. groups.OfType<IRaftGroup>().Where(group => Successors(group).Count > 0)];
 
         bool IsStranded(ShardInfo shard) =>
@@ -98,7 +106,8 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
         // alone, or the two would pass the shard back and forth.
         LeaderRanks ranks = LeaderRanks.Of(core.Metadata.State);
         List<RaftMember> able = [.. members.Where(member => core.Network.IsConnected(member.NodeId) && !core.IsThisNode(member.NodeId)
-            && MayLead(member.NodeId) && !peers.IsOlder(member.NodeId) && (disk.CannotLead || !ranks.IsDrained(member.NodeId)))];
+            && MayLead(member.NodeId, group.Shard) && !peers.IsOlder(member.NodeId)
+            && (disk.CannotLead || !ranks.IsDrained(member.NodeId)))];
 
         // If the election needs this node's vote, its log must have room for it.
         return able.Count > members.Count / 2 || core.Directory.Log.HasRoom ? able : [];

@@ -110,7 +110,7 @@ internal sealed class NodeMonitor
     ];
 
     /// <summary>Builds the full report, for which it measures the disk and loads the certificate.</summary>
-    public NodeReport GetReport(SqlEngine sql)
+    public NodeReport GetReport(SqlEngine sql, DateTimeOffset? scrubbedAt)
     {
         VolumeSpace? space = _disk.Measure();
         _disk.Review();
@@ -160,6 +160,8 @@ internal sealed class NodeMonitor
                 DiskBytes = space?.TotalBytes,
                 DiskFreeBytes = space?.FreeBytes,
                 StorageEngine = _core.Config.StorageEngine.Name,
+                Disks = _core.Disks.Describe(),
+                ScrubbedAt = scrubbedAt,
                 DataBytes = engines.Sum(static engine => engine.DiskBytes + engine.MemtableBytes),
                 LogBytes = _core.Directory.Log.RetainedBytes,
                 Reads = engines.Sum(static engine => engine.Reads),

@@ -1,6 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Mvcc;
+using ShardForge.Replication.Copies;
 using ShardForge.Replication.Feed;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Locks;
@@ -29,6 +30,20 @@ internal sealed class ApplyLoop(
 
     private readonly StorageBatch _batch = new();
     private readonly List<HeldLock> _goneLocks = [];
+    private ReplicaStateReader? _waitingReader;
+
+    /// <summary>
+    /// Returns a reader that is opened when exactly this index is applied. It is missed if the index has passed, or if another reader
+    /// takes its place first. Any thread may call this.
+    /// </summary>
+    public ReplicaStateReader ReadAt(LogIndex index)
+    {
+        ReplicaStateReader reader = new(index);
+        Interlocked.Exchange(ref _waitingReader, reader)?.Miss();
+        if (Core.Applied.Index >= index)
+            reader.Miss();
+        return reader;
+    }
 
     /// <summary>Applies the next entries of the log.</summary>
     public async ValueTask ApplyAsync(ReadOnlyMemory<CommittedEntry> entries, CancellationToken cancellationToken)
@@ -85,7 +100,8 @@ internal sealed class ApplyLoop(
             if (entry.Kind == RaftEntryKind.Command)
                 CollectEntry(entry, ref limit, ref held, ref closed);
         }
-        while (count < entries.Length && _batch.Encoded.Length < ApplyBytesTarget && !ReplicaSplits.IsSplit(entries[count]));
+        while (count < entries.Length && _batch.Encoded.Length < ApplyBytesTarget && !ReplicaSplits.IsSplit(entries[count])
+            && index != Volatile.Read(ref _waitingReader)?.Index);
         state = new ReplicaStateRecord(index, term, limit, closed);
         Span<byte> value = stackalloc byte[ReplicaStateRecord.Bytes];
         state.Write(value);
@@ -234,10 +250,22 @@ internal sealed class ApplyLoop(
         Core.Applied.Close(state.Closed);
         released.Wake();
         WakeLockWaiters();
+        OpenWaitingReader(state.AppliedIndex);
         if (begun is not null && Rules.R10WaitsForOwnEntry)
             leadership.BeginTakeOver(begun);
         else if (hasQueued && leader!.IsServing)
             proposals.Propose(leader);
+    }
+
+    private void OpenWaitingReader(LogIndex applied)
+    {
+        if (Volatile.Read(ref _waitingReader) is not { } reader || reader.Index > applied)
+            return;
+        Interlocked.CompareExchange(ref _waitingReader, null, reader);
+        if (reader.Index == applied)
+            reader.Open(Core.Engine.Handle, Core.AppliedShape);
+        else
+            reader.Miss();
     }
 
     private void AddChanges(ReadOnlySpan<CommittedEntry> entries)

@@ -122,7 +122,8 @@ internal sealed class EngineGenerations(ShardReplicaOptions options, EngineHandl
         {
             CompactionFilter = new VersionFilter(options.Shard, new ShardShape(options.Epoch, options.Slots, options.PartitionRule)),
         };
-        return new EngineHandle(await options.StorageEngine.OpenAsync(context, cancellationToken).ConfigureAwait(false), generation);
+        IStorageEngine engine = await options.StorageEngine.OpenAsync(context, cancellationToken).ConfigureAwait(false);
+        return new EngineHandle(engine, generation, options.Damaged);
     }
 
     /// <summary>Returns the context in which an engine of the replica opens, without the compaction filter.</summary>

@@ -3,7 +3,10 @@ using ShardForge.Consensus;
 namespace ShardForge.Replication.Protocol;
 
 /// <summary>Builds a replica's responses. Each error message names the shard and node, and says whether anything was written.</summary>
-internal sealed class ShardResponses(ShardId shard, string nodeId)
+/// <param name="shard">The replica's shard.</param>
+/// <param name="nodeId">The replica's node.</param>
+/// <param name="faulted">Is told of every error that fails a request.</param>
+internal sealed class ShardResponses(ShardId shard, string nodeId, Action<Exception> faulted)
 {
     public ShardResponse Value(byte[]? value, Timestamp version, Epoch epoch) =>
         new() { Status = ShardStatus.Ok, Value = value, Timestamp = version, Epoch = epoch };
@@ -119,11 +122,15 @@ internal sealed class ShardResponses(ShardId shard, string nodeId)
             + $"left may be forgotten. This attempt wrote nothing.",
     };
 
-    public ShardResponse Faulted(Exception fault) => new()
+    public ShardResponse Faulted(Exception fault)
     {
-        Status = ShardStatus.Faulted,
-        Message = $"Shard {shard} on {nodeId}: the replica is unavailable: {fault.Message} Nothing was done.",
-    };
+        faulted(fault);
+        return new()
+        {
+            Status = ShardStatus.Faulted,
+            Message = $"Shard {shard} on {nodeId}: the replica is unavailable: {fault.Message} Nothing was done.",
+        };
+    }
 
     public ShardResponse TimedOut(string waitedFor, Exception? cause = null) => new()
     {

@@ -20,8 +20,10 @@ internal sealed class ServeFlags
     private readonly Option<IPEndPoint?> _listen = ServeCommand.Address("--listen", "Listen for the other nodes here.");
     private readonly Option<string?> _members = Text("--members", "id=host:port,...", "The nodes that form a new cluster, with this one.");
     private readonly Option<string?> _labels = Text("--labels", "name=value,...", "The node's labels, such as zone=a.");
+    private readonly Option<string?> _disks = Text("--shard-directories", "path,...", "Spread the replicas over these, one for each disk.");
     private readonly (Option<string?> Option, string Setting)[] _plain =
     [
+        (Text("--log-directory", "path", "Keep the write-ahead log here."), nameof(ShardForgeConfig.LogDirectory)),
         (Text("--node-id", "name", "The name of this node. The default is node-1."), nameof(ShardForgeConfig.NodeId)),
         (Text("--cluster", "name", "The name of the cluster. The default is shardforge."), nameof(ShardForgeConfig.ClusterName)),
         (Text("--join", "host:port,...", "Nodes of the running cluster that this new node joins."), nameof(ShardForgeConfig.Join)),
@@ -32,7 +34,7 @@ internal sealed class ServeFlags
 
     public void AddTo(Command command)
     {
-        foreach (Option option in (Option[])[_postgres, _trustLocal, _file, _listen, _members, _labels])
+        foreach (Option option in (Option[])[_postgres, _trustLocal, _file, _listen, _members, _labels, _disks])
             command.Options.Add(option);
         foreach ((Option option, _) in _plain)
             command.Options.Add(option);
@@ -67,6 +69,7 @@ internal sealed class ServeFlags
             ListenEndPoint = session.Get(_listen) ?? config.ListenEndPoint,
             Members = lists.Members.Count > 0 ? lists.Members : config.Members,
             Labels = lists.Labels.Count > 0 ? lists.Labels : config.Labels,
+            ShardDirectories = session.Get(_disks)?.Split(',', StringSplitOptions.TrimEntries) ?? config.ShardDirectories,
             Postgres = postgres with
             {
                 EndPoint = session.Get(_postgres) ?? postgres.EndPoint,

@@ -31,6 +31,8 @@ internal sealed class SqlTarget : IAsyncDisposable
             NodeId = node.Node,
             DataDirectory = session.DataDirectory,
             StorageEngine = node.Engine == StorageEngines.InMemory().Name ? StorageEngines.InMemory() : StorageEngines.Parse(node.Engine),
+            LogDirectory = node.LogDirectory,
+            ShardDirectories = node.ShardDirectories,
             LocalAdministration = false,
         }, cancellationToken);
         await session.TellAsync($"The node is not running: its database is opened for this call.");

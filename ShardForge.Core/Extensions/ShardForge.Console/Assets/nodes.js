@@ -73,6 +73,24 @@ const disks = nodes => card('Disks', {}, table('Disks', [
   numeric('Volume', node => node.statistics?.diskBytes, bytes),
 ], nodes, { isGrid: true }));
 
+const tones = { working: 'good', emptying: 'warn' };
+
+function directories(nodes) {
+  const rows = nodes.flatMap(node => (node.statistics?.disks ?? []).map(disk => ({ node, ...disk })));
+  return rows.length > 0 && card('Directories', {}, table('Directories', [
+    { title: 'Node', cell: row => nameOf(nodes, row.node) },
+    { title: 'Directory', cell: row => [row.path, row.hasLog && h('span.chip', 'log')] },
+    { title: 'State', cell: row => badge(row.state[0].toUpperCase() + row.state.slice(1), tones[row.state] ?? 'bad') },
+    numeric('Replicas', row => row.replicas, count),
+    numeric('Free', row => row.freeBytes, bytes),
+    {
+      title: 'Last scrub', kind: 'num',
+      cell: ({ node: { statistics: { at, scrubbedAt } } }) =>
+        scrubbedAt ? `${duration(Math.max(0, new Date(at) - new Date(scrubbedAt)) / 1000)} ago` : '–',
+    },
+  ], rows));
+}
+
 const trips = nodes => nodes.length > 1 && card('Round trips', {}, table('Round trips', [
   { title: 'From', cell: node => nameOf(nodes, node) },
   ...nodes.map(to => ({
@@ -88,5 +106,6 @@ export default {
   questions: () => ({}),
   show: ({ status }) => when(status, ({ overview: { nodes } }) =>
     [members(nodes),
-      nodes.length > 0 && [memory(nodes), h('div', { class: nodes.length > 4 ? 'page' : 'columns' }, disks(nodes), trips(nodes))]]),
+      nodes.length > 0 && [memory(nodes), h('div', { class: nodes.length > 4 ? 'page' : 'columns' }, disks(nodes), trips(nodes))],
+      directories(nodes)]),
 };

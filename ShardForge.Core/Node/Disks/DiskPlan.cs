@@ -1,0 +1,165 @@
+using ShardForge.Admin;
+using ShardForge.Common;
+using ShardForge.Consensus.NodeLog;
+using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
+
+namespace ShardForge.Node.Disks;
+
+/// <summary>Matches the configured directories with those that the node remembers, and refuses a wrong or missing one (R65).</summary>
+/// <remarks>
+/// Making a plan changes nothing. A disk is recognised by its identity file, so it may be mounted at another path than before.
+/// <code>
+/// configured   remembered   found
+/// yes          yes          yes     it is used
+/// yes          no                   it is added, if it has none of a node's files
+/// yes          yes          no      the open is refused, unless the disk failed under the running node
+/// no           yes          yes     it is emptied, and then forgotten
+/// no           yes          no      its replicas are rebuilt, and then it is forgotten
+/// </code>
+/// The open is always refused without the log's disk, or without a disk that may have the only copy of a shard.
+/// </remarks>
+internal sealed class DiskPlan
+{
+    private const string Shards = nameof(ShardForgeConfig.ShardDirectories), Log = nameof(ShardForgeConfig.LogDirectory);
+
+    private static readonly string[] s_ownNames = ["log", "shards", "tmp"];
+    private static readonly StringComparison s_case =
+        OperatingSystem.IsWindows() ? StringComparison.OrdinalIgnoreCase : StringComparison.Ordinal;
+
+    private readonly IFileSystem _files;
+    private readonly NodeIdentity? _identity;
+    private readonly List<Disk> _disks = [];
+
+    /// <exception cref="ConfigurationException">A directory is wrong or missing.</exception>
+    public DiskPlan(ShardForgeConfig config, IFileSystem files, string dataDirectory, NodeIdentity? identity)
+    {
+        (_files, _identity, Stored) = (files, identity, DiskMap.Read(files, dataDirectory, identity));
+        StringComparer comparer = StringComparer.FromComparison(s_case);
+        string home = Path.TrimEndingDirectorySeparator(dataDirectory), log = config.LogDirectory is { } given ? Full(Log, given) : home;
+        string[] listed = [.. config.ShardDirectories.Select(static path => Full(Shards, path))];
+        if (listed.GroupBy(static path => path, comparer).FirstOrDefault(static same => same.Skip(1).Any()) is { } twice)
+            throw Refused(Shards, $"has {twice.Key} twice");
+        string[] paths = [.. listed.Append(log).Except([home], comparer)];
+        _disks.Add(new Disk(files, Guid.Empty, home, listed.Length == 0 || listed.Contains(home, comparer)));
+        DiskIdentity?[] found = [.. paths.Select(path => ReadIdentity(SettingOf(path), path))];
+        for (int i = 0; i < paths.Length; i++)
+        {
+            string path = paths[i], setting = SettingOf(path);
+            if (paths.Append(home).FirstOrDefault(other => IsAmongFilesOf(other, path) || IsAmongFilesOf(path, other)) is { } nested)
+                throw Refused(setting, $"names {path}, which overlaps with the node's files in {nested}");
+            DiskRecord? expected = Stored.Others.FirstOrDefault(
+                disk => comparer.Equals(disk.Path, path) && !Array.Exists(found, other => other?.DiskId == disk.Id));
+            _disks.Add(Examine(setting, path, listed.Contains(path, comparer), found[i], expected));
+        }
+
+        LogDisk = _disks.First(disk => comparer.Equals(disk.Path, log));
+        foreach (DiskRecord dropped in Stored.Others.Where(record => !_disks.Exists(disk => disk.Id == record.Id)).ToArray())
+        {
+            Disk disk = new(files, dropped.Id, dropped.Path, isListed: false);
+            disk.Missing = disk.Probe();
+            _disks.Add(disk);
+        }
+
+        StoredLogDisk = _disks.First(disk => disk.Id == Stored.LogDisk);
+        if (_disks.Find(disk => disk.Missing is not null && (disk == LogDisk || disk == StoredLogDisk)) is { } lost)
+            throw Refused(Log, $"needs {lost.Path} for the node's log, and it is missing. {lost.Missing} Mount the disk");
+        RequireOnlyCopies(config.NodeId, home);
+
+        string SettingOf(string path) => listed.Contains(path, comparer) ? Shards : Log;
+    }
+
+    public DiskMap Stored { get; }
+
+    /// <summary>All directories, beginning with the data directory.</summary>
+    public IReadOnlyList<Disk> Disks => _disks;
+
+    /// <summary>The directories that have no identity file yet.</summary>
+    public List<Disk> Blank { get; } = [];
+
+    /// <summary>Where the log is to be.</summary>
+    public Disk LogDisk { get; }
+
+    /// <summary>Where the log is.</summary>
+    public Disk StoredLogDisk { get; }
+
+    /// <summary>The setting that an error about a directory names.</summary>
+    public static string SettingOf(Disk disk, Disk logDisk) => disk == logDisk && !disk.IsListed ? Log : Shards;
+
+    private Disk Examine(string setting, string path, bool isListed, DiskIdentity? found, DiskRecord? expected)
+    {
+        if (found is not null && found.InstanceId != _identity?.InstanceId)
+        {
+            throw Refused(setting, $"names {path}, which belongs to another data directory, of node {found.NodeId}. " + (_identity is null
+                ? "DataDirectory is empty: mount its disk, or empty all directories to replace the node" : "Correct the path"));
+        }
+
+        if (found is not null && _disks.Find(disk => disk.Id == found.DiskId) is { } same)
+            throw Refused(setting, $"names {path}, which is the same disk as {same.Path}");
+        if (found is not null && Stored.Others.Any(disk => disk.Id == found.DiskId))
+            return new Disk(_files, found.DiskId, path, isListed);
+        if (found is null && expected is not null)
+        {
+            Disk missing = new(_files, expected.Id, path, isListed);
+            missing.Missing = missing.Probe() ?? "It could not be read.";
+            return expected.HasFailed || expected.Id == Stored.LogDisk ? missing : throw Refused(setting,
+                $"names {path}, which is missing. {missing.Missing} Mount the disk. If it is lost, remove the path from {setting}, and "
+                + "the node rebuilds its replicas from other nodes");
+        }
+
+        // An identity that the node does not remember is left by a crash while the disk was added, or by a disk that was given up.
+        Disk added = new(_files, found?.DiskId ?? Guid.NewGuid(), path, isListed);
+        if (_files.FileExists(Path.Combine(path, "node")) || s_ownNames.Select(name => Path.Combine(path, name))
+            .Any(own => _files.FileExists(own) || _files.ListFiles(own).Count + _files.ListDirectories(own).Count > 0))
+            throw Refused(setting, $"names {path}, which is new to this node and already has files under a node's names. Empty it first");
+        if (found is null)
+            Blank.Add(added);
+        return added;
+    }
+
+    private DiskIdentity? ReadIdentity(string setting, string path)
+    {
+        try
+        {
+            return _files.FileExists(path) ? throw Refused(setting, $"names {path}, which is a file") : DiskIdentity.Read(_files, path);
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            return Stored.Others.Any(disk => string.Equals(disk.Path, path, s_case)) ? null
+                : throw Refused(setting, $"names {path}, which cannot be read: {error.Message.TrimEnd('.')}", error);
+        }
+    }
+
+    private void RequireOnlyCopies(string nodeId, string home)
+    {
+        if (_disks.Find(static disk => disk.Missing is not null) is not { } missing)
+            return;
+        foreach (HostedReplica hosted in StoppedNode.ReadState(_files, home)?.ReplicasOn(nodeId) ?? [])
+        {
+            if (hosted.Shard != ShardId.Metadata && hosted.Members.Count == 1
+                && !_disks.Exists(disk => disk.Missing is null && _files.DirectoryExists(disk.DirectoryOf(hosted.Replica))))
+            {
+                throw Refused(Shards, $"needs {missing.Path} for the only copy of shard {hosted.Shard.Value}, and it is missing. "
+                    + $"{missing.Missing} Mount the disk, or restore a backup");
+            }
+        }
+    }
+
+    private static bool IsAmongFilesOf(string directory, string path) => s_ownNames.Any(name =>
+        (path + Path.DirectorySeparatorChar).StartsWith(Path.Combine(directory, name) + Path.DirectorySeparatorChar, s_case));
+
+    private static string Full(string setting, string path)
+    {
+        try
+        {
+            return Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));
+        }
+        catch (Exception error) when (error is ArgumentException or NotSupportedException or PathTooLongException)
+        {
+            throw Refused(setting, $"has '{path}', which is not a path", error);
+        }
+    }
+
+    private static ConfigurationException Refused(string setting, string why, Exception? inner = null) =>
+        new(setting, $"{setting} {why}. Nothing was changed.", inner);
+}
