@@ -1,6 +1,7 @@
 using BenchmarkDotNet.Running;
 using ShardForge.Benchmarks;
 using ShardForge.Benchmarks.Backup;
+using ShardForge.Benchmarks.Disks;
 using ShardForge.Benchmarks.Replication;
 using ShardForge.Benchmarks.Sql;
 using ShardForge.Benchmarks.Startup;
@@ -15,6 +16,8 @@ if (args is ["startup", ..])
     return await StartupBenchmark.RunAsync();
 if (args is ["telemetry"])
     return await TelemetryBenchmark.RunAsync();
+if (args is ["scrub"])
+    return await ScrubBenchmark.RunAsync();
 if (args is ["replication", .. string[] rest])
     return await ReplicationBenchmark.RunAsync(rest);
 if (args is ["tikv", .. string[] tikvArgs])

@@ -32,7 +32,8 @@ internal sealed class ReleasedCluster : IAsyncDisposable
     /// <summary>Returns a node. The index wraps around, so every index works for a single node.</summary>
     public ShardForgeCluster this[int node] => _nodes[node % _nodes.Length];
 
-    public async Task OpenAsync()
+    /// <param name="hasDisks">Whether each node gets a log directory and two shard directories.</param>
+    public async Task OpenAsync(bool hasDisks = false)
     {
         InMemoryTransport transport = new(new InMemoryNetwork());
         Dictionary<string, EndPoint> members = _directory.Manifest.Members.ToDictionary(
@@ -43,6 +44,8 @@ internal sealed class ReleasedCluster : IAsyncDisposable
             {
                 NodeId = name,
                 DataDirectory = _directory.Path(name),
+                LogDirectory = hasDisks ? _directory.Path($"{name}-log") : null,
+                ShardDirectories = hasDisks ? [_directory.Path($"{name}-a"), _directory.Path($"{name}-b")] : [],
                 ListenEndPoint = (IPEndPoint?)members.GetValueOrDefault(name),
                 Members = members,
                 StorageEngine = Locks,

@@ -79,6 +79,26 @@ public sealed class ReleasedDirectoryTests
         Assert.That(replayed, Is.EqualTo(await ShownContent.ReadAsync(cluster[0])));
     }
 
+    [Category("Slow")]
+    [TestCase("node.lsm-leveled.killed")]
+    [TestCase("node.sqlite.closed")]
+    [TestCase("node.memory.closed")]
+    public async Task A_released_directory_takes_on_a_log_directory_and_shard_directories(string name)
+    {
+        using ReleasedDirectory directory = new(name);
+        SortedDictionary<string, string> expected = ShownContent.Show(directory.Manifest.Content);
+        await using ReleasedCluster cluster = new(directory, s_soon);
+        await cluster.OpenAsync(hasDisks: true);
+        await TakeDecidedAsync(cluster[0], directory.Manifest, expected);
+        await TestData.UntilAsync(
+            () => Directory.GetDirectories(Path.Combine(directory.Path("n1"), "shards")).Length == 1, HealthWaits.Patience,
+            "only the metadata replica stays in the data directory");
+        await CheckAsync(cluster, expected);
+        await cluster.CloseAsync();
+        await cluster.OpenAsync(hasDisks: true);
+        await CheckAsync(cluster, expected);
+    }
+
     [TestCaseSource(nameof(Engines))]
     public async Task A_standalone_engine_opens_intact_and_accepts_writes(string name)
     {
