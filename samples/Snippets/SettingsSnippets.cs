@@ -14,4 +14,17 @@ internal static class SettingsSnippets
         // end
         Console.WriteLine(isMine);
     }
+
+    public static ShardForgeConfig WithDisks()
+    {
+        // snippet: disks
+        ShardForgeConfig config = new()
+        {
+            DataDirectory = "/ssd/db",
+            LogDirectory = "/nvme/log",
+            ShardDirectories = ["/disk1/db", "/disk2/db", "/disk3/db"],
+        };
+        // end
+        return config;
+    }
 }
