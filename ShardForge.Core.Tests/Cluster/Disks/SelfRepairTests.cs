@@ -110,6 +110,25 @@ public sealed class SelfRepairTests
     }
 
     [Test]
+    public async Task R26_A_rebuilt_replica_reads_the_newest_version_of_a_key_whose_versions_fill_several_memtables()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(Mortal with
+        {
+            ShardCount = 1,
+            Configure = static (_, config) =>
+                WithDisks(config, 2) with { StorageEngine = StorageEngines.Lsm(new LsmOptions { MemtableBytes = 256 * 1024 }) },
+        });
+        for (int version = 0; version < 3; version++)
+            await UntilServedAsync(() => cluster[0].PutAsync(Bytes("k"), new byte[300_000 + version]).AsTask());
+        await CheckEqualAsync(cluster, 0);
+
+        cluster.FilesOf(0).Unmount(cluster[0].Node.Disks.Find(cluster[0].Replica(1).Replica)!.Path);
+        await UntilAsync(
+            () => cluster[0].Node.Repair.Mover.RebuiltCount > 0 && cluster.LeaderOf(Bytes("k")) == 0, Patience, "the new copy leads");
+        await UntilServedAsync(async () => Assert.That((await cluster[0].GetAsync("k"))?.Length, Is.EqualTo(300_002)));
+    }
+
+    [Test]
     public async Task A_disk_that_fails_writes_is_emptied()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { ShardCount = 6 });

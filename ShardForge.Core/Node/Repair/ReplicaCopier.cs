@@ -93,8 +93,7 @@ internal sealed class ReplicaCopier(
                 Interlocked.Add(ref done, batch.Encoded.Length);
             }
 
-            // The record has the history limit, so it comes last. Otherwise a compaction could drop a tombstone before the older versions
-            // of its key have arrived.
+            // The record has the history limit, so it comes last, and no compaction collects versions of a partial copy.
             batch.Put(ReplicaStateRecord.Key, record);
             await engine.Engine.WriteAsync(batch, StorageDurability.Buffered, core.Stopping).ConfigureAwait(false);
             await engine.Engine.FlushAsync(core.Stopping).ConfigureAwait(false);

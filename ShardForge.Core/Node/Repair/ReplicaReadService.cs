@@ -121,7 +121,8 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
 
     private byte[]? DescribeCopy(long id, Session session, LogIndex lowest)
     {
-        ReplicaStateRecord state = session.Reader.Begin();
+        // Each key's versions must arrive oldest first: if k@70 were flushed before k@50, a point read would stop at k@50 (R26).
+        ReplicaStateRecord state = session.Reader.Begin(isDescending: true);
         if (state.AppliedIndex.Value == 0 || state.AppliedIndex < lowest
             || core.Directory.Log.Replicas.FirstOrDefault(each => each.Replica == session.Replica.Replica) is not IReplicaLog log)
             return null;
@@ -163,7 +164,7 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
             return null;
         bool isOpen = await reader.Opened.ConfigureAwait(false);
         if (isOpen)
-            session.Hash = new ReplicaHash(reader.Begin().HistoryLimit, reader.Shape);
+            session.Hash = new ReplicaHash(reader.Begin(isDescending: false).HistoryLimit, reader.Shape);
         return new MetadataWriter().Flag(isOpen).ToArray();
     }
 

@@ -1,4 +1,5 @@
 using ShardForge.Replication.Apply;
+using ShardForge.Replication.Upkeep;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication.Copies;
@@ -15,7 +16,7 @@ internal sealed class ReplicaStateReader(LogIndex index = default) : IDisposable
 
     private readonly TaskCompletionSource<bool> _opened = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private IStorageIterator? _iterator;
-    private bool _hasEntry;
+    private bool _hasEntry, _isDescending;
 
     public LogIndex Index => index;
 
@@ -56,11 +57,11 @@ internal sealed class ReplicaStateReader(LogIndex index = default) : IDisposable
     public void Miss() => _opened.TrySetResult(false);
 
     /// <summary>Returns the applied state, whose index is zero in an empty replica. Call this once, before <see cref="Read"/>.</summary>
-    public ReplicaStateRecord Begin() => Enter(iterator =>
+    public ReplicaStateRecord Begin(bool isDescending) => Enter(iterator =>
     {
         ReplicaStateRecord state = iterator.Seek(ReplicaStateRecord.Key) && iterator.Key.SequenceEqual(ReplicaStateRecord.Key)
             ? ReplicaStateRecord.Read(iterator.Value) : default;
-        _hasEntry = iterator.SeekFirst();
+        (_isDescending, _hasEntry) = (isDescending, isDescending ? iterator.SeekLast() : iterator.SeekFirst());
         return state;
     });
 
@@ -69,9 +70,10 @@ internal sealed class ReplicaStateReader(LogIndex index = default) : IDisposable
     public long Read(int bytesTarget, Action<ReadOnlySpan<byte>, ReadOnlySpan<byte>> take) => Enter(iterator =>
     {
         long bytes = 0;
-        for (; _hasEntry && bytes < bytesTarget; _hasEntry = iterator.MoveNext())
+        for (; _hasEntry && bytes < bytesTarget; _hasEntry = _isDescending ? iterator.MovePrevious() : iterator.MoveNext())
         {
-            if (iterator.Key.SequenceEqual(ReplicaStateRecord.Key))
+            // The record of the last cleanup holds this engine's sizes. Without it, a copy measures its own.
+            if (iterator.Key.SequenceEqual(ReplicaStateRecord.Key) || iterator.Key.SequenceEqual(SplitCleanup.RecordKey))
                 continue;
             take(iterator.Key, iterator.Value);
             bytes += iterator.Key.Length + iterator.Value.Length;
