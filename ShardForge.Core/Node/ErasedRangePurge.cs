@@ -37,7 +37,7 @@ internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, Log
             }
 
             // The node log may hold the dropped rows too. All replicas share its files, so all of them have to let go.
-            if (hasPurged && !core.Directory.HasRoom)
+            if (hasPurged && (!core.Directory.HasRoom || core.Disks.Present.Any(static disk => !disk.HasRoom)))
                 release.WantAll();
             if (failure is null)
                 core.Tasks.NoteSuccess(TaskName);

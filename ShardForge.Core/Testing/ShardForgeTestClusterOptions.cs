@@ -83,6 +83,9 @@ public sealed record ShardForgeTestClusterOptions
     /// <summary>Every node's <see cref="ShardForgeConfig.ColdStorage"/>. Null by default.</summary>
     public ColdStorageOptions? ColdStorage { get; init; }
 
+    /// <summary>Changes the settings of each node by index, at each start of the node.</summary>
+    internal Func<int, ShardForgeConfig, ShardForgeConfig>? Configure { get; init; }
+
     /// <summary>Every node's <see cref="ShardForgeConfig.BackupStores"/>. Empty by default.</summary>
     public IReadOnlyDictionary<string, BackupStoreOptions> BackupStores { get; init; } = new Dictionary<string, BackupStoreOptions>();
 

@@ -26,4 +26,17 @@ internal static class SettingsSnippets
         // end
         return config;
     }
+
+    public static ShardForgeConfig WithDisks()
+    {
+        // snippet: disks
+        ShardForgeConfig config = new()
+        {
+            DataDirectory = "/ssd/db",
+            LogDirectory = "/nvme/log",
+            ShardDirectories = ["/disk1/db", "/disk2/db", "/disk3/db"],
+        };
+        // end
+        return config;
+    }
 }

@@ -205,7 +205,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
                 : now - DateTimeOffset.MinValue > _options.After ? tables.FindOld(now - _options.After) : null;
             if (table is null)
                 return false;
-            if (_options.BringBack && !core.Directory.HasRoomFor(table.Bytes))
+            if (_options.BringBack && !core.Disks.HasRoomFor(core.Disks.Find(replica.Replica) ?? core.Disks.Home, table.Bytes))
                 throw new IOException($"The disk has no room for the cold data of shard {replica.Shard.Value}.");
             if (!_options.BringBack)
                 await sweep.ClaimAsync().ConfigureAwait(false);

@@ -31,6 +31,8 @@ internal sealed class SqlTarget : IAsyncDisposable
             NodeId = node.Node,
             DataDirectory = session.DataDirectory,
             StorageEngine = node.Engine == StorageEngines.InMemory().Name ? StorageEngines.InMemory() : StorageEngines.Parse(node.Engine),
+            LogDirectory = node.LogDirectory,
+            ShardDirectories = node.ShardDirectories,
             LocalAdministration = false,
             ColdStorage = session.ColdStore is { } store ? new ColdStorageOptions { Store = store, After = TimeSpan.MaxValue } : null,
         }, cancellationToken);

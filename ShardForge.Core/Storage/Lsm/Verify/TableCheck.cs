@@ -34,6 +34,9 @@ internal sealed unsafe class TableCheck(
     /// <summary>Whether the SSTable is cold, and its object was left out because there is no store.</summary>
     public bool IsObjectUnread { get; private set; }
 
+    /// <summary>Receives the stored size of each data block before it is read.</summary>
+    public Action<long>? Progress { get; init; }
+
     public long Blocks { get; private set; }
 
     public long Entries { get; private set; }
@@ -85,8 +88,10 @@ internal sealed unsafe class TableCheck(
         foreach (BlockHandle handle in blocks)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            if (Try(() => TableFormat.CheckHandle(path, Bytes, handle)) && (isWhole || stub!.Locate(handle.Offset).At is not null))
-                TryReadBlock(file, footer.TableId, handle, (view, _) => Walk(view.WithTrailersAbove(_sequenceBase), handle.Offset, sink));
+            if (!Try(() => TableFormat.CheckHandle(path, Bytes, handle)) || !(isWhole || stub!.Locate(handle.Offset).At is not null))
+                continue;
+            Progress?.Invoke(handle.Bytes);
+            TryReadBlock(file, footer.TableId, handle, (view, _) => Walk(view.WithTrailersAbove(_sequenceBase), handle.Offset, sink));
         }
 
         CheckProperties(file, footer);
