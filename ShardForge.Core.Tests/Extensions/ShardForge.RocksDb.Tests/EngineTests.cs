@@ -26,11 +26,20 @@ public sealed class EngineTests : IDisposable
     public void Dispose() => _folder.Dispose();
 
     [Test]
-    public async Task Version_reads_find_every_version_and_Bloom_filters_spare_absent_keys_their_blocks()
+    public async Task Version_reads_find_every_version_and_Bloom_filters_spare_absent_keys_their_blocks([Values] bool isPartitioned)
     {
+        // With the smallest cache, the database soon has to stop pinning its filters, and partitions them.
         const int Keys = 3_000;
+        using StorageResources resources = new(new StorageResourceOptions { BlockCacheBytes = isPartitioned ? 0 : 16 * 1024 * 1024 });
         await using IStorageEngine engine = await s_small.OpenAsync(
-            new StorageEngineContext { Directory = _folder, VersionSuffixBytes = 8, WriteAheadLog = false });
+            new StorageEngineContext { Directory = _folder, Resources = resources, VersionSuffixBytes = 8, WriteAheadLog = false });
+        if (isPartitioned)
+        {
+            await FillAsync(engine, 100_000, 10_000);
+            await engine.CompactAsync();
+            await UntilAsync(() => Partitions(Database), s_limit, "the options to change");
+        }
+
         for (int version = 10; version <= 30; version += 10)
         {
             StorageBatch batch = new();
@@ -43,13 +52,14 @@ public sealed class EngineTests : IDisposable
         for (int key = 0; key < Keys; key += 2)
             Assert.That((Read(key, 5), Read(key, 15), Read(key, 20), Read(key, 99)), Is.EqualTo((0, 10, 20, 30)), $"key {key}");
 
-        // Each of the two sorted runs costs a part of its filter. Without filters, it would cost a part of its index and a data block.
+        // Each of the two sorted runs costs at most a part of its filter. Without filters, it would cost a data block, and a part of a
+        // partitioned index.
         StorageStatistics before = engine.GetStatistics();
         for (int key = 1; key < Keys; key += 2)
             Assert.That(Read(key, 99), Is.Zero);
         StorageStatistics after = engine.GetStatistics();
         long blocks = after.BlockCacheHits + after.BlockCacheMisses - before.BlockCacheHits - before.BlockCacheMisses;
-        Assert.That(blocks, Is.InRange(1, 3 * Keys / 2));
+        Assert.That(blocks, Is.LessThan((isPartitioned ? 3 : 1) * Keys / 2));
 
         int Read(int key, int version)
         {
@@ -286,8 +296,9 @@ public sealed class EngineTests : IDisposable
     [Test]
     public async Task Engines_share_one_budget_and_a_busy_one_takes_memory_from_idle_ones()
     {
-        const long Budget = 4 * 1024 * 1024;
-        using StorageResources resources = new(new StorageResourceOptions { BlockCacheBytes = Budget, WriteBufferBytes = Budget });
+        // The indexes and filters of the data would fill the cache if they were all pinned.
+        const long Budget = 4 * 1024 * 1024, Cache = 512 * 1024;
+        using StorageResources resources = new(new StorageResourceOptions { BlockCacheBytes = Cache, WriteBufferBytes = Budget });
         List<IStorageEngine> engines = [];
         try
         {
@@ -316,9 +327,11 @@ public sealed class EngineTests : IDisposable
             }
 
             open.ForEach(static iterator => iterator.Dispose());
+            await UntilAsync(() => Partitions(Path.Combine(_folder, "0", "rocksdb")), s_limit, "the options to change");
+            await engines[0].CompactAsync();
             Assert.That(Count(engines[0]), Is.EqualTo(400_000));
             StorageStatistics busy = engines[0].GetStatistics();
-            Assert.That(busy.BlockCacheBytes, Is.InRange(Budget / 2, Budget * 5 / 4));
+            Assert.That(busy.BlockCacheBytes, Is.InRange(1, Cache * 3 / 2));
             Assert.That(busy.Flushes, Is.InRange(10, 200), "flushes of at least 256 KiB on average");
         }
         finally
@@ -380,6 +393,20 @@ public sealed class EngineTests : IDisposable
             foreach (int key in keys)
                 batch.Put(Key(key), Value(key));
             await engine.WriteAsync(batch, StorageDurability.Buffered);
+        }
+    }
+
+    /// <summary>Whether a database has begun to partition its filters. RocksDB may delete an older file of options meanwhile.</summary>
+    private static bool Partitions(string database)
+    {
+        try
+        {
+            return Directory.GetFiles(database, "OPTIONS-*").Any(static file =>
+                Path.GetExtension(file).Length == 0 && File.ReadAllText(file).Contains("partition_filters=true", StringComparison.Ordinal));
+        }
+        catch (FileNotFoundException)
+        {
+            return false;
         }
     }
 

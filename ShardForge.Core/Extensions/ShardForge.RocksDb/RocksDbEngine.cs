@@ -59,7 +59,9 @@ internal sealed class RocksDbEngine : ITransactionalEngine, ITombstoneEngine, IR
             }
 
             RocksDbFolder.RestrictFiles(folder.Path);
-            return new RocksDbEngine(context, resources, folder, database);
+            RocksDbEngine engine = new(context, resources, folder, database);
+            database.Events.TablesChanged = () => engine._jobs.ReviewPinning(tuning);
+            return engine;
         }
         catch
         {

@@ -33,6 +33,9 @@ internal sealed unsafe class RocksDbEvents(StorageEngineContext context, string 
         Error,
     }
 
+    /// <summary>Called on RocksDB's thread after each successful flush or compaction.</summary>
+    public Action? TablesChanged { get; set; }
+
     public bool CanFlush => Volatile.Read(ref _failure) is null && Volatile.Read(ref _flushHindrance) is null;
 
     /// <summary>Adds the counters of flushes and compactions.</summary>
@@ -132,6 +135,7 @@ internal sealed unsafe class RocksDbEvents(StorageEngineContext context, string 
     {
         bool wasHindered = Interlocked.Exchange(ref hindrance, null) is not null;
         RocksDbFolder.RestrictFiles(path);
+        TablesChanged?.Invoke();
         context.Resources?.JobEnded?.Invoke(null);
         if (wasHindered)
             LsmLog.WritesAgain(_logger, context.Name);

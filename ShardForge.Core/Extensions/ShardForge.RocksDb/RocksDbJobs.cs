@@ -24,6 +24,13 @@ internal sealed class RocksDbJobs(RocksDbHandle database, RocksDbWriter writer, 
     public ValueTask CheckpointAsync(string directory, CancellationToken cancellationToken) =>
         new(RunAsync("checkpoint", () => WriteCheckpoint(directory, cancellationToken), cancellationToken));
 
+    /// <summary>Starts to change the database's options if it pins too much. RocksDB's own threads must not do that.</summary>
+    public void ReviewPinning(RocksDbTuning tuning)
+    {
+        if (tuning.PinsTooMuch)
+            _ = RunAsync("options", () => tuning.StopPinning(database.Db), CancellationToken.None);
+    }
+
     /// <summary>Ends RocksDB's background work, and blocks until the running jobs have ended.</summary>
     public void Dispose()
     {

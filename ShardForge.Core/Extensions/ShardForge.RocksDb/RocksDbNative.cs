@@ -42,6 +42,7 @@ internal static unsafe partial class RocksDbNative
     // Shared resources
     [LibraryImport(Library)] public static partial nint rocksdb_cache_create_hyper_clock(nuint bytes, nuint entryBytes);
     [LibraryImport(Library)] public static partial nuint rocksdb_cache_get_usage(nint cache);
+    [LibraryImport(Library)] public static partial nuint rocksdb_cache_get_pinned_usage(nint cache);
     [LibraryImport(Library)] public static partial void rocksdb_cache_destroy(nint cache);
     [LibraryImport(Library)] public static partial nint rocksdb_write_buffer_manager_create(nuint bytes, byte mayStall);
     [LibraryImport(Library), SuppressGCTransition] public static partial nuint rocksdb_write_buffer_manager_memory_usage(nint manager);
@@ -57,6 +58,8 @@ internal static unsafe partial class RocksDbNative
     public static partial nint rocksdb_open(nint options, string path, ref nint error);
     [LibraryImport(Library, StringMarshalling = StringMarshalling.Utf8)]
     public static partial nint rocksdb_open_for_read_only(nint options, string path, byte refusesLog, ref nint error);
+    [LibraryImport(Library)]
+    public static partial void rocksdb_set_options(nint db, int count, byte** names, byte** values, ref nint error);
     [LibraryImport(Library)] public static partial void rocksdb_cancel_all_background_work(nint db, byte waits);
     [LibraryImport(Library)] public static partial void rocksdb_close(nint db);
     [LibraryImport(Library)] public static partial void rocksdb_free(nint memory);

@@ -18,6 +18,7 @@ internal sealed class RocksDbResources : IAddOnResources
 
     private readonly Lock _gate = new(), _makingRoom = new();
     private readonly nint _cache, _writeBuffers, _limiter;
+    private readonly long _cacheCapacity;
     private RocksDbHandle[] _databases = [];
     private (long Hits, long Misses) _taken;
     private int _references = 1;
@@ -26,7 +27,8 @@ internal sealed class RocksDbResources : IAddOnResources
     {
         WriteBufferBytes = Math.Max(options.WriteBufferBytes, WriteBufferBytesMin);
         BackgroundJobs = options.BackgroundJobs;
-        _cache = rocksdb_cache_create_hyper_clock((nuint)Math.Max(options.BlockCacheBytes, CacheBytesMin), entryBytes: 0);
+        _cacheCapacity = Math.Max(options.BlockCacheBytes, CacheBytesMin);
+        _cache = rocksdb_cache_create_hyper_clock((nuint)_cacheCapacity, entryBytes: 0);
         _writeBuffers = rocksdb_write_buffer_manager_create((nuint)WriteBufferBytes, mayStall: 0);
         if (options.CompactionBytesPerSecond > 0)
             _limiter = rocksdb_ratelimiter_create(options.CompactionBytesPerSecond, RefillMicroseconds, Fairness);
@@ -79,6 +81,9 @@ internal sealed class RocksDbResources : IAddOnResources
 
         return shared;
     }
+
+    /// <summary>Whether that many more bytes may be pinned in the cache, where they can take a quarter. The call walks the cache.</summary>
+    public bool MayPin(long bytes) => (long)rocksdb_cache_get_pinned_usage(_cache) + bytes < _cacheCapacity / 4;
 
     public void Add(RocksDbHandle database)
     {

@@ -7,6 +7,11 @@ using static ShardForge.RocksDb.RocksDbNative;
 namespace ShardForge.RocksDb;
 
 /// <summary>Chooses RocksDB's options for one database, and opens it with them.</summary>
+/// <remarks>
+/// The indexes and filters of SSTables are kept in the block cache, because they grow with the data. While the node's take less than a
+/// quarter of the cache, each is written in one piece and pinned there. Beyond that, they are written in parts of the size of a block,
+/// which are evicted like blocks. That bounds their memory, and makes a cached point read about 50 % slower.
+/// </remarks>
 internal sealed unsafe class RocksDbTuning(RocksDbOptions options, RocksDbResources resources, int versionSuffixBytes, bool compacts)
 {
     private const int LevelZeroTablesMax = 24;
@@ -14,9 +19,39 @@ internal sealed unsafe class RocksDbTuning(RocksDbOptions options, RocksDbResour
     /// <summary>An SSTable is compacted if this many of <see cref="DeleteWindow"/> consecutive entries are tombstones.</summary>
     private const int DeletesMax = 16_384, DeleteWindow = 32_768;
 
+    /// <summary>Indexes and filters are assumed to take at most one part in this many of an SSTable.</summary>
+    private const int MetadataShare = 8;
+
+    private const string Pinned = "metadata_cache_options={unpartitioned_pinning=kAll;top_level_index_pinning=kAll}";
+    private const string Partitioned = "index_type=kTwoLevelIndexSearch;partition_filters=1;"
+        + "metadata_cache_options={unpartitioned_pinning=kNone;top_level_index_pinning=kAll}";
+
+    private volatile bool _pins;
+
+    /// <summary>Whether the database still pins new indexes and filters, although the cache has no room for more.</summary>
+    public bool PinsTooMuch => _pins && !resources.MayPin(0);
+
+    /// <summary>Makes the database partition the indexes and filters of new SSTables. The call blocks, because it writes a file.</summary>
+    public void StopPinning(nint db)
+    {
+        _pins = false;
+        nint error = 0;
+        fixed (byte* pinnedName = "block_based_table_factory"u8, pinnedValue = Encoding.UTF8.GetBytes($"{{{Partitioned}}}\0"))
+        {
+            byte* name = pinnedName, value = pinnedValue;
+            rocksdb_set_options(db, 1, &name, &value, ref error);
+        }
+
+        // After an error, such as a full disk, the next flush or compaction leads here again.
+        _pins = RocksDbErrors.Take(error) is not null;
+    }
+
     /// <returns>The native database.</returns>
     public nint Open(string path, bool isNew, RocksDbEvents events)
     {
+        // A copy for the offline tools has only links to its SSTables, and does not pin.
+        _pins = compacts
+            && resources.MayPin(new DirectoryInfo(path).EnumerateFiles("*.sst").Sum(static file => file.Length) / MetadataShare);
         nint native = rocksdb_options_create(), error = 0;
         try
         {
@@ -55,18 +90,13 @@ internal sealed unsafe class RocksDbTuning(RocksDbOptions options, RocksDbResour
             ("block_size", options.BlockBytes),
             ("filter_policy", options.BloomBitsPerKey == 0 ? "nullptr" : $"bloomfilter:{options.BloomBitsPerKey}"),
             ("whole_key_filtering", versionSuffixBytes == 0),
-
-            // Indexes and filters grow with the data, so they live in the cache, in parts that are as small as blocks.
             ("cache_index_and_filter_blocks", true),
-            ("index_type", "kTwoLevelIndexSearch"),
-            ("partition_filters", true),
-            ("metadata_cache_options", "{top_level_index_pinning=kAll}"),
         ];
         return Join(
         [
             ("create_if_missing", isNew),
             ("compression", compression),
-            ("block_based_table_factory", $"{{{Join(table)}}}"),
+            ("block_based_table_factory", $"{{{Join(table)};{(_pins ? Pinned : Partitioned)}}}"),
             ("prefix_seek_opt_in_only", true),
             ("write_buffer_size", memtable),
             ("arena_block_size", Math.Clamp(resources.WriteBufferBytes / 256, 4096, Math.Min(memtable / 8, 1024 * 1024))),
