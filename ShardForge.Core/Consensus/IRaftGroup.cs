@@ -92,6 +92,17 @@ internal interface IRaftGroup : IAsyncDisposable
     /// Reports that the state machine is durable up to <paramref name="index"/>, so that the log may be compacted up to there (R32).
     /// </summary>
     void ReleaseLog(LogIndex index);
+
+    /// <summary>
+    /// Reports that a leader has applied an entry of <paramref name="term"/> at <paramref name="index"/>. A follower that has this entry
+    /// commits it without waiting for the leader's next message.
+    /// </summary>
+    void NoteCommitted(LogIndex index, Term term)
+    {
+    }
+
+    /// <summary>Waits until the state machine has applied an index. The default does not wait, so check the index afterwards.</summary>
+    ValueTask WaitUntilAppliedAsync(LogIndex index, CancellationToken cancellationToken) => default;
 }
 
 /// <summary>

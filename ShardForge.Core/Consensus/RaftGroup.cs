@@ -238,6 +238,15 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     public void ReleaseLog(LogIndex index) => Retention.Release(index);
 
+    public void NoteCommitted(LogIndex index, Term term)
+    {
+        if (!IsStopped && index > Log.Committed)
+            Receiver.OnCommittedElsewhere(index, term);
+    }
+
+    public ValueTask WaitUntilAppliedAsync(LogIndex index, CancellationToken cancellationToken) =>
+        Log.Waiters.WaitAsync(index, term: null, cancellationToken);
+
     public async ValueTask DisposeAsync()
     {
         if (Interlocked.Exchange(ref _disposed, 1) != 0)

@@ -47,6 +47,12 @@ internal enum PeerService : ushort
     /// <summary>The next values of a sequence, and a node's position in its cached block.</summary>
     SequenceNumbers = 14,
 
+    /// <summary>A read barrier for all shards that a node leads.</summary>
+    ReadBarrier = 15,
+
+    /// <summary>Revokes a node's lease on the catalog version.</summary>
+    CatalogLease = 16,
+
     /// <summary>A node's statement statistics, slow statements, table sizes and events.</summary>
     SqlMonitor = 20,
 }

@@ -17,6 +17,7 @@ using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
 using ShardForge.Transactions;
 using ShardForge.Transactions.History;
+using ShardForge.Transactions.Reads;
 using ShardForge.Transactions.Retries;
 
 namespace ShardForge.Node;
@@ -304,6 +305,7 @@ internal sealed class NodeRuntime
         Sql.Monitor.Logger = _core.Loggers.CreateLogger("ShardForge.Sql");
         EventWatch events = new(Client.Events, Config.NodeId);
         Action<ClusterState> follow = Sql.Monitor.Apply;
+        follow += StartLocalReads(broadcast);
         follow += events.OnState;
         metadata.StateChanged += follow;
         if (metadata.Current is { } known)
@@ -311,6 +313,21 @@ internal sealed class NodeRuntime
         _core.Network.PeerStateChanged += events.OnLink;
         _core.Network.Register(PeerService.SqlClients, peers);
         _core.Network.Register(PeerService.RowLocks, _replicas.RowLockRecovery = new RowLockRecovery(Transactions, broadcast));
+    }
+
+    /// <summary>Wires the read barriers and the catalog lease, and returns the handler for changes of the cluster's state.</summary>
+    private Action<ClusterState> StartLocalReads(PeerBroadcast broadcast)
+    {
+        MetadataService metadata = _core.Metadata;
+        Router.Barriers = new ReadBarriers(Router, _core.Network, _replicas.FindShard, () => metadata.Timestamps.LastKnown, metadata.Learn,
+            () => Transactions.Features.AreKnown(FeatureLevels.Locks));
+        _core.Network.Register(PeerService.ReadBarrier, Router.Barriers);
+        _replicas.FindOutcome = transaction => Transactions.Known.Find(transaction)?.Commit;
+
+        KeyLease lease = Sql.Catalogs.Version.Lease = new KeyLease(Transactions, Sql.Catalogs.VersionKey, Config.NodeId);
+        _core.Network.Register(PeerService.CatalogLease, _replicas.CatalogLeases = new CatalogLeaseRevocation(lease, broadcast));
+        return state => lease.Enable(state.Nodes.Count > 1
+            && state.NodesExcept(Config.NodeId).All(static node => node.SupportedFeatureLevel >= FeatureLevels.Locks));
     }
 
     private Deadline StartCall(TimeSpan limit, TimeSpan longest, CancellationToken cancellationToken) =>

@@ -33,6 +33,12 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
     /// <summary>See <see cref="ShardReplicaOptions.IsLeadershipMoving"/>. Set before a replica is opened.</summary>
     public Func<ShardId, bool>? IsLeadershipMoving { get; set; }
 
+    /// <summary>See <see cref="ShardReplicaOptions.FindOutcome"/>. Set before a replica is opened.</summary>
+    public Func<OperationId, Timestamp?>? FindOutcome { get; set; }
+
+    /// <summary>See <see cref="ShardReplicaOptions.KeyLeaseHolders"/>. Set before a replica is opened.</summary>
+    public CatalogLeaseRevocation? CatalogLeases { get; set; }
+
     public IRaftGroup? FindGroup(ShardId shard) => _groups.GetValueOrDefault(shard);
 
     IShardReplica? ILocalReplicas.Find(ShardId shard) => FindShard(shard);
@@ -75,6 +81,8 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
             IsLeadershipMoving = () => IsLeadershipMoving!(descriptor.Shard),
             FindRowLocks = slots => RowLockRecovery!.CollectAsync(slots),
             IsOpenHere = transaction => RowLockRecovery!.IsOpenHere(transaction),
+            FindOutcome = FindOutcome,
+            KeyLeaseHolders = CatalogLeases,
         };
         ShardReplica replica = child?.Engine is { } engine
             ? await ShardReplica.OpenAsync(options, engine).ConfigureAwait(false)

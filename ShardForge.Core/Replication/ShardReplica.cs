@@ -32,6 +32,7 @@ namespace ShardForge.Replication;
 /// ReplicaSplits, ReplicaSnapshots                                      split or copy the whole state
 ///
 /// reads            PointReads, ScanReads, ReadValidator (serializable transactions), FollowerReads (follower reads)
+///                  ReplicaBarrier (read barriers), KeyLeaseGrants (leases on the catalog version)
 /// change feed      ShardFeed
 /// upkeep           background removal of old versions, expired values, and the leftovers of splits and transactions
 /// </code>
@@ -66,6 +67,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     private readonly ScanReads _scanReads;
     private readonly ReadValidator _validator;
     private readonly FollowerReads _closedReads;
+    private readonly KeyLeaseGrants _keyLeases;
     private readonly ShardFeed _feed;
 
     private readonly HistoryLimitRaise _history;
@@ -93,6 +95,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _scanReads = new ScanReads(_core, _locks, hints, _vacant, _surveyor);
         _validator = new ReadValidator(_core, _locks, hints, _vacant, _changes);
         _closedReads = new FollowerReads(_core, _pointReads, _scanReads);
+        _keyLeases = new KeyLeaseGrants(_core, _pointReads);
+        Barrier = new ReplicaBarrier(_core, hints);
         _feed = new ShardFeed(_core, _locks, _changes);
 
         _proposals = new Proposals(_core, _changes);
@@ -101,7 +105,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         WriteConflicts conflicts = new(_core, _locks, hints);
         CommitSteps steps = new(_core, _locks, _ended, conflicts);
         WriteEvaluation evaluation = new(_core, _locks, _ended, conflicts, steps, _validator);
-        _writes = new ShardWrites(_core, _locks, evaluation, _lockEnds, _proposals, stall);
+        _writes = new ShardWrites(_core, _locks, evaluation, _lockEnds, _proposals, stall, _keyLeases);
         Joint = new OnePhaseParticipant(_core, _writes, evaluation, conflicts, _proposals);
         _pessimisticLocks = new PessimisticLocks(_core, _pointReads);
         _rowLocks = new RowLockService(_core, _pointReads);
@@ -131,6 +135,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     /// <summary>This shard's steps of one-phase commits.</summary>
     public OnePhaseParticipant Joint { get; }
+
+    /// <summary>This shard's part of read barriers.</summary>
+    public ReplicaBarrier Barrier { get; }
 
     /// <summary>Whether the engine is refusing to apply an entry, and why.</summary>
     public EngineStall Stall { get; }
@@ -248,6 +255,10 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public bool TryGetNow(KnownVersion known, Epoch epoch, Timestamp readAt, out byte[]? value) =>
         _pointReads.TryGetNow(known, epoch, readAt, out value);
 
+    /// <summary>Reads the newest version that this replica has applied. On a follower it may be out of date.</summary>
+    public bool TryPeek(ReadOnlySpan<byte> key, Epoch epoch, out VersionRead version) =>
+        _pointReads.TryReadApplied(key, epoch, Timestamp.Max, out version);
+
     /// <summary>See <see cref="PointReads.ReadNow"/>.</summary>
     public void ReadNow(ReadBatch batch, Span<int> places, Epoch epoch, Timestamp readAt) =>
         _pointReads.ReadNow(batch, places, epoch, readAt);
@@ -286,6 +297,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         TransactionRequest transaction => _questions.AnswerAsync(transaction, call.Epoch, cancellationToken),
         PessimisticLockRequest wanted => _pessimisticLocks.LockAsync(wanted, call.Epoch, cancellationToken),
         RowLockRequest rows => _rowLocks.AnswerAsync(rows, call.Epoch, cancellationToken),
+        KeyLeaseRequest lease => _keyLeases.GrantAsync(lease, call.Epoch, cancellationToken),
         WaitRequest wait => new(_pessimisticLocks.AnswerWait(wait)),
         AdmissionRequest admission => _pessimisticLocks.AdmitAsync(admission, cancellationToken),
         PingRequest => _leadership.PingAsync(cancellationToken),

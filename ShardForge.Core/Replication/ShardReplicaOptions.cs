@@ -1,6 +1,7 @@
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Common;
+using ShardForge.Replication.Reads;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Replication.Splits;
 using ShardForge.Storage;
@@ -120,6 +121,12 @@ internal sealed record ShardReplicaOptions
 
     /// <summary>Tells whether a node with more disk space is about to lead the shard, so that a write should be retried there.</summary>
     public Func<bool>? IsLeadershipMoving { get; init; }
+
+    /// <summary>Returns a transaction's commit timestamp, zero if it has aborted, or null if this node does not know its outcome.</summary>
+    public Func<OperationId, Timestamp?>? FindOutcome { get; init; }
+
+    /// <summary>The leased key and the way to its holders (R81). If null, the replica grants no leases.</summary>
+    public IKeyLeaseHolders? KeyLeaseHolders { get; init; }
 
     /// <summary>Called, on any thread, when a fault has stopped the replica.</summary>
     public Action? Stopped { get; init; }

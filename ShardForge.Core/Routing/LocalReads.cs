@@ -7,7 +7,8 @@ using ShardForge.Replication.Reads;
 namespace ShardForge.Routing;
 
 /// <summary>
-/// The fast path for reads of shards that this node leads. Reads run synchronously, without a request object or a deadline.
+/// The fast path for reads of shards that this node leads, or whose local replica has closed the timestamp (R13). Reads run synchronously,
+/// without a request object or a deadline.
 /// </summary>
 /// <remarks>
 /// A method gives up if it would have to wait or meets an error; the caller then uses the <see cref="Router"/>. Thread-safe.
@@ -38,6 +39,21 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         value = null;
         return maps.Current?.Find(known.Key) is { } route && findReplica(route.Shard) is { } replica
             && replica.TryGetNow(known, route.Epoch, readAt, out value);
+    }
+
+    /// <summary>Guesses whether a key has no value. The local replica may lag, and without one the guess is yes.</summary>
+    /// <param name="key">The key.</param>
+    /// <param name="since">If the guess is wrong, the key has a version above this timestamp. It is never zero.</param>
+    public bool SeemsAbsent(ReadOnlySpan<byte> key, out Timestamp since)
+    {
+        since = new Timestamp(1);
+        if (maps.Current?.Find(key) is not { } route || findReplica(route.Shard) is not { } replica)
+            return true;
+        Timestamp closed = replica.ClosedTimestamp;
+        if (!replica.TryPeek(key, route.Epoch, out VersionRead version) || version.Value is not null)
+            return false;
+        since = Timestamp.Later(since, Timestamp.Later(closed, version.Timestamp));
+        return true;
     }
 
     /// <summary>Reads the keys of a batch, shard by shard. Keys that cannot be read locally without waiting stay unknown.</summary>

@@ -57,6 +57,8 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
             }
 
             SlotRange slots = range.SlotsBy(map.PartitionRule);
+            if (_settings.PassesBarrier && _router.Barriers is { } barriers)
+                await barriers.PassAsync(map.FindAll(slots), readAt, shardsMin: 2, deadline.Token).ConfigureAwait(false);
             int pageEntries = PageOf(pageEntriesMax, map.Shards.Count(shard => shard.Slots.First <= slots.Last && shard.Slots.Last >= slots.First));
             PageReader reader = new(_router, _settings, range, readAt, reverse, pageEntries, cancellationToken, ending.Token);
             List<ShardCursor> first = ShardCursor.Over(map, slots, range.Keys, reader);
@@ -251,7 +253,8 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
                 BytesMax = reader.Settings.PageBytesMax,
             };
             return reader.Router.ReadAsync(
-                request, (_, map) => map.Find(shard.Shard, shard.Epoch), deadline, reader.Settings.FromNearest).AsTask();
+                request, (_, map) => map.Find(shard.Shard, shard.Epoch), deadline,
+                reader.Settings.FromNearest || reader.Settings.PassesBarrier).AsTask();
         }
 
         private void PassUnwanted()
@@ -277,4 +280,8 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
 /// <param name="After">See <see cref="ScanRequest.After"/>.</param>
 /// <param name="ReadsAhead">Whether to prefetch pages, for a consumer that reads the whole range.</param>
 internal sealed record ScanSettings(Func<CancellationToken, Deadline> StartDeadline, int PageBytesMax, bool FromNearest = false,
-    ScanContent Content = ScanContent.Values, Timestamp? After = null, bool ReadsAhead = false);
+    ScanContent Content = ScanContent.Values, Timestamp? After = null, bool ReadsAhead = false)
+{
+    /// <summary>Whether a scan of several shards begins with a read barrier (R80), so that local followers can answer.</summary>
+    public bool PassesBarrier { get; init; }
+}

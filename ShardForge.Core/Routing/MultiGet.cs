@@ -20,13 +20,13 @@ internal static class MultiGet
     /// <param name="keys">The keys, in any order and with duplicates allowed. They must not change until the task ends.</param>
     /// <param name="readAt">The read timestamp.</param>
     /// <param name="pageBytesMax">The limit on value bytes in one response. A single value may exceed it.</param>
-    /// <param name="fromNearest">Whether a local follower may answer if its closed timestamp covers the read.</param>
+    /// <param name="passesBarrier">Whether a read of several shards begins with a read barrier (R80). A local follower whose closed
+    /// timestamp covers the read answers in any case.</param>
     /// <param name="deadline">The deadline of the call.</param>
     /// <param name="expiring">If not null, receives all keys of every response in which some value has an expiry.</param>
     /// <returns>The values in the order of the keys, with null for an absent key.</returns>
     public static async ValueTask<byte[]?[]> RunAsync(Router router, IReadOnlyList<ReadOnlyMemory<byte>> keys, Timestamp readAt,
-        int pageBytesMax, bool fromNearest, Deadline deadline,
-        HashSet<byte[]>? expiring = null)
+        int pageBytesMax, bool passesBarrier, Deadline deadline, HashSet<byte[]>? expiring = null)
     {
         byte[]?[] values = new byte[]?[keys.Count];
         ShardMap map;
@@ -49,17 +49,22 @@ internal static class MultiGet
             group.Add(i);
         }
 
+        if (passesBarrier && places.Count > 1 && router.Barriers is { } barriers)
+        {
+            await barriers.PassAsync(map.Shards.Where(route => places.ContainsKey(route.Shard)), readAt, shardsMin: 2, deadline.Token)
+                .ConfigureAwait(false);
+        }
+
         List<Task> reading = [];
         foreach (List<int> group in places.Values)
-            reading.Add(ReadGroupAsync(router, keys, group, values, readAt, pageBytesMax, fromNearest, deadline, expiring));
+            reading.Add(ReadGroupAsync(router, keys, group, values, readAt, pageBytesMax, deadline, expiring));
         await Task.WhenAll(reading).ConfigureAwait(false);
         return values;
     }
 
     private static async Task ReadGroupAsync(
         Router router, IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, int pageBytesMax,
-        bool fromNearest, Deadline deadline,
-        HashSet<byte[]>? expiring)
+        Deadline deadline, HashSet<byte[]>? expiring)
     {
         ReadOnlyMemory<byte>[] own = new ReadOnlyMemory<byte>[places.Count];
         for (int i = 0; i < own.Length; i++)
@@ -76,7 +81,7 @@ internal static class MultiGet
                 BytesMax = pageBytesMax,
             };
             ShardResponse response = await router.ReadAsync(
-                request, static (request, map) => map.Find(request.Keys[0].Span), deadline, fromNearest).ConfigureAwait(false);
+                request, static (request, map) => map.Find(request.Keys[0].Span), deadline, fromNearest: true).ConfigureAwait(false);
             int count = ValuePage.Read(response.Value, page.AsSpan(0, wanted));
             for (int i = 0; i < count; i++)
                 values[places[at + i]] = page[i];

@@ -12,7 +12,7 @@ internal sealed class PeerShardLink(IPeerNetwork network, Func<Timestamp> lastKn
     {
         if (timeout <= TimeSpan.Zero)
             throw new ShardLinkException($"no time was left to ask {nodeId}", mayHaveLeft: false);
-        RoundTripCounter.Note();
+        using RoundTripCounter.Trip trip = RoundTripCounter.Begin();
         PeerBuffer payload = new();
         ShardFrame.WriteRequest(payload, call, mayRelay, timeout, lastKnown());
         try

@@ -24,6 +24,9 @@ internal sealed partial class Router(RouterOptions options)
     /// <summary>The resolver for locks that block requests. Set once, before the first request.</summary>
     public ILockResolver? Locks { get; set; }
 
+    /// <summary>The read barriers (R80), or null if there are none. Set once, before the first request.</summary>
+    public ReadBarriers? Barriers { get; set; }
+
     /// <summary>
     /// Known reasons why other nodes may not answer, as sentences to append to an error message. Empty if there are none.
     /// </summary>

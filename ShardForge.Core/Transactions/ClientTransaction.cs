@@ -224,7 +224,7 @@ internal sealed class ClientTransaction
         try
         {
             calls = await EnterAsync(0, deadline).ConfigureAwait(false);
-            read = await MultiGet.RunAsync(_context.Router, asked, _start, _context.Limits.ScanPageBytesMax, fromNearest: false, deadline,
+            read = await MultiGet.RunAsync(_context.Router, asked, _start, _context.Limits.ScanPageBytesMax, passesBarrier: true, deadline,
                 _reads.Expiring).ConfigureAwait(false);
         }
         catch (ShardForgeException error) when (IsOutOfTime(error))
@@ -525,8 +525,8 @@ internal sealed class ClientTransaction
         using Deadline deadline = StartDeadline(cancellationToken);
         try
         {
-            byte[]?[] values = await MultiGet.RunAsync(_context.Router, asked, _start, _context.Limits.ScanPageBytesMax, fromNearest: false,
-                deadline, _reads.Expiring).ConfigureAwait(false);
+            byte[]?[] values = await MultiGet.RunAsync(_context.Router, asked, _start, _context.Limits.ScanPageBytesMax,
+                passesBarrier: false, deadline, _reads.Expiring).ConfigureAwait(false);
             _reads.SetAhead(keys, values);
         }
         catch (ShardForgeException)

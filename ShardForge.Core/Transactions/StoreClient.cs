@@ -130,7 +130,7 @@ internal sealed class StoreClient
             using OpenSnapshots.Registration snapshot = _context.Snapshots.Open(_context.Timestamps.LastKnown, at);
             Timestamp readAt = at ?? await _timestamps.TakeAsync(deadline).ConfigureAwait(false);
             int pageBytes = _context.Limits.ScanPageBytesMax;
-            return await MultiGet.RunAsync(_context.Router, keys, readAt, pageBytes, fromNearest: nearest is not null, deadline)
+            return await MultiGet.RunAsync(_context.Router, keys, readAt, pageBytes, passesBarrier: nearest is null, deadline)
                 .ConfigureAwait(false);
         }
         finally
@@ -439,6 +439,14 @@ internal sealed class StoreClient
             return new(new ClientTransaction(_context, options, start, start, snapshot.OpenedAt, snapshot));
         snapshot.Dispose();
         return BeginTransactionAsync(options, cancellationToken);
+    }
+
+    /// <summary>Starts a transaction without asking the oracle. Its snapshot may be out of date, and must not be read (R82).</summary>
+    public ClientTransaction BeginAtLastKnown(TransactionOptions options, long begun)
+    {
+        _context.ThrowIfDisposed();
+        Timestamp start = _context.Timestamps.LastKnown;
+        return new ClientTransaction(_context, options, start, start, begun, _context.Snapshots.Open(start));
     }
 
     /// <summary>Runs work in a transaction and commits it. After a transient error, the work is retried in a new transaction.</summary>

@@ -28,6 +28,7 @@ internal sealed class EntryReceiver(RaftGroup group)
     private (Term Term, ReplicaId Leader, string NodeId, long Last, long Answered) _owed;
 
     private long _toldCommit;               // the leader's commit index, adopted as entries become durable; under the lock
+    private (LogIndex Index, Term Term) _reported;      // a committed entry that may not have arrived yet; under the lock
     private long _timerRefreshedAt;
 
     /// <summary>Handles the AppendEntries request of a replication round.</summary>
@@ -158,6 +159,8 @@ internal sealed class EntryReceiver(RaftGroup group)
             // entries that were since truncated and replaced by these.
             long durable = _log.DurableIndex.Value;
             Term term = _log.Term;
+            if (_reported.Index.Value > _toldCommit && _log.TermAt(_reported.Index) == _reported.Term)
+                _toldCommit = _reported.Index.Value;
             commit = Math.Min(_toldCommit, durable);
             last = _owed.Term == term ? Math.Min(_owed.Last, durable) : 0;
             if (last <= _owed.Answered || group.Backlog.IsWithholding)
@@ -179,6 +182,22 @@ internal sealed class EntryReceiver(RaftGroup group)
             group.Log.Commit(new LogIndex(commit));
         if (last > 0)
             SendAck(header, nodeId, new LogIndex(last));
+    }
+
+    /// <summary>
+    /// Records an entry that a read barrier has reported as committed. If this log has an entry of that term at that index, the logs match
+    /// up to there (Raft's log matching property), so all of it is committed.
+    /// </summary>
+    public void OnCommittedElsewhere(LogIndex index, Term term)
+    {
+        lock (_gate)
+        {
+            if (index <= _reported.Index)
+                return;
+            _reported = (index, term);
+        }
+
+        OnDurable();
     }
 
     /// <summary>

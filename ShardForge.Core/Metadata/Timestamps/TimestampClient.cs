@@ -46,8 +46,13 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
             return ValueTask.FromCanceled<Timestamp>(cancellationToken);
         if (NextAtOnce() is { IsZero: false } timestamp)
             return new(timestamp);
-        RoundTripCounter.Note();
-        return WaitAsync(cancellationToken);
+        return RoundTripCounter.Current is null ? WaitAsync(cancellationToken) : WaitAndCountAsync(cancellationToken);
+    }
+
+    private async ValueTask<Timestamp> WaitAndCountAsync(CancellationToken cancellationToken)
+    {
+        using RoundTripCounter.Trip trip = RoundTripCounter.Begin();
+        return await WaitAsync(cancellationToken).ConfigureAwait(false);
     }
 
     public Timestamp NextAtOnce()

@@ -41,7 +41,10 @@ internal sealed class AppliedState
     public Timestamp HistoryLimit => new(Volatile.Read(ref _historyLimit));
 
     /// <summary>The closed timestamp (R13): no entry that is still unapplied here contains a new write at or below it.</summary>
-    public Timestamp Closed => new(Math.Max(Interlocked.Read(ref _closed), Interlocked.Read(ref _promised)));
+    public Timestamp Closed => new(Math.Max(Volatile.Read(ref _closed), Volatile.Read(ref _promised)));
+
+    /// <summary>Whether a read at a timestamp is final here. Zero stands for no timestamp, and is never closed.</summary>
+    public bool HasClosed(Timestamp readAt) => !readAt.IsZero && readAt <= Closed;
 
     /// <summary>Reads the state record from an engine. In a new engine, all its fields are zero.</summary>
     public static ReplicaStateRecord ReadRecord(IStorageEngine engine)
@@ -106,6 +109,8 @@ internal sealed class AppliedState
     public void NotePromiseLocked(LogIndex index, Timestamp closed)
     {
         TakePromiseLocked();
+        if (index <= Index)
+            Interlocked.Exchange(ref _promised, Math.Max(_promised, closed.Value));
 
         // Keep the pending promise. If each new one replaced it, a replica that always lags a little would never reach any of them.
         if (_promise is not null || closed <= Closed)

@@ -23,6 +23,9 @@ namespace ShardForge.Replication.Leaders;
 internal sealed class LeaderState(
     Term term, PessimisticLockTable pessimisticLocks, WaitGraph waits, RetryQueue retryOrder, TaskCreationOptions continuations)
 {
+    /// <summary>The entry of <see cref="KeyLeases"/> that stands for every node.</summary>
+    public const string UnknownHolders = "";
+
     // A validation of more keys raises HighestRead instead, to avoid hashing them all under the gate.
     private const int SingleReadsMax = 16;
 
@@ -54,6 +57,12 @@ internal sealed class LeaderState(
 
     /// <summary>The row locks of SQL transactions, or null until a request in this term needs them.</summary>
     public RowLockTable? RowLocks { get; set; }
+
+    /// <summary>
+    /// The nodes that may hold a lease on the leased key (R81), each with the <see cref="Stopwatch"/> time of its grant. It starts with an
+    /// entry for the leases of earlier leaders. Guarded by the gate.
+    /// </summary>
+    public Dictionary<string, long> KeyLeases { get; } = new(StringComparer.Ordinal) { [UnknownHolders] = Stopwatch.GetTimestamp() };
 
     /// <summary>
     /// Returns the time since a leadership transfer was first delayed by pessimistic locks. The first call starts the clock.
@@ -304,6 +313,19 @@ internal sealed class LeaderState(
 
         foreach (KeyRange range in ranges)
             WaitForRangeLocked(range, readAt, ref waiter);
+        return waiter;
+    }
+
+    /// <summary>Returns a waiter for all writes fixed at or below a read barrier (R80), or null if there are none.</summary>
+    public ReadWaiter? WaitForAllLocked(Timestamp readAt)
+    {
+        ReadWaiter? waiter = null;
+        for (RegisteredWrite? write = _first; write is not null; write = write.Next)
+        {
+            if (IsFixedAtOrBelow(write, readAt))
+                Await(ref waiter, write);
+        }
+
         return waiter;
     }
 

@@ -14,8 +14,18 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
     // At this size the table is cleared. Hints only save status queries, so that is safe.
     private const int HintsMax = 65_536;
 
+    // A read barrier reports at most this many outcomes. A read that meets another lock goes to the leader.
+    private const int ListedMax = 64;
+
     private readonly ConcurrentDictionary<OperationId, Timestamp> _hints = new();
     private int _count;     // ConcurrentDictionary.Count would take all its locks
+
+    /// <summary>On a follower, the outcomes that the leader has reported with the last read barrier.</summary>
+    public IReadOnlyList<DecidedTransaction> Reported { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = [];
+
+    /// <summary>Returns some of the known outcomes, for a follower's <see cref="Reported"/>.</summary>
+    public DecidedTransaction[] List() => Volatile.Read(ref _count) == 0 ? []
+        : [.. _hints.Select(static hint => new DecidedTransaction(hint.Key, hint.Value)).Take(ListedMax)];
 
     /// <summary>Whether a transaction is known to be committed.</summary>
     public bool Contains(OperationId transaction) => _hints.ContainsKey(transaction);
@@ -76,7 +86,20 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
                 return decided;
         }
 
-        return _hints.TryGetValue(transaction, out Timestamp commit) ? new DecidedTransaction(transaction, commit) : null;
+        return _hints.TryGetValue(transaction, out Timestamp commit) ? new DecidedTransaction(transaction, commit)
+            : Core.Leader is null ? FindOnFollower(transaction) : null;
+    }
+
+    // Owners send their hints to leaders only. An outcome is final, so a follower may take it from any other source.
+    private DecidedTransaction? FindOnFollower(OperationId transaction)
+    {
+        foreach (DecidedTransaction decided in Reported)
+        {
+            if (decided.Id == transaction)
+                return decided;
+        }
+
+        return Options.FindOutcome?.Invoke(transaction) is { } commit ? new DecidedTransaction(transaction, commit) : null;
     }
 
     /// <summary>Decides how a lock affects a read of its key.</summary>

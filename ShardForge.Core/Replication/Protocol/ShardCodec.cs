@@ -17,6 +17,7 @@ namespace ShardForge.Replication.Protocol;
 ///   transaction | question 1 | id 16 | timestamp 8 | keys |
 ///   pessimistic lock | id 16 | age 8 | start 8 | may move 1 | key | decided | shared 1, for a key of a table |
 ///   row lock    | see RowLockRequest |
+///   key lease   | holder's node? | decided |
 ///   admission   | call 16 | over 1 | keys' hashes, a list of 8 |
 ///   wait        | waiter 16 | age 8 | holder 16 | key | over 1 |
 ///     flags bit 0 IsRetry, bit 1 HasCondition, bit 2 locked at, bit 3 lives, bit 4 MayUseReserve; bits 5-7 must be 0
@@ -58,6 +59,7 @@ internal static class ShardCodec
         Watch = 11,
         Admission = 12,
         RowLock = 13,
+        KeyLease = 14,
     }
 
     public static void Write(IBufferWriter<byte> target, ShardCall call)
@@ -77,6 +79,7 @@ internal static class ShardCodec
             PessimisticLockRequest => Kind.PessimisticLock,
             WaitRequest => Kind.Wait,
             RowLockRequest => Kind.RowLock,
+            KeyLeaseRequest => Kind.KeyLease,
             AdmissionRequest => Kind.Admission,
             ChangesRequest => Kind.Changes,
             WatchRequest => Kind.Watch,
@@ -159,6 +162,10 @@ internal static class ShardCodec
             case RowLockRequest rows:
                 rows.Write(ref writer);
                 break;
+            case KeyLeaseRequest lease:
+                writer.OptionalText(lease.Holder);
+                writer.Decided(lease.Decided);
+                break;
             case WaitRequest wait:
                 writer.Id(wait.Waiter);
                 writer.UInt64(wait.Age.Value);
@@ -229,6 +236,12 @@ internal static class ShardCodec
             Kind.Transaction => ReadTransaction(ref reader),
             Kind.PessimisticLock => ReadLock(ref reader),
             Kind.RowLock => RowLockRequest.Read(ref reader),
+            Kind.KeyLease => new KeyLeaseRequest
+            {
+                Holder = reader.OptionalText() is { Length: > 0 } holder ? holder
+                    : throw new InvalidDataException("A lease request names no holder."),
+                Decided = reader.Decided(),
+            },
             Kind.Admission => ReadAdmission(ref reader),
             Kind.Wait => new WaitRequest
             {

@@ -115,6 +115,13 @@ internal enum WatchStep : byte
 /// </summary>
 internal sealed record PingRequest : ShardRequest;
 
+/// <summary>Reads the newest value of the leased key, and asks for a lease on it (R81). It needs feature level 4.</summary>
+internal sealed record KeyLeaseRequest : ReadRequest
+{
+    /// <summary>The node that will hold the lease.</summary>
+    public required string Holder { get; init; }
+}
+
 /// <summary>One page of a scan as of a timestamp (R07), in key order or in reverse.</summary>
 internal sealed record ScanRequest : ReadRequest
 {

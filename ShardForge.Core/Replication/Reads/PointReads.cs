@@ -88,10 +88,34 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     {
         VersionRead version = default;
         ShardShape shape = Core.Shape;
-        bool isRead = FindLeaderOfSettled(shape, key, epoch, readAt) is { } leader && TryRead(key, readAt, out version)
-            && IsStillRight(leader, shape, readAt);
+        bool isRead = FindLeaderOfSettled(shape, key, epoch, readAt) is { } leader
+            ? TryRead(key, readAt, out version) && IsStillRight(leader, shape, readAt)
+            : Core.Applied.HasClosed(readAt) && TryReadApplied(key, epoch, readAt, out version);
         value = version.Value;
         return isRead;
+    }
+
+    /// <summary>
+    /// Reads what this replica has applied, whether it leads or not, unless the key is locked. The result is final only if the timestamp is
+    /// closed here (R13).
+    /// </summary>
+    public bool TryReadApplied(ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt, out VersionRead version)
+    {
+        version = default;
+        ShardShape shape = Core.Shape;
+
+        // The engine is entered first, because a follower that installs a snapshot reloads its locks while the engine is closed.
+        if (!TryEnterEngine(out EngineHandle? engine))
+            return false;
+        try
+        {
+            return IsSettled(leader: null, shape, key, epoch, readAt) && TryRead(key, readAt, out version)
+                && IsStillRight(leader: null, shape, readAt);
+        }
+        finally
+        {
+            engine.Exit();
+        }
     }
 
     /// <summary>
@@ -119,7 +143,8 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     public void ReadNow(ReadBatch batch, Span<int> places, Epoch epoch, Timestamp readAt)
     {
         ShardShape shape = Core.Shape;
-        if (FindLeader(readAt) is not { } leader || !TryEnterEngine(out EngineHandle? engine))
+        LeaderState? leader = FindLeader(readAt);
+        if ((leader is null && !Core.Applied.HasClosed(readAt)) || !TryEnterEngine(out EngineHandle? engine))
             return;
         bool isRight = false;
         try
@@ -158,13 +183,14 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         && Core.Leader is { IsServing: true } leader && Rules.R08NeedsLease && Core.Group!.HasLease(leader.Term) ? leader : null;
 
     // Whether no registered write or lock can affect the read. Check this before reading the engine; see ReplicaLocks.
-    private bool IsSettled(LeaderState leader, ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
+    // The leader state is null for a read at a closed timestamp, which no registered write can affect.
+    private bool IsSettled(LeaderState? leader, ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
         MayRead(shape, key, epoch)
-        && (leader.IsIdle || !IsRegistered(leader, KeyComparer.Hash(key)))
+        && (leader is null || leader.IsIdle || !IsRegistered(leader, KeyComparer.Hash(key)))
         && !(locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt);
 
-    private bool IsStillRight(LeaderState leader, ShardShape shape, Timestamp readAt) =>
-        !leader.IsLost && Core.Shape == shape && readAt >= Core.Applied.HistoryLimit;
+    private bool IsStillRight(LeaderState? leader, ShardShape shape, Timestamp readAt) =>
+        leader?.IsLost != true && Core.Shape == shape && readAt >= Core.Applied.HistoryLimit;
 
     private bool TryRead(ReadOnlySpan<byte> key, Timestamp readAt, out VersionRead version)
     {

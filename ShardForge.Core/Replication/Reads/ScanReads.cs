@@ -70,13 +70,18 @@ internal sealed class ScanReads(
     {
         reader = null;
         ShardShape shape = Core.Shape;
-        if (epoch != shape.Epoch || Core.Leader is not { } leader || !IsSettled(leader, range.Keys, readAt))
+        bool isClosed = Core.Applied.HasClosed(readAt) && Core.Fault is null;
+        if (epoch != shape.Epoch || !(isClosed || (Core.Leader is { } leader && IsSettled(leader, range.Keys, readAt))))
             return false;
         if (!TryEnterEngine(out EngineHandle? engine))
             return false;
         RangeReader? opened = null;
         try
         {
+            // A follower that installs a snapshot reloads its locks while the engine is closed, so they are checked after entering it.
+            if (isClosed && locks.Ordered.HasAny(range.Keys))
+                return false;
+
             // The iterator acts as the engine snapshot, so the vacant ranges are fetched after it is created.
             MvccCursor cursor = new(engine.Engine, range.Keys, readAt, reverse, snapshot: null) { Vacant = vacant.Ranges };
             opened = new RangeReader(engine, cursor, shape, surveyor);

@@ -6,7 +6,7 @@ namespace ShardForge.Replication.RowLocks;
 /// <summary>The outcome for one key of a row lock request. The numbers are on the wire.</summary>
 internal enum RowLockOutcome : byte
 {
-    /// <summary>Another transaction holds a conflicting lock.</summary>
+    /// <summary>Another transaction holds a conflicting lock. A request without a snapshot still gets the committed row.</summary>
     Blocked = 0,
 
     /// <summary>The key has a value, which is omitted if the sender already has it.</summary>

@@ -195,7 +195,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
                 return refusal;
             bytes += results[i].Value?.Length ?? 0;
             if (isBlocked && results[i].IsPresent)
-                results[i] = new RowLockResult(outcome, needsVersion ? results[i].Value : null, results[i].Written);
+                results[i] = new RowLockResult(outcome, results[i].Value, results[i].Written);
             else if (!item.IsKeptFor(results[i].IsPresent))
                 (unwanted ??= []).Add(item);
         }

@@ -2,6 +2,7 @@ using ShardForge.Replication.Apply;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Reads;
 
 namespace ShardForge.Replication.Writes;
 
@@ -14,8 +15,8 @@ namespace ShardForge.Replication.Writes;
 /// Once a write is queued for proposal, it stays registered until its outcome is known, even if the caller gives up (R09).
 /// </remarks>
 internal sealed class ShardWrites(
-    ReplicaCore core, ReplicaLocks locks, WriteEvaluation evaluation, DeferredResolutions lockEnds, Proposals proposals, EngineStall stall)
-    : ReplicaPart(core)
+    ReplicaCore core, ReplicaLocks locks, WriteEvaluation evaluation, DeferredResolutions lockEnds, Proposals proposals,
+    EngineStall stall, KeyLeaseGrants leases) : ReplicaPart(core)
 {
     private const int StallsForDeletesMax = 6;
 
@@ -65,6 +66,8 @@ internal sealed class ShardWrites(
             if (TryRegister(write, out bool hasLatches) is { } refusal)
                 return refusal;
             isRegistered = true;
+            if (leases.MustRevokeFor(write))
+                await leases.RevokeAsync(write, cancellationToken).ConfigureAwait(false);
             Timestamp answer = before ?? await AskAsync(request, cancellationToken).ConfigureAwait(false);
             if (!hasLatches && !await write.WaitForLatchesAsync(cancellationToken).ConfigureAwait(false))
                 return NotLeader();
@@ -113,7 +116,7 @@ internal sealed class ShardWrites(
         RegisteredWrite write = new(request, awaited) { ChargedBytes = CheckWrites(request), Leader = leader, IsShared = false };
         if (CheckKeys(request, shape, epoch) is not null || TryRegister(write, out bool hasLatches) is not null)
             return null;
-        if (hasLatches)
+        if (hasLatches && !leases.MustRevokeFor(write))
             return write;
         Release(write);
         return null;

@@ -102,6 +102,8 @@ internal sealed class CommandExecution : IDisposable
             for (; _current < _scripts.Length; _current++)
             {
                 ScriptRun script = _scripts[_current];
+                if (_current + 1 < _scripts.Length)
+                    script.Following ??= _scripts.Skip(_current + 1).Select(static later => (later.Text, later.Parameters));
                 StatementResult? result = OnlyDescribes
                     ? await DescribeNextAsync(script).ConfigureAwait(false) : await script.NextAsync().ConfigureAwait(false);
                 if (result is null)

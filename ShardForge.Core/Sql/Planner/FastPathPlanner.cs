@@ -58,15 +58,16 @@ internal static class FastPathPlanner
     private static bool IsPointRead(TableScanNode scan) =>
         scan is { IsPureLookup: true, PushedLimit.Limit: null or ConstantValue { Value.Integer: > 0 } };
 
-    /// <summary><c>single_row_write</c>: the fast path for a statement that inserts, updates or deletes one row at READ COMMITTED.</summary>
+    /// <summary><c>single_row_write</c>: the fast path for a statement that writes or locks one row at READ COMMITTED.</summary>
     /// <remarks>
     /// <para>Applies when: the plan inserts one row or finds one by its primary key, and is reused from the cache.</para>
     /// <para>Saves: the batches, and also the snapshot if the statement reads only the keys that it locks. That makes one round trip
     /// instead of four.</para>
     /// <para>Correct because: it locks, checks constraints and writes with the code of the general path. Without a snapshot, the catalog
-    /// version is requested in parallel with the lock, and the write is undone unless the version is that of the plan.</para>
-    /// <para>Falls back when: it would have to wait for a table lock, the catalog has changed, or the row is locked and there is no
-    /// snapshot. Its writes are undone first.</para>
+    /// lease vouches for the plan (R82). Without the lease, the catalog version is requested in parallel with the lock, and the write is
+    /// undone unless the version is that of the plan.</para>
+    /// <para>Falls back when: it would have to wait for a table lock, the catalog has changed, or the row is locked and there is
+    /// neither a snapshot nor a lease. Its writes are undone first.</para>
     /// </remarks>
     private static bool IsSingleRowWrite(StatementPlan plan) =>
         plan is { IsReusable: true, ReadsWhileWriting: false, Estimates.AffectPlan: false, Rows.Node: IRowChange { IsSingleRow: true } };

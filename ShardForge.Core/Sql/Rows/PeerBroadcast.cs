@@ -36,7 +36,7 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
     /// <returns>Null if the node did not answer in time.</returns>
     public async Task<byte[]?> AskAsync(string node, PeerService service, byte[] request)
     {
-        RoundTripCounter.Note();
+        using RoundTripCounter.Trip trip = RoundTripCounter.Begin();
         try
         {
             using PeerBuffer answer =

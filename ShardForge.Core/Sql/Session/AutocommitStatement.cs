@@ -6,6 +6,7 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Retries;
 
 namespace ShardForge.Sql.Session;
 
@@ -21,6 +22,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
 
     private readonly long _lockClock = session.Engine.Locks.Local.Clock;
     private TransactionStore? _store;
+    private bool _startsAtLastKnown;
 
     // All attempts of a DDL statement share one job, so that an index built by one attempt only has to catch up in the next.
     private SchemaJob? _job;
@@ -31,9 +33,14 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         _job = DdlRunner.CanRun(statement) && statement is not CreateTableAs ? new SchemaJob(session.Engine.SchemaChanges) : null;
         try
         {
-            StatementResult result = await session.Engine.Client
-                .RunInTransactionAsync(AttemptAsync, _job is null ? session.Settings.View.Transactions : s_definitions, script.Cancellation)
-                .ConfigureAwait(false);
+            StoreClient client = session.Engine.Client;
+            _startsAtLastKnown = script is { ComputeParameters: null, Text.RowChange: { } change }
+                && change.NeedsNoTimestamp(session, script.Parameters) && session.Engine.RecentStart.IsValid(_lockClock);
+            TransactionRetry retry = new(client, client.Context, _job is null ? session.Settings.View.Transactions : s_definitions)
+            {
+                StartsAtLastKnown = _startsAtLastKnown,
+            };
+            StatementResult result = await retry.RunAsync(AttemptAsync, script.Cancellation).ConfigureAwait(false);
             if (_store!.SkipsLocks)
                 _store.Instruments.Count(FastPaths.OptimisticAutocommit);
             if (session.HasChannelWork)
@@ -52,7 +59,10 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         await session.Released.ConfigureAwait(false);
         if (_store is not null)
             session.Tally.Retries++;
-        TransactionStore store = _store = new(transaction, session, _lockClock) { IsFresh = true, MaySkipLocks = _store is null };
+        bool isFresh = _store is not null || !_startsAtLastKnown;
+        if (isFresh && session.Engine.Monitor.HasPeers)
+            session.Engine.RecentStart.Note(_lockClock);
+        TransactionStore store = _store = new(transaction, session, _lockClock) { IsFresh = isFresh, MaySkipLocks = _store is null };
         if (_job is not null)
         {
             store.Schema = new TransactionDdl(session, store, _job);

@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Globalization;
 using System.Text.Json.Nodes;
+using ShardForge.Common;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
@@ -94,10 +95,11 @@ internal sealed class ExplainRunner
         }
 
         using Interrupts.Scope interrupts = Interrupts.Watch(cancellationToken);
-        return Show(plan, planning, Stopwatch.GetElapsedTime(begun));
+        int? roundTrips = _hasSummary && _isAnalyze && session.Engine.Monitor.HasPeers ? RoundTripCounter.Current?.Sequential : null;
+        return Show(plan, planning, Stopwatch.GetElapsedTime(begun), roundTrips);
     }
 
-    private StatementResult Show(StatementPlan plan, TimeSpan planning, TimeSpan execution)
+    private StatementResult Show(StatementPlan plan, TimeSpan planning, TimeSpan execution, int? roundTrips)
     {
         string[] fastPaths = [.. FastPathNames.NamesOf(plan.FastPaths)];
         List<string> lines = [];
@@ -106,6 +108,8 @@ internal sealed class ExplainRunner
             JsonObject root = new() { ["Plan"] = ToJson(plan.Rows.Node, depth: 0) };
             if (fastPaths.Length > 0)
                 root["Fast Paths"] = new JsonArray([.. fastPaths.Select(static name => JsonValue.Create(name))]);
+            if (roundTrips is not null)
+                root["Round Trips"] = roundTrips;
             if (_hasSummary)
                 root["Planning Time"] = Math.Round(planning.TotalMilliseconds, 3);
             if (_hasSummary && _isAnalyze)
@@ -118,6 +122,8 @@ internal sealed class ExplainRunner
             lines.AddRange(fastPaths.Select(static name => $"Fast Path: {name}"));
             if (_profile is { SpilledBytes: > 0 })
                 lines.Add($"Temporary Files: {_profile.SpilledBytes / 1024} kB");
+            if (roundTrips is not null)
+                lines.Add($"Round Trips: {roundTrips}");
             if (_hasSummary)
                 lines.Add($"Planning Time: {Milliseconds(planning)} ms");
             if (_hasSummary && _isAnalyze)

@@ -45,6 +45,9 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
 
     public bool IsLastOfBatch { get; init; } = true;
 
+    /// <summary>The texts of the batch that have arrived behind this one, or null if there are none. Only a hint.</summary>
+    public IEnumerable<(PreparedText Text, StatementParameter[] Parameters)>? Following { get; set; }
+
     /// <summary>Whether a client has sent the text. The statements inside a DO block are measured only as a part of the block.</summary>
     public bool IsTopLevel { get; init; }
 

@@ -38,6 +38,8 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public StatisticsCache Statistics { get; } = new();
 
+    public RecentStart RecentStart { get; } = new(client.Context.TimeProvider);
+
     public NotificationFeed Notifications { get; } = new(client);
 
     public ClusterClients Clients { get; } = new(client, peers, databaseName);

@@ -99,6 +99,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     public TemporaryObjects Temporary => _temporary ??= new TemporaryObjects(this);
 
+    public bool HasTemporarySchema => Settings.TemporarySchema is not null;
+
     /// <summary>The session's advisory locks.</summary>
     public SessionAdvisoryLocks Locks => _locks ??= new SessionAdvisoryLocks(this);
 
@@ -259,6 +261,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             return found;
         }
 
+        if (FastPathRunner.TryRunWithoutTables(this, script, index, s_reading) is { } computed)
+            return computed;
         ClientTransaction transaction = await Engine.Client.BeginReadingAsync(s_reading, script.Cancellation)
             .ConfigureAwait(false);
         try

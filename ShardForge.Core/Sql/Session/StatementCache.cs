@@ -67,6 +67,9 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
         return plan;
     }
 
+    /// <summary>Returns a statement's most recent plan, which may be out of date.</summary>
+    public StatementPlan? FindPlan(int index) => Volatile.Read(ref _plans[index]);
+
     public static bool HasTypes(SqlType[] types, StatementParameter[] parameters)
     {
         if (types.Length != parameters.Length)

@@ -51,6 +51,7 @@ internal sealed class CommitFinalizer(TransactionContext context, CommitSpec spe
     {
         // Let the caller continue first.
         await Task.Yield();
+        RoundTripCounter.Leave();
         try
         {
             // Group the keys by the current shard map, because one request cannot cover both halves of a split shard.

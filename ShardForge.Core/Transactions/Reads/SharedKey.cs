@@ -18,6 +18,9 @@ internal sealed class SharedKey(byte[] key)
 
     public byte[] Key => key;
 
+    /// <summary>This node's lease on the key, or null if the key is not leased. Set once, before the first read.</summary>
+    public KeyLease? Lease { get; set; }
+
     /// <summary>Whether the last <see cref="TryGet"/> failed, which suggests that another node leads the key. Only a hint.</summary>
     public bool SeemsElsewhere { get; private set; }
 
@@ -31,7 +34,8 @@ internal sealed class SharedKey(byte[] key)
     public bool TryGet(TransactionContext context, Timestamp readAt, out byte[]? value)
     {
         value = null;
-        bool isKnown = context.Local is { } local && local.TryGet(_known, readAt, out value) && !context.Stopping.IsCancellationRequested;
+        bool isKnown = (Lease is { } lease && lease.TryGet(readAt, out value))
+            || (context.Local is { } local && local.TryGet(_known, readAt, out value) && !context.Stopping.IsCancellationRequested);
         if (SeemsElsewhere == isKnown)
             SeemsElsewhere = !isKnown;
         return isKnown;

@@ -9,7 +9,10 @@ using ShardForge.Storage;
 namespace ShardForge.Transactions.Reads;
 
 /// <summary>Reads at a timestamp whose snapshot the caller keeps open. These reads are not validated at commit.</summary>
-/// <remarks>Each read is tried on this node first (<see cref="LocalReads"/>). Thread-safe.</remarks>
+/// <remarks>
+/// Each read is tried on this node first (<see cref="LocalReads"/>), and again after a read barrier (R80). A pushdown scan goes to the
+/// leaders, so that all nodes share its work. Thread-safe.
+/// </remarks>
 internal sealed class SnapshotReads(TransactionContext context)
 {
     // A reader without a limit may still want only a few entries, so pages start small and grow.
@@ -57,16 +60,17 @@ internal sealed class SnapshotReads(TransactionContext context)
         context.CheckAnyKey(key);
         using Deadline deadline = context.StartDeadline(cancellationToken);
         GetRequest request = new() { Key = key, ReadAt = readAt };
-        ShardResponse response = await context.Router.ReadAsync(request, static (request, map) => map.Find(request.Key.Span), deadline)
-            .ConfigureAwait(false);
+        ShardResponse response = await context.Router
+            .ReadAsync(request, static (request, map) => map.Find(request.Key.Span), deadline, fromNearest: true).ConfigureAwait(false);
         return (response.Value, response.Timestamp);
     }
 
     /// <summary>
     /// Reads the keys at the indexes in <paramref name="places"/> into the same indexes of the values. The index list is modified.
     /// </summary>
-    public ValueTask<byte[]?[]> FillAsync(
-        IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, CancellationToken cancellationToken)
+    /// <remarks>A caller that will read nothing else at this timestamp turns <paramref name="passesBarrier"/> off.</remarks>
+    public ValueTask<byte[]?[]> FillAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt,
+        bool passesBarrier, CancellationToken cancellationToken)
     {
         int openCount = 0;
         for (int first = 0; first < places.Count; first += BatchKeysMax)
@@ -86,8 +90,24 @@ internal sealed class SnapshotReads(TransactionContext context)
         }
 
         places.RemoveRange(openCount, places.Count - openCount);
-        return openCount == 0 ? new(values) : AskAsync(keys, places, values, readAt, cancellationToken);
+        return openCount == 0 ? new(values)
+            : passesBarrier ? FillAfterBarrierAsync(keys, places, values, readAt, cancellationToken)
+            : AskAsync(keys, places, values, readAt, cancellationToken);
     }
+
+    private async ValueTask<byte[]?[]> FillAfterBarrierAsync(
+        IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, CancellationToken cancellationToken)
+    {
+        return context.Router is { Barriers: { } barriers, Maps.Current: { } map } && await barriers
+            .PassAsync(places.Select(place => map.Find(keys[place].Span)).Distinct(), readAt, shardsMin: 1, cancellationToken)
+            .ConfigureAwait(false)
+            ? await FillAsync(keys, places, values, readAt, passesBarrier: false, cancellationToken).ConfigureAwait(false)
+            : await AskAsync(keys, places, values, readAt, cancellationToken).ConfigureAwait(false);
+    }
+
+    private ValueTask<bool> PassBarrierAsync(PlacedRange range, Timestamp readAt, CancellationToken cancellationToken) =>
+        context.Router is { Barriers: { } barriers, Maps.Current: { } map }
+            ? barriers.PassAsync(map.FindAll(range.SlotsBy(map.PartitionRule)), readAt, shardsMin: 1, cancellationToken) : default;
 
     private async ValueTask<byte[]?[]> AskAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, CancellationToken cancellationToken)
@@ -101,7 +121,7 @@ internal sealed class SnapshotReads(TransactionContext context)
         List<ReadOnlyMemory<byte>> asked = places.ConvertAll(place => keys[place]);
         asked.ForEach(context.CheckAnyKey);
         using Deadline deadline = context.StartDeadline(cancellationToken);
-        byte[]?[] read = await MultiGet.RunAsync(context.Router, asked, readAt, _settings.PageBytesMax, fromNearest: false, deadline)
+        byte[]?[] read = await MultiGet.RunAsync(context.Router, asked, readAt, _settings.PageBytesMax, passesBarrier: false, deadline)
             .ConfigureAwait(false);
         for (int i = 0; i < read.Length; i++)
             values[places[i]] = read[i];
@@ -166,8 +186,13 @@ internal sealed class SnapshotReads(TransactionContext context)
                 yield break;
             wanted = (int)Math.Min(left, Math.Min(wanted, PageEntriesMax));
             EntryPage page = new(wanted);
-            if (!TryScan(range, readAt, reverse, page, out bool hasMore))
+            if (!TryScan(range, readAt, reverse, page, out bool hasMore)
+                && !(await PassBarrierAsync(range, readAt, cancellationToken).ConfigureAwait(false)
+                    && TryScan(range, readAt, reverse, page = new EntryPage(wanted), out hasMore)))
+            {
                 break;
+            }
+
             foreach (KeyValuePair<byte[], byte[]> entry in page)
                 yield return entry;
             left -= page.Count;
@@ -186,7 +211,7 @@ internal sealed class SnapshotReads(TransactionContext context)
 
     private IAsyncEnumerable<KeyValuePair<byte[], byte[]>> AskAsync(
         PlacedRange range, Timestamp readAt, bool reverse, long wanted, CancellationToken cancellationToken) =>
-        new MergedScan(context.Router, _settings)
+        new MergedScan(context.Router, _settings with { FromNearest = true })
             .RunAsync(range, _ => new(readAt), reverse, (int)Math.Min(wanted, PageEntriesMax), cancellationToken);
 
     private sealed class EntryPage(int entriesMax) : List<KeyValuePair<byte[], byte[]>>, IScanResult

@@ -46,7 +46,10 @@ internal sealed class StoreScan(TransactionContext context, ReadTimestamps times
         Func<Deadline, ValueTask<Timestamp>> takeSnapshot = at is { } given ? _ => new(given) : timestamps.TakeAsync;
         ScanSettings settings = new(
             context.StartDeadline, context.Limits.ScanPageBytesMax, FromNearest: nearest is not null || content == ScanContent.Versions,
-            content, after, ReadsAhead: content == ScanContent.Versions);
+            content, after, ReadsAhead: content == ScanContent.Versions)
+        {
+            PassesBarrier = nearest is null && content != ScanContent.Versions,
+        };
         MergedScan scan = new(context.Router, settings);
         int left = options.Limit ?? int.MaxValue;
         int pageEntries = Math.Min(TransactionContext.PageEntriesMax, left);

@@ -87,7 +87,8 @@ internal sealed class TransactionScan(
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken)
     {
         SortedMap own = writes.Current;
-        MergedScan scan = new(context.Router, new ScanSettings(transaction.StartDeadline, context.Limits.ScanPageBytesMax));
+        ScanSettings settings = new(transaction.StartDeadline, context.Limits.ScanPageBytesMax) { PassesBarrier = true };
+        MergedScan scan = new(context.Router, settings);
         bool hasOwn = own.HasAny(range.Keys);
         int pageEntries = Math.Min(TransactionContext.PageEntriesMax, Math.Max(options.Limit ?? int.MaxValue, hasOwn ? own.Count : 0));
         IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries =

@@ -26,6 +26,9 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     private Timestamp? _age;
     private RetryAdmission? _admission;
 
+    /// <summary>Whether the first attempt begins with <see cref="StoreClient.BeginAtLastKnown"/>.</summary>
+    public bool StartsAtLastKnown { get; init; }
+
     /// <summary>Runs the work until it commits or fails permanently.</summary>
     public async Task<T> RunAsync<T>(Func<ClientTransaction, CancellationToken, Task<T>> work, CancellationToken cancellationToken)
     {
@@ -46,7 +49,8 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
                             .ConfigureAwait(false);
                     }
 
-                    transaction = await client.BeginAsync(options, _begun, _age, cancellationToken).ConfigureAwait(false);
+                    transaction = StartsAtLastKnown && attempt == 1 ? client.BeginAtLastKnown(options, _begun)
+                        : await client.BeginAsync(options, _begun, _age, cancellationToken).ConfigureAwait(false);
                     _age ??= transaction.Start;
                     try
                     {

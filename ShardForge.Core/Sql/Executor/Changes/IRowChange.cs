@@ -1,9 +1,10 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Changes;
 
-/// <summary>An INSERT, UPDATE or DELETE operator, which can skip batching when it changes at most one row.</summary>
+/// <summary>An operator that inserts, updates, deletes or locks rows, and can skip batching for a single row.</summary>
 internal interface IRowChange
 {
     Table Table { get; }
@@ -12,6 +13,13 @@ internal interface IRowChange
 
     /// <summary>Whether a single-row change reads only the keys that it locks, and so needs no snapshot.</summary>
     bool ReadsOnlyItsKeys { get; }
+
+    /// <summary>Whether the change needs no snapshot once its catalog is known to be current, so that it never has to be undone.</summary>
+    bool NeedsNoSnapshot => ReadsOnlyItsKeys;
+
+    /// <summary>Lists the locks that the change will take, without running it. Requires <see cref="NeedsNoSnapshot"/>.</summary>
+    /// <returns>False if the change may go on to wait for something that is not listed.</returns>
+    bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed);
 
     /// <summary>Runs the change. Requires <see cref="IsSingleRow"/>.</summary>
     /// <returns>The row for RETURNING, or null if no row was changed.</returns>

@@ -1,8 +1,11 @@
 using System.Runtime.ExceptionServices;
+using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -15,6 +18,8 @@ namespace ShardForge.Sql.Executor.Changes;
 /// <summary>The INSERT operator: writes its input rows, and passes them on for RETURNING.</summary>
 internal sealed class InsertNode : PlanNode, IRowChange
 {
+    private bool? _isStable;
+
     public required PlanNode Source { get; init; }
 
     public required Table Table { get; init; }
@@ -48,6 +53,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public bool ReadsOnlyItsKeys => Checks is null && OnConflict is null && NextValues.Length == 0;
 
+    public bool NeedsNoSnapshot => Checks is null && OnConflict?.Update?.Steps is null;
+
     // The OIDs of the sequences from which every row draws a value.
     private uint[] NextValues => field ??= [.. Sequences.Where((sequence, i) => sequence is not null && Values[i] is null)
         .Select(static sequence => Oids.Of(sequence!.Id))];
@@ -57,6 +64,37 @@ internal sealed class InsertNode : PlanNode, IRowChange
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
         await WriteAsync([((ValuesNode)Source).RowOf(0, run, seed)], CreateUpsert(run), run).ConfigureAwait(false) is [var row]
             ? row : null;
+
+    public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed)
+    {
+        // The row is computed here and again when the statement runs, so it must be the same both times.
+        ValuesNode source = (ValuesNode)Source;
+        if (!ReadsOnlyItsKeys || !(_isStable ??= PureExpressions.AreStable(source.Rows[0].Concat(Values.OfType<BoundExpression>()))))
+            return false;
+        SqlValue[] shown = source.RowOf(0, run, seed);
+        SqlValue[] row = Array.ConvertAll(Values, value => value?.Evaluate(shown, run) ?? SqlValue.From(Guid.Empty));
+        Rules.Generate(row, shown, run);
+        Rules.CopyToSlots(row, shown);
+        Rules.Check(row, shown, run);
+        return TryListOwnLocks(locks, row, run) && ParentRows.TryListLocks(locks, Table, row, run.Context);
+    }
+
+    private bool TryListOwnLocks(LocksAhead locks, SqlValue[] row, StatementRun run)
+    {
+        UniqueKeys keys = new(Table, run);
+        return keys.KeysOfNew(Table.Storage.KeyOf(row), row).All(key => locks.TryAdd(Table, keys.ToLock(key, RowLockKeep.IfAbsent).Item));
+    }
+
+    /// <summary>Locks a single new row and its parents together.</summary>
+    private ValueTask LockWithParentsAsync(SqlValue[] row, StatementRun run)
+    {
+        LocksAhead locks = new(run.Transaction);
+        bool isListed = TryListOwnLocks(locks, row, run);
+        int ownCount = locks.Count;
+        if (isListed)
+            ParentRows.TryListLocks(locks, Table, row, run.Context);
+        return locks.TakeAsync(Math.Max(ownCount, 1), run.Cancellation);
+    }
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
         Checks is null && OnConflict is null && run.Transaction.Schema?.FindLoad(Table) is { } load
@@ -146,6 +184,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
         }
 
         SqlValue[]? failed = run.InsertedRow;
+        if (upsert is null && failure is null && Table.ForeignKeys.Count > 0 && rows is [var only] && run.Transaction.Rows.MayLockAhead)
+            await LockWithParentsAsync(only.Values, run).ConfigureAwait(false);
         if (upsert is null)
             await new TableWriter(Table, run).InsertAsync(rows).ConfigureAwait(false);
         else

@@ -33,8 +33,12 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
     public override string Describe() => $"Update on {update.Table.Name}";
 
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
-        await found.FindOneAsync(s_keepingKeys, hasSnapshot, run, seed).ConfigureAwait(false) is { } shown
-        && await ChangeAsync([shown], areLocked: !hasSnapshot, run).ConfigureAwait(false) is [var changed] ? changed : null;
+        await found.FindOneAsync(s_keepingKeys, hasSnapshot, run, seed).ConfigureAwait(false) is ({ } shown, bool isLocked)
+            && await ChangeAsync([shown], isLocked, run).ConfigureAwait(false) is [var changed] ? changed : null;
+
+    public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed) => found.TryListLock(locks, s_keepingKeys, run, seed)
+        && Table.ForeignKeys.All(key => key.Columns.All(id => Values[Table.IndexOfColumn(id)] is null))
+        && !Table.Indexes.Any(static index => index.IsDeferrable);
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
@@ -113,8 +117,11 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
     public override string Describe() => $"Delete on {Table.Name}";
 
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
-        await found.FindOneAsync(Level, hasSnapshot, run, seed).ConfigureAwait(false) is { } shown
-        && await DeleteAsync([shown], areLocked: !hasSnapshot, run).ConfigureAwait(false) is [var deleted] ? deleted : null;
+        await found.FindOneAsync(Level, hasSnapshot, run, seed).ConfigureAwait(false) is ({ } shown, bool isLocked)
+            && await DeleteAsync([shown], isLocked, run).ConfigureAwait(false) is [var deleted] ? deleted : null;
+
+    public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed) => found.TryListLock(locks, Level, run, seed)
+        && Table.Storage.UniqueIndexes.Length == 0 && locks.Store.Catalog!.ReferencesTo(Table.Id).Count == 0;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {

@@ -60,35 +60,46 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
     private bool WasPassed(SqlValue[] row, StatementRun run) => recheck is not null && run.Transaction.Rows.LocksRowsOf(target.Table)
         && !run.Transaction.Transaction.Writes.Contains(KeyOf(row));
 
-    /// <summary>Finds the row of a primary-key lookup, or returns null. Without a snapshot, this also locks the row.</summary>
-    public ValueTask<SqlValue[]?> FindOneAsync(RowLockLevel level, bool hasSnapshot, StatementRun run, SqlValue[] seed)
+    /// <summary>Lists the lock on the row of a primary-key lookup.</summary>
+    public bool TryListLock(LocksAhead locks, RowLockLevel level, StatementRun run, SqlValue[] seed) =>
+        ((TableScanNode)source).SingleKeyOf(run, seed) is not { } key
+        || locks.TryAdd(target.Table, new RowLockItem(key, level, RowLockKeep.IfPresent));
+
+    /// <summary>Finds the row of a primary-key lookup, or null. Without a snapshot, this also locks the row if it is free.</summary>
+    public ValueTask<(SqlValue[]? Row, bool IsLocked)> FindOneAsync(RowLockLevel level, bool hasSnapshot, StatementRun run, SqlValue[] seed)
     {
         ((TableScanNode)source).CountScans(run, 1);
         return hasSnapshot ? ReadOneAsync(run, seed) : LockOneAsync(level, run, seed);
     }
 
-    private async ValueTask<SqlValue[]?> ReadOneAsync(StatementRun run, SqlValue[] seed)
+    private async ValueTask<(SqlValue[]? Row, bool IsLocked)> ReadOneAsync(StatementRun run, SqlValue[] seed)
     {
         TableScanNode lookup = (TableScanNode)source;
         return lookup.SingleKeyOf(run, seed) is { } key
             && (await run.Store.GetManyAsync([key], run.Cancellation).ConfigureAwait(false))[0] is { } value
-            ? lookup.RowOf(key, value, run, seed) : null;
+            ? (lookup.RowOf(key, value, run, seed), false) : default;
     }
 
     /// <summary>Locks the row of a lookup without a filter and reads it in the same request, which needs no snapshot.</summary>
     /// <exception cref="StatementOutdatedException">The statement has to wait for the row, and needs a snapshot for that.</exception>
-    private async ValueTask<SqlValue[]?> LockOneAsync(RowLockLevel level, StatementRun run, SqlValue[] seed)
+    private async ValueTask<(SqlValue[]? Row, bool IsLocked)> LockOneAsync(RowLockLevel level, StatementRun run, SqlValue[] seed)
     {
         // A filter could reject the row after it has been locked.
         Invariant.Check(source is TableScanNode { IsPureLookup: true, HasFilter: false });
         TableScanNode lookup = (TableScanNode)source;
         if (lookup.SingleKeyOf(run, seed) is not { } key)
-            return null;
+            return default;
         KeyToLock wanted = new(target.Table, new RowLockItem(key, level, RowLockKeep.IfPresent), LockWait.SkipLocked);
         RowLockResult result = (await run.Transaction.Rows
             .LockAsync([wanted], Timestamp.Max, knowsValues: false, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false))[0];
-        return result.IsBlocked ? throw new StatementOutdatedException()
-            : result.Value is { } value ? lookup.RowOf(key, value, run, seed) : null;
+        if (!result.IsBlocked)
+            return result.Value is { } value ? (lookup.RowOf(key, value, run, seed), true) : default;
+        if (result.Value is null || !run.Transaction.HasNoSnapshot || run.Transaction.Transaction.Writes.Contains(key))
+            throw new StatementOutdatedException();
+
+        // The version that came with the refusal serves as the snapshot. The caller waits for the lock, and rechecks a newer version (R45).
+        run.Transaction.Advance(result.Written);
+        return (lookup.RowOf(key, result.Value, run, seed), false);
     }
 
     public byte[] KeyOf(SqlValue[] row) => row[target.KeySlot].Bytes;

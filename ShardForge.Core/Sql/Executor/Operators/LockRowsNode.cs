@@ -1,5 +1,6 @@
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
@@ -19,7 +20,7 @@ internal sealed record LockingClause(LockedTable Target, RowLockMode Mode, LockW
 /// shard is asked once.
 /// </remarks>
 internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> clauses, RowRecheck recheck, BoundExpression? limit = null,
-    BoundExpression? offset = null) : PlanNode
+    BoundExpression? offset = null) : PlanNode, IRowChange
 {
     private const int CandidatesMax = 4 * BatchRowsMax;
 
@@ -28,10 +29,31 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
 
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
+    public Table Table => clauses[0].Target.Table;
+
+    // What a blocked KEY SHARE does depends on the version that the statement has read, so it takes the general path.
+    public bool IsSingleRow => clauses is [{ Mode: > RowLockMode.KeyShare }] && limit is null && offset is null
+        && input is TableScanNode { IsPureLookup: true };
+
+    public bool ReadsOnlyItsKeys => input is TableScanNode { HasFilter: false };
+
+    private TargetRows Lookup => field ??= new TargetRows(input, clauses[0].Target, recheck);
+
+    private RowLockLevel Level => new(clauses[0].Mode);
+
     public override string Describe() => "LockRows";
 
     public LockRowsNode WithLimit(BoundExpression? wanted, BoundExpression? skipped) =>
         new(input, clauses, recheck, wanted, skipped) { IsRowByRow = IsRowByRow };
+
+    public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot)
+    {
+        (SqlValue[]? row, bool isLocked) = await Lookup.FindOneAsync(Level, hasSnapshot, run, seed).ConfigureAwait(false);
+        return row is null || isLocked ? row
+            : await LockAsync([row], listing: null, run).ConfigureAwait(false) is [var locked] ? locked : null;
+    }
+
+    public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed) => Lookup.TryListLock(locks, Level, run, seed);
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {

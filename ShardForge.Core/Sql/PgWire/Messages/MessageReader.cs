@@ -63,6 +63,19 @@ internal sealed class MessageReader(Stream stream) : IDisposable
         return true;
     }
 
+    /// <summary>Enumerates the messages that have arrived completely behind the current one. They are valid until the next read.</summary>
+    public IEnumerable<(char Type, ReadOnlyMemory<byte> Body)> Peek()
+    {
+        for (int at = _next; _end - at > LengthBytes;)
+        {
+            int length = BinaryPrimitives.ReadInt32BigEndian(_buffer.AsSpan(at + 1));
+            if (length < LengthBytes || length >= _end - at)
+                yield break;
+            yield return ((char)_buffer[at], _buffer.AsMemory(at + 1 + LengthBytes, length - LengthBytes));
+            at += 1 + length;
+        }
+    }
+
     /// <summary>Moves to the next message if all of it has arrived.</summary>
     public bool TryRead(int bytesMax, int typeBytes = 1)
     {

@@ -32,6 +32,8 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     public async ValueTask ParseAsync(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
     {
+        if (message.Span is [0, ..])
+            _unnamed = null;
         PreparedStatement query = ReadQuery(message, cancellationToken);
         CheckTransaction(query);
 
@@ -49,8 +51,6 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     {
         MessageBody body = new(message);
         string name = body.ReadText();
-        if (name.Length == 0)
-            _unnamed = null;
         string text = body.ReadText();
         SqlType[] types = new SqlType[body.ReadInt16()];
         for (int i = 0; i < types.Length; i++)
@@ -243,10 +243,45 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         bool isLast = channel.Reader.NextType == 'S';
         ScriptRun script = session.Start(portal.Query.Text, portal.Parameters, !_hasExecuted, isLast, cancellationToken);
         script.MaySuspend = maySuspend;
+        script.Following = isLast || !channel.Reader.HasMessage ? null : PeekStatements(cancellationToken);
         script.PreparedDescription = portal.Query.IsPlanned ? portal.Query.Description : null;
         _hasExecuted = true;
         portal.Begin(script);
         return script;
+    }
+
+    /// <summary>Enumerates the next executions of the unnamed portal before the Sync, without changing any state.</summary>
+    private IEnumerable<(PreparedText Text, StatementParameter[] Parameters)> PeekStatements(CancellationToken cancellationToken)
+    {
+        PreparedStatement? unnamed = _unnamed;
+        Portal? bound = null;
+        foreach ((char type, ReadOnlyMemory<byte> body) in channel.Reader.Peek())
+        {
+            // Parse, Bind and Execute all start with a name, which must be empty.
+            if (type == 'D')
+                continue;
+            if (body.Span is not [0, ..])
+                yield break;
+            if (type == 'P')
+            {
+                unnamed = ReadQuery(body, cancellationToken);
+            }
+            else if (type == 'B' && new BindMessage(body) is var bind
+                && (bind.StatementName.Length == 0 ? unnamed : session.Prepared.Find(bind.StatementName)) is { } query
+                && !bind.NeedsDescription(query))
+            {
+                bound = bind.CreatePortal(query);
+            }
+            else if (type == 'E' && bound is not null)
+            {
+                yield return (bound.Query.Text, bound.Parameters);
+                bound = null;
+            }
+            else
+            {
+                yield break;
+            }
+        }
     }
 
     private void Open(Portal portal, StatementResult result, bool isDescribed)

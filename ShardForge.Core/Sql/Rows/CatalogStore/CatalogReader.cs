@@ -34,6 +34,10 @@ internal sealed class CatalogReader
     public bool IsCurrent(CatalogImage catalog, TransactionContext context, Timestamp readAt) =>
         _version.TryGet(context, readAt, out byte[]? row) && IsVersionOf(row, catalog);
 
+    /// <summary>Returns whether this node's lease (R81) proves that a catalog is the newest, and already was at a timestamp.</summary>
+    public bool IsLeased(CatalogImage catalog, Timestamp since) => _version.Lease is { } lease && lease.TryGet(since, out byte[]? row)
+        && (row is null ? catalog == CatalogImage.Empty : IsVersionOf(row, catalog));
+
     /// <summary>Returns whether a version row is known to belong to a catalog.</summary>
     public bool IsVersionOf(byte[]? row, CatalogImage catalog) => VersionOf(catalog) is { } known && known.AsSpan().SequenceEqual(row);
 

@@ -1,9 +1,11 @@
+using ShardForge.Replication;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Transactions;
 using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Sql.Rows.Locks;
@@ -26,12 +28,37 @@ internal sealed class RowLocker(TransactionStore store)
     // Most lock waits end within the short first wait, and so avoid the timers and the entry in the wait-for graph.
     private static readonly TimeSpan s_firstWait = TimeSpan.FromMilliseconds(10), s_laterWait = TimeSpan.FromMilliseconds(500);
 
+    // What the locks that were taken ahead have read. Each result is used at most once.
+    private Dictionary<byte[], RowLockResult>? _ahead;
+    private bool _hasFailedAhead;
+
     public RowTraces Traces { get; set; }
 
     private TransactionRowLocks Locks => store.Transaction.Rows;
 
     /// <summary>Whether the keys of a table are locked, and not only validated at the commit.</summary>
     public bool LocksRowsOf(Table table) => !store.SkipsLocks && !store.Tables!.IsOwn(table);
+
+    /// <summary>Whether <see cref="LocksAhead"/> is worth a try. After one failure, the transaction takes its locks one by one.</summary>
+    public bool MayLockAhead => store is { HasNoSnapshot: true, SkipsLocks: false } && !_hasFailedAhead;
+
+    /// <summary>Locks all the keys without waiting, or none of them. Later calls of <see cref="LockAsync"/> use the results.</summary>
+    public async ValueTask<bool> TryLockAheadAsync(RowLockItem[] items, CancellationToken cancellationToken)
+    {
+        (byte[] Key, KeyClaim Claim)[] before = Array.ConvertAll(items, item => (item.Key, Locks.Find(item.Key)));
+        RowLockResult[] results = await Locks.TryLockAsync(items, Timestamp.Max, knowsValues: false, cancellationToken)
+            .ConfigureAwait(false);
+        _hasFailedAhead = items.Where((item, i) => results[i].IsBlocked || !item.IsKeptFor(results[i].IsPresent)).Any();
+        if (_hasFailedAhead)
+        {
+            Locks.Restore(before);
+            return false;
+        }
+
+        for (int i = 0; i < items.Length; i++)
+            (_ahead ??= new(KeyComparer.Instance))[items[i].Key] = results[i];
+        return true;
+    }
 
     /// <summary>Locks a key of a system table for a write, and reads it.</summary>
     public async ValueTask<byte[]?> LockSystemKeyAsync(byte[] key, CancellationToken cancellationToken)
@@ -57,6 +84,13 @@ internal sealed class RowLocker(TransactionStore store)
     {
         RowLockResult[] results = new RowLockResult[keys.Count];
         List<int> open = await AnswerWithoutLocksAsync(keys, results, knowsValues, cancellationToken).ConfigureAwait(false);
+        for (int i = _ahead is { Count: > 0 } ? open.Count - 1 : -1; i >= 0; i--)
+        {
+            if (TakeAhead(keys[open[i]].Item, knowsValues) is not { } ahead || snapshot != Timestamp.Max)
+                continue;
+            results[open[i]] = ahead;
+            open.RemoveAt(i);
+        }
 
         // With a transaction-wide snapshot, a newer version fails the statement whoever holds the row, so it must not wait first (R45).
         // A request without a snapshot reports the newest version of blocked rows too. KEY SHARE accepts some newer versions.
@@ -137,6 +171,29 @@ internal sealed class RowLocker(TransactionStore store)
             Locks.Restore([(key, claim with { Level = new RowLockLevel(claim.Level.Mode) })]);
     }
 
+    // The result holds while the lock does, and until the transaction writes the key. KEY SHARE only keeps the row in existence.
+    private RowLockResult? TakeAhead(RowLockItem item, bool knowsValue) =>
+        _ahead!.Remove(item.Key, out RowLockResult result) && Locks.Find(item.Key).Level is var held && held.Covers(item.Level)
+            && (knowsValue || held.Mode != RowLockMode.KeyShare) && item.IsKeptFor(result.IsPresent)
+            && !store.Transaction.Writes.Contains(item.Key) ? result : null;
+
+    /// <summary>Reads a key for an autocommit statement without a lock or a snapshot, and has the commit validate it (R82).</summary>
+    /// <remarks>A new key is only guessed to be absent. The statement then writes it, so the commit finds out.</remarks>
+    private async ValueTask<RowLockResult> ReadNewestAsync(RowLockItem item, CancellationToken cancellationToken)
+    {
+        TransactionContext context = store.Client.Context;
+        if (item.Keep == RowLockKeep.IfAbsent && context.Local is { } local && local.SeemsAbsent(item.Key, out Timestamp since))
+        {
+            Locks.ValidateFrom(item.Key, since, evenUnwritten: false);
+            return new RowLockResult(RowLockOutcome.Absent);
+        }
+
+        (byte[]? value, Timestamp written) = await context.Reads.AskAsync(item.Key, readAt: null, cancellationToken).ConfigureAwait(false);
+        Locks.ValidateFrom(item.Key, Timestamp.Later(written, store.Transaction.Start), evenUnwritten: false);
+        store.NoteRowVersion(written);
+        return new RowLockResult(value is null ? RowLockOutcome.Absent : RowLockOutcome.Present, value, written);
+    }
+
     private RowLockResult? FindOwn(byte[] key) => !store.Transaction.Writes.TryGet(key, out byte[]? own) ? null
         : new RowLockResult(own is null ? RowLockOutcome.Absent : RowLockOutcome.Present, own);
 
@@ -164,6 +221,8 @@ internal sealed class RowLocker(TransactionStore store)
             results[i] = new RowLockResult(locks ? RowLockOutcome.Postponed : RowLockOutcome.Present);
             if (locks)
                 open.Add(i);
+            else if (!knowsValues && store is { HasNoSnapshot: true, SkipsLocks: true })
+                results[i] = await ReadNewestAsync(item, cancellationToken).ConfigureAwait(false);
             else if (!knowsValues)
                 (unread ??= new(keys.Count)).Add(i);
         }

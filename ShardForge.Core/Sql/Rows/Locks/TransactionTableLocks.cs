@@ -64,6 +64,16 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
         return true;
     }
 
+    /// <summary>Takes a lock that will be needed soon, if that is possible without waiting or replanning.</summary>
+    public bool TryTakeAhead(TableLock wanted)
+    {
+        int mark = Locks.Mark;
+        if (Locks.Holds(wanted) || (Locks.TryTake(wanted) && !IsOutdatedBy(wanted)))
+            return true;
+        Locks.ReleaseSince(mark);
+        return false;
+    }
+
     /// <exception cref="StatementOutdatedException">The catalog has changed, so the statement must restart.</exception>
     public async ValueTask TakeAsync(IStatementAccess plan, CancellationToken cancellationToken)
     {

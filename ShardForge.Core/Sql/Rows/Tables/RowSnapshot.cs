@@ -25,7 +25,7 @@ internal sealed record RowSnapshot(SnapshotReads Reads, Timestamp At, SortedMap 
                 others.Add(i);
         }
 
-        return Reads.FillAsync(keys, others, values, At, cancellationToken);
+        return Reads.FillAsync(keys, others, values, At, passesBarrier: true, cancellationToken);
     }
 
     /// <summary>Returns those of the keys that exist, with their values.</summary>

@@ -135,7 +135,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
                 (others ??= new(values.Length - i)).Add(i);
         }
 
-        return others is null ? new(values) : Reads.FillAsync(keys, others, values, at, cancellationToken);
+        return others is null ? new(values) : Reads.FillAsync(keys, others, values, at, !Owner.ReadsOneRow, cancellationToken);
     }
 
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(

@@ -22,6 +22,7 @@ internal sealed class TransactionStore : StoreView
 {
     private readonly OperationId _rowIds;
     private uint _rowCount;
+    private Timestamp _rowVersion;
 
     /// <summary>Wraps a transaction that takes no locks, because it only reads or relies on validation alone.</summary>
     public TransactionStore(ClientTransaction transaction, StoreClient client)
@@ -85,6 +86,12 @@ internal sealed class TransactionStore : StoreView
 
     public bool SkipsLocks { get; private set; }
 
+    /// <summary>Whether the current statement reads a single row, which is cheaper to fetch than to pass a read barrier for.</summary>
+    public bool ReadsOneRow { get; private set; }
+
+    /// <summary>Whether the current statement took no timestamp, and must read only the newest versions of its keys (R82).</summary>
+    public bool HasNoSnapshot { get; private set; }
+
     /// <summary>The transaction's DDL state, or null if it has run no DDL.</summary>
     public ISchemaWork? Schema { get; set; }
 
@@ -130,7 +137,7 @@ internal sealed class TransactionStore : StoreView
             await Schema.SettleAsync(cancellationToken).ConfigureAwait(false);
         if (!IsFresh && !ReadsPast)
             await RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
-        IsFresh = false;
+        IsFresh = HasNoSnapshot = ReadsOneRow = false;
         if (takesSnapshot && Snapshot.IsZero && Level is SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable)
         {
             Transaction.MoveTo(CatalogAt);
@@ -162,9 +169,24 @@ internal sealed class TransactionStore : StoreView
             return false;
         if (!IsFresh)
             Tables!.NoteCatalogRead(clock);
-        (CatalogAt, ReadAt, PrivateAt, IsFresh, Catalog) = (now, now, now, false, planned);
+        (CatalogAt, ReadAt, PrivateAt, IsFresh, HasNoSnapshot, Catalog) = (now, now, now, false, false, planned);
         return true;
     }
+
+    /// <summary>
+    /// Begins a statement at READ COMMITTED without a timestamp (R82), if the catalog lease shows that the plan's catalog has been current
+    /// since the transaction last read it.
+    /// </summary>
+    public bool TryBeginWithoutSnapshot(CatalogReader catalogs, CatalogImage planned)
+    {
+        HasNoSnapshot = catalogs.IsLeased(planned, CatalogAt);
+        if (HasNoSnapshot)
+            (IsFresh, Catalog) = (false, planned);
+        return HasNoSnapshot;
+    }
+
+    /// <summary>Records the version of a row that was read without a lock or a snapshot. Its index entries are no newer.</summary>
+    public void NoteRowVersion(Timestamp written) => _rowVersion = Timestamp.Later(_rowVersion, written);
 
     /// <summary>Whether statements are planned against the current committed catalog, like autocommit statements.</summary>
     public bool HasCommittedCatalog => Schema is null && Level is not (SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable);
@@ -189,9 +211,12 @@ internal sealed class TransactionStore : StoreView
             SnapshotCatalog.NoteRead(plan);
     }
 
-    /// <summary>Decides whether a client statement with this plan takes row locks.</summary>
-    public void ChooseLocking(IStatementAccess plan) =>
+    /// <summary>Decides whether a client statement with this plan takes row locks, and how it reads.</summary>
+    public void ChooseLocking(IStatementAccess plan)
+    {
         SkipsLocks = MaySkipLocks && (plan.FastPaths & FastPaths.OptimisticAutocommit) != FastPaths.None;
+        ReadsOneRow = Snapshot.IsZero && (plan.FastPaths & (FastPaths.PointRead | FastPaths.SingleRowWrite)) != FastPaths.None;
+    }
 
     /// <summary>Returns a view of the latest committed data at any isolation level, for constraint checks.</summary>
     public async ValueTask<StoreView> LatestAsync(CancellationToken cancellationToken) =>
@@ -224,7 +249,7 @@ internal sealed class TransactionStore : StoreView
     {
         // The catalog's version row is locked at commit, and is validated from the timestamp of that lock.
         if (!IsPrivate(key) && (Schema is null || !key.AsSpan().SequenceEqual(CatalogRows.VersionKey)))
-            Transaction.Rows.ValidateFrom(key, CatalogAt, evenUnwritten: false);
+            Transaction.Rows.ValidateFrom(key, Timestamp.Later(CatalogAt, _rowVersion), evenUnwritten: false);
         Transaction.PutOwned(key, value);
     }
 

@@ -1,8 +1,12 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.FastPath;
 
@@ -55,6 +59,32 @@ internal static class FastPathRunner
     public static ValueTask<StatementResult?> TryQueryAsync(SqlSession session, ScriptRun script) =>
         script.Text.KeyQuery is { } query && FindStore(session) is { } store && store.HasCommittedCatalog
             ? query.TryRunAsync(session, script.Parameters, store, script.Cancellation) : default;
+
+    /// <summary>Runs an autocommit query such as <c>select 1</c> under the catalog lease, without a timestamp.</summary>
+    public static StatementResult? TryRunWithoutTables(SqlSession session, ScriptRun script, int index, TransactionOptions options)
+    {
+        if (script.Text.FindPlan(index) is not { Rows.Node: SingleRowNode, Writes: false, CallsVolatileRoutine: false } plan
+            || script.ComputeParameters is not null || session.HasTemporarySchema
+            || !session.Engine.Catalogs.IsLeased(plan.Catalog, Timestamp.Max)
+            || !PureExpressions.AreStable(plan.Rows.Columns.Select(static column => column.Value)))
+        {
+            return null;
+        }
+
+        EvaluationContext evaluation = session.CreateContext(plan.Catalog).WithCancellation(script.Cancellation);
+        if (!ReferenceEquals(script.Text.GetPlan(index, plan.Catalog, script.Parameters, evaluation, session.Settings.View.Key), plan))
+            return null;
+        StoreClient client = session.Engine.Client;
+        script.Reading = client.BeginAtLastKnown(options, client.Context.TimeProvider.GetTimestamp());
+        StatementRun run = session.CreateRun(plan, script, new TransactionStore(script.Reading, client), evaluation, script.Cancellation);
+        return new StatementResult
+        {
+            Tag = plan.Tag,
+            Columns = ResultRows.Describe(plan),
+            HasRows = true,
+            Rows = ResultRows.ReadAsync(plan, run),
+        };
+    }
 
     private static List<SqlValue[]>? TryRunTimed(
         SqlSession session, KeyQuery query, StatementShape shape, StatementParameter[] parameters, List<SqlValue[]> room)

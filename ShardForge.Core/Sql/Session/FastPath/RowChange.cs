@@ -3,6 +3,8 @@ using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -14,13 +16,23 @@ namespace ShardForge.Sql.Session.FastPath;
 /// <remarks>Thread-safe.</remarks>
 internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string settings)
 {
+    // The limits on the statements of a batch, and on their keys, whose locks are taken together.
+    private const int StatementsAheadMax = 128, KeysAheadMax = 512;
+
     private readonly IRowChange _change = (IRowChange)plan.Rows.Node;
 
-    private readonly StatementResult[]? _counts = plan.Rows.Columns.Count > 0 ? null
+    private readonly StatementResult[]? _counts = plan.Rows.Columns.Count > 0 || !plan.IsChange ? null
         : [new() { Tag = plan.Tag, ChangedCount = 0 }, new() { Tag = plan.Tag, ChangedCount = 1 }];
 
-    private readonly bool _hasReferences =
-        plan.Catalog.GetReferences(((IRowChange)plan.Rows.Node).Table) is not { Outgoing: [], Incoming: [], Deferrable: [] };
+    private readonly bool _hasReferences = plan.IsChange
+        && plan.Catalog.GetReferences(((IRowChange)plan.Rows.Node).Table) is not { Outgoing: [], Incoming: [], Deferrable: [] };
+
+    // A parent that is referenced by another key than its primary key is looked up in the snapshot. So are deferrable keys,
+    // and the duplicates in an index whose entries are outdated.
+    private readonly bool _needsNoSnapshot = plan.Rows.Node is IRowChange { NeedsNoSnapshot: true } change && (!plan.IsChange
+        || (plan.Catalog.GetReferences(change.Table) is { Deferrable: [] } references
+            && change.Table.Storage.OutdatedUniqueIndexes.Length == 0
+            && Array.TrueForAll(references.Outgoing, static link => link.IsToPrimaryKey)));
 
     public bool IsOf(StatementPlan other) => ReferenceEquals(other, plan);
 
@@ -28,15 +40,24 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
     /// Whether the cached plan is valid for this session, transaction and parameter types. If not, the general path is used.
     /// </summary>
     public bool Fits(SqlSession session, StatementParameter[] parameters, TransactionStore store) =>
-        session.Settings.View.Key == settings && PreparedText.HasTypes(givenTypes, parameters)
-        && !session.Transaction.IsReadOnly && store.HasCommittedCatalog;
+        Fits(session, parameters) && store.HasCommittedCatalog;
 
-    /// <summary>Runs a statement that <see cref="Fits"/>.</summary>
+    /// <summary>Whether an autocommit execution may begin at the last timestamp that this node knows, instead of a new one (R82).</summary>
+    /// <remarks>A temporary table is read without locks, and a hidden key takes its order from the transaction's timestamp.</remarks>
+    public bool NeedsNoTimestamp(SqlSession session, StatementParameter[] parameters) =>
+        _needsNoSnapshot && session.Engine.Catalogs.IsLeased(plan.Catalog, session.Engine.Client.Context.Timestamps.LastKnown)
+        && Fits(session, parameters) && !_change.Table.PrimaryKey.IsHidden && !session.HasTemporarySchema && !session.Locks.HoldsAny;
+
+    private bool Fits(SqlSession session, StatementParameter[] parameters) =>
+        session.Settings.View.Key == settings && PreparedText.HasTypes(givenTypes, parameters) && !session.Transaction.IsReadOnly;
+
+    /// <summary>Runs a statement for which the plan is valid.</summary>
     public async ValueTask<StatementResult> RunAsync(SqlSession session, ScriptRun script, TransactionStore store)
     {
         CatalogReader catalogs = session.Engine.Catalogs;
-        bool isCurrent = store.TryBeginStatementNow(catalogs, plan.Catalog);
-        byte[]? unconfirmed = isCurrent || store.IsFresh || _hasReferences || !_change.ReadsOnlyItsKeys
+        bool isCurrent = (_needsNoSnapshot && store.TryBeginWithoutSnapshot(catalogs, plan.Catalog))
+            || store.TryBeginStatementNow(catalogs, plan.Catalog);
+        byte[]? unconfirmed = isCurrent || store.IsFresh || store.MaySkipLocks || _hasReferences || !_change.ReadsOnlyItsKeys
             ? null : catalogs.VersionOf(plan.Catalog);
         if (!isCurrent && unconfirmed is null)
         {
@@ -60,7 +81,9 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         StatementResult? result = null;
         try
         {
-            result = await ChangeAsync(session, script, store, hasSnapshot: unconfirmed is null).ConfigureAwait(false);
+            if (script.Following is { } following && store.Rows.MayLockAhead)
+                await LockAheadAsync(session, script, following, store).ConfigureAwait(false);
+            result = await ChangeAsync(session, script, store, unconfirmed is null && !store.HasNoSnapshot).ConfigureAwait(false);
         }
         catch (StatementOutdatedException)
         {
@@ -86,6 +109,45 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
             unconfirmed is null || (await version.WaitAsync(script.Cancellation).ConfigureAwait(false)).AsSpan().SequenceEqual(unconfirmed);
     }
 
+    /// <summary>Takes the locks of this statement together with those of the statements that have arrived behind it (R83).</summary>
+    private ValueTask LockAheadAsync(SqlSession session, ScriptRun script,
+        IEnumerable<(PreparedText Text, StatementParameter[] Parameters)> following, TransactionStore store)
+    {
+        LocksAhead locks = new(store);
+        int ownCount = int.MaxValue;
+        try
+        {
+            // A statement that lists no lock may have got them from an earlier one, which has then looked at the following ones too.
+            if (TryListLocks(session, script.Parameters, locks) && locks.Count > 0)
+            {
+                ownCount = locks.Count;
+                foreach ((PreparedText text, StatementParameter[] parameters) in following.Take(StatementsAheadMax))
+                {
+                    if (locks.Count >= KeysAheadMax || text.RowChange?.TryListLocks(session, parameters, locks) != true)
+                        break;
+                }
+            }
+        }
+        catch (Exception error) when (FastPathRun.GivesUpAt(error))
+        {
+            // The list ends here, and the statement raises the error when it is its turn.
+        }
+
+        return locks.TakeAsync(ownCount, script.Cancellation);
+    }
+
+    private bool TryListLocks(SqlSession session, StatementParameter[] parameters, LocksAhead locks)
+    {
+        if (!_needsNoSnapshot || plan.Catalog != locks.Store.Catalog || !Fits(session, parameters)
+            || !Array.TrueForAll(plan.TableLocks, locks.TryAdd))
+        {
+            return false;
+        }
+
+        StatementRun run = FastPathRun.Begin(session, plan, parameters, mayReadClock: true).Statement;
+        return _change.TryListLocks(locks, run, new SqlValue[plan.Width]);
+    }
+
     private async ValueTask<StatementResult> ChangeAsync(SqlSession session, ScriptRun script, TransactionStore store, bool hasSnapshot)
     {
         script.PreparedDescription?.RequireSame(ResultRows.Describe(plan));
@@ -107,7 +169,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
             Tag = plan.Tag,
             Columns = ResultRows.Describe(plan),
             HasRows = true,
-            ChangedCount = rows.Count,
+            ChangedCount = plan.IsChange ? rows.Count : -1,
             Rows = rows.ToBatches(),
         };
     }

@@ -54,6 +54,25 @@ internal static class ParentRows
                 catalog, new Reference(isOfChildren ? children : link.Table, current), isOfChildren ? link.Target : parents);
     }
 
+    /// <summary>Lists the locks that the checks of a new row will take at the end of its statement.</summary>
+    /// <returns>False if the checks may wait for something that is not listed.</returns>
+    public static bool TryListLocks(LocksAhead locks, Table table, SqlValue[] row, EvaluationContext context)
+    {
+        TableForeignKeys references = locks.Store.Catalog!.GetReferences(table);
+        foreach (ForeignKeyLink link in references.Outgoing)
+        {
+            if (locks.Store.Deferred.IsDeferred(link.Key, table.Id) || link.ToTarget(row, context) is not { } target)
+                continue;
+            if (!link.IsToPrimaryKey || !locks.TryAdd(new TableLock(link.Target.Id, TableLockMode.RowShare))
+                || !locks.TryAdd(link.Target, new RowLockItem(link.EntryKeyOf(target), s_keyShare, RowLockKeep.IfPresent)))
+            {
+                return false;
+            }
+        }
+
+        return references.Deferrable.Length == 0;
+    }
+
     /// <summary>Checks and locks the parents of the child rows.</summary>
     /// <exception cref="SqlException">23503: a row references a parent that does not exist.</exception>
     public static async ValueTask RequireAsync(ForeignKeyLink planned, IReadOnlyList<SqlValue[]> rows, StatementRun run)

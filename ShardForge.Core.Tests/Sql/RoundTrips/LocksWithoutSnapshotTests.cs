@@ -1,0 +1,132 @@
+using ShardForge.Sql;
+using ShardForge.Testing;
+using ShardForge.Tests.Sql.Concurrency;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.RoundTrips;
+
+/// <summary>Statements that take no snapshot (R82) or take their locks ahead (R83) block and answer as they do in PostgreSQL.</summary>
+public sealed class LocksWithoutSnapshotTests
+{
+    private ShardForgeTestCluster _cluster = null!;
+    private int _tableCount;
+
+    [OneTimeSetUp]
+    public async Task StartAsync() => _cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);
+
+    [OneTimeTearDown]
+    public async Task StopAsync() => await _cluster.DisposeAsync();
+
+    [SetUp]
+    public void PrintSeed() => TestContext.Out.WriteLine($"seed {_cluster.Seed}");
+
+    [TestCase("update {0} set n = n - 1 where id = 1 returning n", "update {0} set n = 50 where id = 1", "49")]
+    [TestCase("update {0} set n = n - 1 where id = 1 returning n", "delete from {0} where id = 1", "")]
+    [TestCase("update {0} set n = n - 1 where id = 1 returning n", "update {0} set id = 99 where id = 1", "")]
+    [TestCase("delete from {0} where id = 1 returning n", "delete from {0} where id = 1; insert into {0} values (1, 7)", "")]
+    [TestCase("select n from {0} where id = 1 for update", "update {0} set n = 50 where id = 1", "50")]
+    [TestCase("select n from {0} where id = 1 for share", "select from {0} where id = 1 for update", "10")]
+    public async Task R82_A_statement_that_waits_for_its_row_rechecks_the_newer_version(string text, string change, string answer)
+    {
+        string table = await CreateAsync();
+        (text, change) = (text.Replace("{0}", table, StringComparison.Ordinal), change.Replace("{0}", table, StringComparison.Ordinal));
+        await using ShardForgeConnection waiter = await PlanAsync(text);
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync($"begin; {change}");
+        (int waiterId, int holderId) = (await waiter.PidAsync(), await holder.PidAsync());
+        await waiter.RunAsync("begin");
+        await _cluster[1].UntilLeasedAsync();
+        Task<string> waiting = waiter.RunAsync(text);
+        await _cluster[0].UntilBlockedAsync(waiterId, holderId);
+        await holder.RunAsync("commit");
+        Assert.That(await waiting, Is.EqualTo(answer));
+        await waiter.RunAsync("commit");
+    }
+
+    [TestCase("update {0} set n = n - 1 where id = 1", "23514")]
+    [TestCase("select n from {0} where id = 1 for update nowait", "55P03")]
+    [TestCase("select 1 / n from {0} where id = 1 for update skip locked", "done")]
+    public async Task R82_A_statement_that_does_not_need_the_lock_does_not_wait(string text, string state)
+    {
+        string table = await CreateAsync();
+        text = text.Replace("{0}", table, StringComparison.Ordinal);
+        await using ShardForgeConnection other = await PlanAsync(text);
+        await _cluster[0].RunAsync($"update {table} set n = 0");
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync($"begin; update {table} set n = 5 where id = 1");
+        await other.RunAsync("begin");
+        await _cluster[1].UntilLeasedAsync();
+        Assert.That(await other.RunAsync(text).StateAsync(), Is.EqualTo(state));
+    }
+
+    [Test]
+    public async Task R82_An_autocommit_insert_finds_a_duplicate_that_its_local_replica_does_not_have_yet()
+    {
+        string table = await CreateAsync();
+        for (int round = 0; round < 12; round++)
+        {
+            (ShardForgeCluster first, ShardForgeCluster second) = (_cluster[round % 3], _cluster[(round + 1) % 3]);
+            await second.UntilLeasedAsync();
+            await first.RunAsync($"insert into {table} values (100, 1)");
+            Assert.That(await second.RunAsync($"insert into {table} values (100, 1)").StateAsync(), Is.EqualTo("23505"));
+            Assert.That(await second.RunAsync($"update {table} set n = n + 1 where id = 100 returning n"), Is.EqualTo("2"));
+            Assert.That(await first.RunAsync($"delete from {table} where id = 100 returning n"), Is.EqualTo("2"));
+            Assert.That(await second.RunAsync($"update {table} set n = n + 1 where id = 100 returning n"), Is.Empty);
+        }
+    }
+
+    [Test]
+    public async Task R83_A_batch_that_waits_holds_no_lock_of_a_later_statement()
+    {
+        string table = await CreateAsync(), text = $"update {table} set n = n + 1 where id = @id";
+        await using ShardForgeConnection batch = await _cluster[1].Sql.OpenConnectionAsync();
+        await batch.RunBatchAsync(text, [1]);
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync($"begin; update {table} set n = 0 where id = 2");
+        (int batchId, int holderId) = (await batch.PidAsync(), await holder.PidAsync());
+        await _cluster[1].UntilLeasedAsync();
+        Task<int> waiting = batch.RunBatchAsync(text, [1, 2, 3, 4]);
+        await _cluster[0].UntilBlockedAsync(batchId, holderId);
+
+        Assert.That(await _cluster[2].RunAsync($"select id from {table} order by id for update skip locked"), Is.EqualTo("3 4"));
+        await holder.RunAsync($"update {table} set n = 20 where id = 4; commit");
+        Assert.That(await waiting, Is.EqualTo(4));
+        Assert.That(await _cluster[2].RunAsync($"select n from {table} order by id"), Is.EqualTo("12 1 11 21"));
+    }
+
+    [Test]
+    public async Task R83_The_statements_of_a_batch_see_each_other_and_fail_in_order()
+    {
+        string table = await CreateAsync();
+        await _cluster[0].RunAsync($"create table {table}_child (id int primary key check (id <> 3), parent int references {table})");
+        string update = $"update {table} set n = n * 2 where id = @id", insert = $"insert into {table}_child values (@id, @id)";
+        await using ShardForgeConnection connection = await _cluster[1].Sql.OpenConnectionAsync();
+        await connection.RunBatchAsync(update, [9]);
+        await connection.RunBatchAsync(insert, [1]);
+        await _cluster[1].UntilLeasedAsync();
+
+        Assert.That(await connection.RunBatchAsync(update, [1, 2, 1, 1]), Is.EqualTo(4));
+        Assert.That(await connection.RunBatchAsync(update, [3, 9, 3]), Is.EqualTo(2));
+        Assert.That(await connection.RunAsync($"select n from {table} order by id"), Is.EqualTo("80 20 40 10"));
+        Assert.That(await connection.RunBatchAsync(insert, [2, 1, 9, 3]).StateAsync(), Is.EqualTo("23505"));
+        Assert.That(await connection.RunBatchAsync(insert, [2, 9, 1, 3]).StateAsync(), Is.EqualTo("23503"));
+        Assert.That(await connection.RunBatchAsync(insert, [2, 4, 3, 1]).StateAsync(), Is.EqualTo("23514"));
+        Assert.That(await connection.RunBatchAsync(insert, [2, 4, 2]).StateAsync(), Is.EqualTo("23505"));
+        Assert.That(await connection.RunBatchAsync(insert, [2, 4]), Is.EqualTo(2));
+        Assert.That(await _cluster[0].RunAsync($"delete from {table} where id = 4").StateAsync(), Is.EqualTo("23503"));
+    }
+
+    private async Task<string> CreateAsync()
+    {
+        string table = $"t{Interlocked.Increment(ref _tableCount)}";
+        await _cluster[0].RunAsync(
+            $"create table {table} (id int primary key, n int check (n >= 0)); insert into {table} select generate_series(1, 4), 10");
+        return table;
+    }
+
+    // The fast path starts with the second execution of a text.
+    private async Task<ShardForgeConnection> PlanAsync(string text)
+    {
+        ShardForgeConnection connection = await _cluster[1].OpenAsync("begin");
+        await connection.RunAsync(text);
+        await connection.RunAsync("rollback");
+        return connection;
+    }
+}

@@ -1,0 +1,44 @@
+using ShardForge.Common;
+using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.RoundTrips;
+
+internal static class TripCalls
+{
+    /// <summary>Counts the sequential round trips for which this node waits during some work.</summary>
+    public static async Task<int> CountAsync(Func<Task> work)
+    {
+        RoundTripCounter counter = new();
+        counter.Enter();
+        await work();
+        return counter.Sequential;
+    }
+
+    /// <summary>Runs one text once for each id as a batch, and returns the number of changed rows.</summary>
+    public static async Task<int> RunBatchAsync(this ShardForgeConnection connection, string text, IEnumerable<int> ids)
+    {
+        await using ShardForgeBatch batch = connection.CreateBatch();
+        batch.Timeout = (int)SqlCalls.Limit.TotalSeconds;
+        foreach (int id in ids)
+        {
+            ShardForgeBatchCommand command = new(text);
+            command.Parameters.AddWithValue("id", id);
+            batch.BatchCommands.Add(command);
+        }
+
+        return await batch.ExecuteNonQueryAsync();
+    }
+
+    /// <summary>Waits until the node holds a lease on the current catalog, and returns that catalog.</summary>
+    public static async Task<CatalogImage> UntilLeasedAsync(this ShardForgeCluster node)
+    {
+        CatalogReader catalogs = node.Node.Sql.Catalogs;
+        CatalogImage catalog = CatalogImage.Empty;
+        await SqlCalls.UntilAsync(
+            async () => catalogs.IsLeased(catalog = await catalogs.ReadLatestAsync(node.Node.Client, default), Timestamp.Max), "the lease");
+        return catalog;
+    }
+}

@@ -1,0 +1,49 @@
+using ShardForge.Replication;
+using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Transactions;
+
+namespace ShardForge.Sql.Rows.Locks;
+
+/// <summary>Collects the locks that a transaction is about to take one after the other, and takes them in one round trip (R83).</summary>
+/// <remarks>
+/// The locks are listed in the order in which they will be needed, and the list ends before anything else that could wait. They are taken
+/// all or none, without waiting. So a transaction never waits while it holds a lock that it would not hold in PostgreSQL. Used once.
+/// </remarks>
+internal sealed class LocksAhead(TransactionStore store)
+{
+    private readonly Dictionary<byte[], RowLockLevel> _levels = new(KeyComparer.Instance);
+    private readonly List<RowLockItem> _items = [];
+    private readonly Action _releaseTables = store.Tables!.SetSavepoint();
+
+    public TransactionStore Store => store;
+
+    /// <summary>The number of row locks listed so far.</summary>
+    public int Count => _items.Count;
+
+    /// <summary>Takes a table lock at once. Returns false if it would have to wait, which ends the list.</summary>
+    public bool TryAdd(TableLock wanted) => store.Tables!.TryTakeAhead(wanted);
+
+    /// <summary>Lists a row lock. Returns false for an upgrade of a listed lock, which could wait and so ends the list.</summary>
+    public bool TryAdd(Table table, RowLockItem item)
+    {
+        bool isListed = _levels.TryGetValue(item.Key, out RowLockLevel level);
+        level = isListed ? level : store.Transaction.Rows.Find(item.Key).Level;
+
+        // No other transaction sees a row that this one inserts, so its lock needs no upgrade.
+        if (!store.Rows.LocksRowsOf(table) || level.Covers(item.Level) || level == RowLockLevel.Writer)
+            return true;
+        if (isListed)
+            return false;
+        _levels.Add(item.Key, item.Level);
+        _items.Add(item);
+        return true;
+    }
+
+    /// <summary>Takes the listed locks if there are more than the caller's next request would take anyway.</summary>
+    public async ValueTask TakeAsync(int nextCount, CancellationToken cancellationToken)
+    {
+        if (Count <= nextCount || !await store.Rows.TryLockAheadAsync([.. _items], cancellationToken).ConfigureAwait(false))
+            _releaseTables();
+    }
+}
