@@ -182,7 +182,10 @@ internal sealed class RowLocker(TransactionStore store)
     private async ValueTask<RowLockResult> ReadNewestAsync(RowLockItem item, CancellationToken cancellationToken)
     {
         TransactionContext context = store.Client.Context;
-        if (item.Keep == RowLockKeep.IfAbsent && context.Local is { } local && local.SeemsAbsent(item.Key, out Timestamp since))
+
+        // A key is validated from its first read. If the leader answered that one, the commit would not notice a wrong guess.
+        if (item.Keep == RowLockKeep.IfAbsent && Locks.Find(item.Key).Moment.IsZero
+            && context.Local is { } local && local.SeemsAbsent(item.Key, out Timestamp since))
         {
             Locks.ValidateFrom(item.Key, since, evenUnwritten: false);
             return new RowLockResult(RowLockOutcome.Absent);
