@@ -81,6 +81,9 @@ internal sealed class ReplicaBarrier(ReplicaCore core, CommitHints hints) : Repl
     // A promise of another epoch is about other slots. The half that a split has moved away may already have a leader of its own.
     private void Adopt(ReadPromise promise)
     {
+        // A replica that is corrupt, or differs from the others, leaves the reads to its leader.
+        if (!Core.Engine.Handle.IsSound)
+            return;
         lock (Core.Gate)
         {
             if (promise.Epoch == Core.AppliedShapeLocked.Epoch)
