@@ -60,7 +60,9 @@ internal sealed class Scrubber(NodeCore core, OpenReplicas replicas, DiskWatch w
                 await RunPassAsync(core.Config.ScrubBytesPerSecond, core.Stopping).ConfigureAwait(false);
                 if (Stopwatch.GetElapsedTime(comparedAt) > compareAfter)
                 {
-                    foreach (ShardReplica led in replicas.Shards.Where(static replica => replica.IsServing))
+                    // Hashing a shard with cold SSTables would make each of its replicas download all of them.
+                    foreach (ShardReplica led in replicas.Shards.Where(
+                        static replica => replica.IsServing && replica.EngineStatistics is not { ColdBytes: > 0 }))
                         await comparison.RunAsync(led.Shard, core.Config.ScrubBytesPerSecond, core.Stopping).ConfigureAwait(false);
                     (comparedAt, compareAfter) = (Stopwatch.GetTimestamp(), s_comparisonInterval);
                 }
