@@ -196,7 +196,8 @@ public sealed class SelfRepairTests
         }, "the first node collects its old versions");
         await CheckEqualAsync(cluster, 0);
 
-        // A replica is rebuilt from a node with another engine.
+        // A replica is rebuilt from a node with another engine. The split's cleanup must not replace the SSTable that is corrupted.
+        await UntilAsync(() => !cluster[0].Replica(1).NeedsCleaning, Patience, "the split is cleaned up");
         ShardReplica corrupt = cluster[0].Replica(1);
         await cluster.FilesOf(0).CorruptAsync(corrupt);
         await cluster[0].ScrubAsync();
