@@ -37,11 +37,13 @@ internal sealed class DenseJoinTable
         _columns = [.. places.Select((place, i) => Column.Of(place, rows, 1 + i))];
     }
 
-    /// <summary>Builds the dense table. <paramref name="table"/> must be in memory, not empty, and without NULL keys.</summary>
+    /// <summary>Builds the dense table. <paramref name="table"/> must be in memory and not empty.</summary>
     /// <returns>The dense table, or null if the keys are not unique, dense integers.</returns>
     public static DenseJoinTable? TryCreate(JoinTable table, JoinSide side)
     {
         if (side.Keys is not [{ Type.Format: IntegerFormat }] || (long)table.Count * (side.Slots.Length + 1) > ValuesMax)
+            return null;
+        if (table.HasNullKey && table.Entries.Any(static entry => entry[0].IsNull))
             return null;
         long lowest = table.Entries.Min(static entry => entry[0].Integer), highest = table.Entries.Max(static entry => entry[0].Integer);
         if (unchecked((ulong)(highest - lowest)) >= (ulong)(PlacesPerRowMax * table.Count))
