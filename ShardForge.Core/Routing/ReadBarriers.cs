@@ -54,6 +54,7 @@ internal sealed class ReadBarriers(
             : WaitAsync(behind, readAt, cancellationToken);
     }
 
+    [System.Diagnostics.CodeAnalysis.SuppressMessage("Reliability", "CA2025", Justification = "All promises are awaited together.")]
     public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
         if (request.Peer.Purpose != HandshakePurpose.Link || router.Maps.Current is not { } map)

@@ -118,7 +118,7 @@ internal static class DeepReads
             "--name=reads", $"--filename={file}", $"--size={4 * CacheBytes}", "--rw=randread", "--bs=4k", "--direct=1",
             "--ioengine=io_uring", $"--iodepth={depth}", "--time_based", $"--runtime={s_round.TotalSeconds}", "--output-format=json",
         ])
-        { RedirectStandardOutput = true };
+        { RedirectStandardOutput = true, UseShellExecute = false };
         try
         {
             using Process fio = Process.Start(start)!;
@@ -131,6 +131,7 @@ internal static class DeepReads
         }
     }
 
+    [System.Diagnostics.CodeAnalysis.SuppressMessage("Usage", "CA2216", Justification = "The benchmark always disposes it.")]
     private sealed unsafe class Rocks : IDisposable
     {
         private readonly nint _db, _family, _read = rocksdb_readoptions_create(), _write = rocksdb_writeoptions_create();

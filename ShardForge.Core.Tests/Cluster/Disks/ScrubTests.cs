@@ -24,7 +24,7 @@ public sealed class ScrubTests
     public async Task An_open_engine_finds_a_flipped_byte(string name, string pattern, long offset)
     {
         using TempFolder folder = new();
-        IStorageEngineFactory factory = ShardForgeConfig.ParseEngine(name);
+        IStorageEngineFactory factory = StorageEngines.Parse(name);
         StorageEngineContext context = new() { Directory = folder, WriteAheadLog = false };
         await using (IStorageEngine written = await factory.OpenAsync(context))
         {

@@ -66,8 +66,8 @@ internal sealed class LsmFiles(
         using IFile file = Open(table, isDirect: false, out ColdStub? stub);
         table.Stub = stub;
         table.WrittenAt = Now;
-        if (shared?.Cold is not null && fileSystem is PhysicalFileSystem && File.GetLastWriteTimeUtc(file.Path) is var written
-            && written < table.WrittenAt)
+        if (shared?.Cold is not null && fileSystem is PhysicalFileSystem
+            && new DateTimeOffset(File.GetLastWriteTimeUtc(file.Path)) is var written && written < table.WrittenAt)
             table.WrittenAt = written;
     }
 

@@ -120,6 +120,7 @@ internal sealed class ColdTables(LsmEnvironment environment, LsmContents content
         TimeSpan timeout = TimeSpan.FromSeconds(60 + (table.Bytes / UploadBytesPerSecondMin));
         ColdObjects.CallAsync(token => Objects.Store.PutAsync(name, _files.Open(path, FileOpenMode.Read), token), timeout, stop)
             .GetAwaiter().GetResult();
+        long? wrongAt = null;
         try
         {
             Download(stub, static (_, _) => { }, stop);
@@ -128,8 +129,12 @@ internal sealed class ColdTables(LsmEnvironment environment, LsmContents content
         {
             // Nothing local is corrupt. Without the deletion, each attempt would leave an object in the store for a day.
             ColdObjects.CallAsync(token => Objects.Store.DeleteAsync(name, token), ColdObjects.Timeout, stop).GetAwaiter().GetResult();
-            throw new IOException($"The store did not return {name} as it was uploaded, at offset {error.Offset:N0}.");
+            wrongAt = error.Offset;
         }
+
+        // The CorruptionException is not passed on as the cause, because it would be taken for corruption of the replica.
+        if (wrongAt is { } offset)
+            throw new IOException($"The store did not return {name} as it was uploaded, at offset {offset:N0}.");
 
         Replace(table, stub, target => stub.Write(source, target));
         return true;
