@@ -65,9 +65,9 @@ internal sealed class GatewayMethods(ShardForgeTiKvOptions options) : IServiceMe
         Unary<BatchScanRegionsRequest, BatchScanRegionsResponse>(DriverService, "BatchScanRegions",
             static (gateway, request, call) => gateway.Driver.BatchScanRegionsAsync(request, call));
         Duplex<QueryRegionRequest, QueryRegionResponse>(DriverService, "QueryRegion", static (gateway, requests, responses, call) =>
-            gateway.AnswerEachAsync(requests, responses, request => gateway.Driver.QueryRegionAsync(request, call)));
+            gateway.AnswerEachAsync(requests, responses, call, request => gateway.Driver.QueryRegionAsync(request, call)));
         Duplex<TsoRequest, TsoResponse>(DriverService, "Tso", static (gateway, requests, responses, call) =>
-            gateway.AnswerEachAsync(requests, responses, request => gateway.Driver.GetTimestampsAsync(request, call)));
+            gateway.AnswerEachAsync(requests, responses, call, request => gateway.Driver.GetTimestampsAsync(request, call)));
         if (options.MapHealthService)
         {
             Unary<HealthCheckRequest, HealthCheckResponse>("grpc.health.v1.Health", "Check", static (gateway, request, _) =>

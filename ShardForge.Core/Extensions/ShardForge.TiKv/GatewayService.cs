@@ -1,4 +1,5 @@
 using Grpc.Core;
+using Microsoft.AspNetCore.Connections.Features;
 using Microsoft.AspNetCore.Http.Features;
 using Microsoft.Extensions.Hosting;
 using ShardForge.TiKv.Calls;
@@ -12,6 +13,9 @@ namespace ShardForge.TiKv;
 internal sealed class GatewayService(
     PlacementDriver driver, CommandRunner runner, ShardForgeTiKvOptions options, IHostApplicationLifetime lifetime)
 {
+    /// <summary>How long a connection may stay open after the stopping application has ended one of its streams.</summary>
+    private static readonly TimeSpan s_closeWait = TimeSpan.FromSeconds(5);
+
     public PlacementDriver Driver => driver;
 
     /// <summary>Runs a command that is a call of its own. Its memory is released when the call ends.</summary>
@@ -22,14 +26,42 @@ internal sealed class GatewayService(
 
     public Task RunBatchesAsync(
         IAsyncStreamReader<BatchCommandsRequest> requests, IServerStreamWriter<BatchCommandsResponse> responses, ServerCallContext call) =>
-        new CommandStream(runner, options, call, MemoryOf(call)).RunAsync(ReadAllAsync(requests), responses);
+        ServeAsync(call, new CommandStream(runner, options, call, MemoryOf(call)).RunAsync(ReadAllAsync(requests), responses));
 
     /// <summary>Serves a stream whose requests are answered one at a time.</summary>
-    public async Task AnswerEachAsync<TRequest, TResponse>(
-        IAsyncStreamReader<TRequest> requests, IServerStreamWriter<TResponse> responses, Func<TRequest, Task<TResponse>> answer)
+    public Task AnswerEachAsync<TRequest, TResponse>(IAsyncStreamReader<TRequest> requests, IServerStreamWriter<TResponse> responses,
+        ServerCallContext call, Func<TRequest, Task<TResponse>> answer)
     {
-        await foreach (TRequest request in ReadAllAsync(requests).ConfigureAwait(false))
-            await responses.WriteAsync(await answer(request).ConfigureAwait(false), CancellationToken.None).ConfigureAwait(false);
+        return ServeAsync(call, AnswerAsync());
+
+        async Task AnswerAsync()
+        {
+            await foreach (TRequest request in ReadAllAsync(requests).ConfigureAwait(false))
+                await responses.WriteAsync(await answer(request).ConfigureAwait(false), CancellationToken.None).ConfigureAwait(false);
+        }
+    }
+
+    private static async Task CloseLaterAsync(IConnectionLifetimeFeature connection)
+    {
+        CancellationToken closed = connection.ConnectionClosed;
+        await Task.Delay(s_closeWait, closed).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (!closed.IsCancellationRequested)
+            connection.Abort();
+    }
+
+    // The web server sometimes keeps waiting for a connection whose streams have all ended, and that would hold up the application's stop.
+    private async Task ServeAsync(ServerCallContext call, Task stream)
+    {
+        try
+        {
+            await stream.ConfigureAwait(false);
+        }
+        finally
+        {
+            if (lifetime.ApplicationStopping.IsCancellationRequested
+                && call.GetHttpContext().Features.Get<IConnectionLifetimeFeature>() is { } connection)
+                _ = CloseLaterAsync(connection);
+        }
     }
 
     private static CallMemory MemoryOf(ServerCallContext call) => call.GetHttpContext().Features.GetRequiredFeature<CallMemory>();
