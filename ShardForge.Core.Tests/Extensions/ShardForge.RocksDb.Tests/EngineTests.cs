@@ -52,14 +52,19 @@ public sealed class EngineTests : IDisposable
         for (int key = 0; key < Keys; key += 2)
             Assert.That((Read(key, 5), Read(key, 15), Read(key, 20), Read(key, 99)), Is.EqualTo((0, 10, 20, 30)), $"key {key}");
 
-        // Each of the two sorted runs costs at most a part of its filter. Without filters, it would cost a data block, and a part of a
-        // partitioned index.
-        StorageStatistics before = engine.GetStatistics();
-        for (int key = 1; key < Keys; key += 2)
-            Assert.That(Read(key, 99), Is.Zero);
-        StorageStatistics after = engine.GetStatistics();
-        long blocks = after.BlockCacheHits + after.BlockCacheMisses - before.BlockCacheHits - before.BlockCacheMisses;
-        Assert.That(blocks, Is.LessThan((isPartitioned ? 3 : 1) * Keys / 2));
+        // A read below a key's oldest version passes the filter of every sorted run, and so costs what any read would without filters.
+        // An absent key costs only the filters' own blocks, and none if they are pinned.
+        long unfiltered = CountBlocks(firstKey: 0, version: 5), absent = CountBlocks(firstKey: 1, version: 99);
+        Assert.That(absent, Is.LessThan(isPartitioned ? unfiltered * 3 / 4 : Keys / 2));
+
+        long CountBlocks(int firstKey, int version)
+        {
+            StorageStatistics before = engine.GetStatistics();
+            for (int key = firstKey; key < Keys; key += 2)
+                Assert.That(Read(key, version), Is.Zero);
+            StorageStatistics after = engine.GetStatistics();
+            return after.BlockCacheHits + after.BlockCacheMisses - before.BlockCacheHits - before.BlockCacheMisses;
+        }
 
         int Read(int key, int version)
         {
