@@ -89,10 +89,12 @@ public sealed class ReleasedDirectoryTests
         SortedDictionary<string, string> expected = ShownContent.Show(directory.Manifest.Content);
         await using ReleasedCluster cluster = new(directory, s_soon);
         await cluster.OpenAsync(hasDisks: true);
-        await TakeDecidedAsync(cluster[0], directory.Manifest, expected);
         await TestData.UntilAsync(
             () => Directory.GetDirectories(Path.Combine(directory.Path("n1"), "shards")).Length == 1, HealthWaits.Patience,
             "only the metadata replica stays in the data directory");
+
+        // A move reopens a replica, which restarts the wait for its locks to expire (R19). So the locks are read after the moves.
+        await TakeDecidedAsync(cluster[0], directory.Manifest, expected);
         await CheckAsync(cluster, expected);
         await cluster.CloseAsync();
         await cluster.OpenAsync(hasDisks: true);

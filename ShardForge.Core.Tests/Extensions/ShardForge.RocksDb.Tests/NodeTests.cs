@@ -149,6 +149,7 @@ public sealed class NodeTests : IDisposable
         using Process tool = Process.Start(new ProcessStartInfo(
             NodeProcess.DotnetPath(), [Path.Combine(AppContext.BaseDirectory, "ShardForge.Cli.dll"), .. arguments, "--timeout", "170"])
         {
+            UseShellExecute = false,
             RedirectStandardOutput = true,
             RedirectStandardError = true,
         })!;
