@@ -121,7 +121,9 @@ public sealed partial class SqlTelemetryTests
         await using NpgsqlConnection client = await Wire.Connections.ConnectAsync(db);
         await Wire.Connections.StateAsync(Wire.Connections.AskAsync(client, "delete from nowhere"));
         await db.RunAsync("delete from nowhere").StateAsync();
-        metrics.Collect();
+
+        // The node may stop before it has seen the client close, and then rightly counts the 57P01 that it sends.
+        metrics.Stop();
     }
 
     private static Task<ShardForgeCluster> OpenObservedAsync() => OpenNodeAsync(static config => config with
@@ -157,7 +159,12 @@ public sealed partial class SqlTelemetryTests
 
         public ConcurrentQueue<(string Name, double Value, Dictionary<string, object?> Tags)> Measurements { get; } = new();
 
-        public void Collect() => _listener.RecordObservableInstruments();
+        /// <summary>Reads the gauges, and records nothing after that.</summary>
+        public void Stop()
+        {
+            _listener.RecordObservableInstruments();
+            _listener.Dispose();
+        }
 
         public void Dispose() => _listener.Dispose();
 
