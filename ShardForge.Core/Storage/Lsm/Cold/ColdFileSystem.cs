@@ -45,7 +45,7 @@ internal sealed class ColdFileSystem(IFileSystem inner, ColdObjects objects) : I
 /// <summary>Reads objects from start to end in large requests, past the cache, which such reads would only flush. Thread-safe.</summary>
 internal sealed class SequentialColdReader(ColdObjects objects, CancellationToken cancellationToken) : IColdReader
 {
-    /// <summary>The number of objects that can be read side by side without fetching anything twice.</summary>
+    /// <summary>The number of objects that can be read in parallel without fetching anything twice.</summary>
     private const int WindowsMax = 4;
 
     private readonly Lock _gate = new();
