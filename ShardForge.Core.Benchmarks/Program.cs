@@ -4,6 +4,7 @@ using ShardForge.Benchmarks.Backup;
 using ShardForge.Benchmarks.Disks;
 using ShardForge.Benchmarks.Replication;
 using ShardForge.Benchmarks.Sql;
+using ShardForge.Benchmarks.Sql.Servers;
 using ShardForge.Benchmarks.Startup;
 using ShardForge.Benchmarks.Telemetry;
 using ShardForge.Benchmarks.TiKv;
@@ -32,6 +33,8 @@ if (args is ["sql", .. string[] sqlArgs])
     return await (OwnProgram.IsProfileChosen ? SqlBenchmark.RunAsync(sqlArgs) : OwnProgram.RunWithProfileAsync(args));
 if (args is ["pgbench", .. string[] pgbenchArgs])
     return await PgbenchBenchmark.RunAsync(pgbenchArgs);
+if (args is [NodeProcesses.Argument])
+    return await NodeProcesses.ServeAsync();
 if (args is [FirstWriteProcess.Argument, string directory])
     return await FirstWriteProcess.RunAsync(directory);
 BenchmarkSwitcher.FromAssembly(typeof(StartupBenchmark).Assembly).Run(args);

@@ -3,6 +3,7 @@ using System.Diagnostics;
 using System.Globalization;
 using Microsoft.Data.Sqlite;
 using ShardForge.Backup;
+using ShardForge.Benchmarks.Sql.Servers;
 
 namespace ShardForge.Benchmarks.Backup;
 

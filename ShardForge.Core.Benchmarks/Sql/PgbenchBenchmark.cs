@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using System.Globalization;
 using System.Net;
-using ShardForge.Benchmarks.Backup;
+using ShardForge.Benchmarks.Sql.Servers;
 using ShardForge.Sql;
 
 namespace ShardForge.Benchmarks.Sql;

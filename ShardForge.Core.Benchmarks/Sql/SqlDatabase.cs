@@ -1,7 +1,7 @@
 using System.Data.Common;
 using Microsoft.Data.Sqlite;
 using Npgsql;
-using ShardForge.Benchmarks.Backup;
+using ShardForge.Benchmarks.Sql.Servers;
 
 namespace ShardForge.Benchmarks.Sql;
 

@@ -1,8 +1,7 @@
 using System.Diagnostics;
-using System.Net;
-using System.Net.Sockets;
+using System.Globalization;
 
-namespace ShardForge.Benchmarks.Backup;
+namespace ShardForge.Benchmarks.Sql.Servers;
 
 /// <summary>A temporary PostgreSQL server in a new folder, with psql, pg_dump and pg_restore.</summary>
 internal sealed class PostgresPeer : IDisposable
@@ -11,19 +10,20 @@ internal sealed class PostgresPeer : IDisposable
     private readonly string _binaries, _folder;
     private readonly string[] _client;
 
-    private PostgresPeer(string binaries, string[] settings)
+    private PostgresPeer(string binaries, string[] settings, PostgresPeer? primary = null)
     {
         _binaries = binaries;
         _folder = Directory.CreateTempSubdirectory("shardforge-postgres-").FullName;
         if (IsRoot)
             Start("chown", "postgres", _folder);
-        using Socket socket = new(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
-        socket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
-        Port = ((IPEndPoint)socket.LocalEndPoint!).Port;
-        socket.Close();
+        Port = SqlServers.FindFreePorts(1)[0];
         _client = ["-h", _folder, "-p", $"{Port}", "-U", "bench"];
-        Run("initdb", "-D", Data, "-U", "bench", "--auth=trust", "--encoding=UTF8", "--locale=C");
-        string options = $"-p {Port} -c listen_addresses= -c unix_socket_directories={_folder}{string.Concat(settings.Select(static set => $" -c {set}"))}";
+        if (primary is null)
+            Run("initdb", "-D", Data, "-U", "bench", "--auth=trust", "--encoding=UTF8", "--locale=C");
+        else
+            Run("pg_basebackup", "-D", Data, "-h", "127.0.0.1", "-p", $"{primary.Port}", "-U", "bench", "-R", "--checkpoint=fast");
+        string options = $"-p {Port} -c listen_addresses= -c unix_socket_directories={_folder}"
+            + string.Concat(settings.Select(static set => $" -c {set}"));
         Run("pg_ctl", "-D", Data, "-l", Path.Combine(_folder, "log"), "-o", options, "-w", "start");
     }
 
@@ -35,16 +35,22 @@ internal sealed class PostgresPeer : IDisposable
 
     public string SocketFolder => _folder;
 
+    public int ProcessId => int.Parse(File.ReadLines(Path.Combine(Data, "postmaster.pid")).First(), CultureInfo.InvariantCulture);
+
     public string DumpFile => Path.Combine(_folder, "dump");
 
     /// <returns>The running server, or null if PostgreSQL is not installed.</returns>
     public static PostgresPeer? TryStart(params string[] settings)
     {
         string[] versions = Directory.Exists(Installed) ? Directory.GetDirectories(Installed) : [];
-        string? binaries = versions.OrderDescending(StringComparer.Ordinal).Select(static version => Path.Combine(version, "bin"))
+        string? binaries = Environment.GetEnvironmentVariable("SHARDFORGE_POSTGRES") ?? versions.OrderDescending(StringComparer.Ordinal)
+            .Select(static version => Path.Combine(version, "bin"))
             .FirstOrDefault(static folder => File.Exists(Path.Combine(folder, "initdb")));
         return binaries is null ? null : new PostgresPeer(binaries, settings);
     }
+
+    /// <summary>Starts a streaming standby of this server, which must listen on loopback.</summary>
+    public PostgresPeer StartStandby(string[] settings) => new(_binaries, settings, this);
 
     public void Query(string database, string statement) =>
         Run("psql", [.. _client, "-q", "-X", "-v", "ON_ERROR_STOP=1", "-d", database, "-c", statement]);
@@ -55,7 +61,7 @@ internal sealed class PostgresPeer : IDisposable
 
     public void Dispose()
     {
-        Run("pg_ctl", "-D", Data, "-m", "fast", "-w", "stop");
+        Run("pg_ctl", "-D", Data, "-m", "immediate", "-w", "stop");
         Directory.Delete(_folder, recursive: true);
     }
 

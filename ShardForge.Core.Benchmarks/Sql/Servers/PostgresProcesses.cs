@@ -1,0 +1,55 @@
+namespace ShardForge.Benchmarks.Sql.Servers;
+
+/// <summary>A PostgreSQL server, alone or as a primary whose commits wait for one of its standbys, like a Raft leader's.</summary>
+internal sealed class PostgresProcesses : SqlServers
+{
+    // These are the usual tuning settings for data that fits in memory. Commits stay durable.
+    private static readonly string[] s_settings =
+        ["listen_addresses=127.0.0.1", "shared_buffers=1GB", "effective_cache_size=8GB", "max_wal_size=8GB", "random_page_cost=1.1"];
+
+    private readonly List<PostgresPeer> _servers;
+
+    private PostgresProcesses(PostgresPeer primary) => _servers = [primary];
+
+    public override string Name => "PostgreSQL";
+
+    public override string User => "bench";
+
+    public override IReadOnlyList<int> Ports => [_servers[0].Port];
+
+    protected override IEnumerable<int> ProcessIds => _servers.Select(static server => server.ProcessId);
+
+    /// <param name="count">The number of servers, including the primary.</param>
+    /// <param name="settings">Further settings, such as <c>work_mem=64MB</c>.</param>
+    /// <returns>The running servers, or null if PostgreSQL is not installed.</returns>
+    public static PostgresProcesses? TryStart(int count, params string[] settings)
+    {
+        settings = [.. s_settings, .. settings];
+        if (PostgresPeer.TryStart(settings) is not { } primary)
+            return null;
+        PostgresProcesses servers = new(primary);
+        try
+        {
+            while (servers._servers.Count < count)
+                servers._servers.Add(primary.StartStandby(settings));
+            if (count > 1)
+            {
+                primary.Query("postgres", $"alter system set synchronous_standby_names = 'any {count / 2} (*)'");
+                primary.Query("postgres", "select pg_reload_conf()");
+            }
+
+            return servers;
+        }
+        catch
+        {
+            servers.Dispose();
+            throw;
+        }
+    }
+
+    protected override void Stop()
+    {
+        foreach (PostgresPeer server in Enumerable.Reverse(_servers))
+            server.Dispose();
+    }
+}

@@ -1,0 +1,100 @@
+using System.Globalization;
+using System.Net;
+using System.Net.Sockets;
+using System.Runtime.InteropServices;
+
+namespace ShardForge.Benchmarks.Sql.Servers;
+
+/// <summary>The processes of one product, which clients reach by TCP on loopback. Disposing them deletes their data.</summary>
+/// <remarks>Start them with <see cref="NodeProcesses.StartAsync"/> or <see cref="PostgresProcesses.TryStart"/>. They need Linux.</remarks>
+internal abstract class SqlServers : IDisposable
+{
+    private const double TicksPerSecond = 100;
+
+    private readonly PosixSignalRegistration[] _signals;
+    private int _isStopped;
+
+    // A benchmark that is interrupted must not leave its servers running.
+    protected SqlServers() => _signals =
+        Array.ConvertAll([PosixSignal.SIGINT, PosixSignal.SIGTERM], signal => PosixSignalRegistration.Create(signal, _ => StopOnce()));
+
+    public abstract string Name { get; }
+
+    public abstract string User { get; }
+
+    /// <summary>The ports that take writes: those of all ShardForge nodes, or that of PostgreSQL's primary.</summary>
+    public abstract IReadOnlyList<int> Ports { get; }
+
+    /// <summary>The user and system CPU time that all server processes have used, including those that have ended.</summary>
+    public TimeSpan CpuTime => TimeSpan.FromSeconds(Sum("stat", static text =>
+        text[(text.LastIndexOf(')') + 2)..].Split(' ')[11..15].Sum(Number)) / TicksPerSecond);
+
+    /// <summary>The bytes that all server processes have written to disk, as the kernel counts them.</summary>
+    public long WrittenBytes => Sum("io", static text =>
+        Number(text.Split('\n').First(static line => line.StartsWith("write_bytes", StringComparison.Ordinal)).Split(' ')[1]));
+
+    protected abstract IEnumerable<int> ProcessIds { get; }
+
+    public static int[] FindFreePorts(int count)
+    {
+        Socket[] sockets = [.. Enumerable.Range(0, count).Select(static _ => new Socket(SocketType.Stream, ProtocolType.Tcp))];
+        try
+        {
+            Array.ForEach(sockets, static socket => socket.Bind(new IPEndPoint(IPAddress.Loopback, 0)));
+            return Array.ConvertAll(sockets, static socket => ((IPEndPoint)socket.LocalEndPoint!).Port);
+        }
+        finally
+        {
+            Array.ForEach(sockets, static socket => socket.Dispose());
+        }
+    }
+
+    /// <summary>The connection string for Npgsql. Clients with consecutive numbers are spread over the nodes.</summary>
+    public string ConnectionString(int client = 0) =>
+        $"Host=127.0.0.1;Port={Ports[client % Ports.Count]};Username={User};Database=postgres;SSL Mode=Disable;"
+        + "Gss Encryption Mode=Disable;Pooling=false;Command Timeout=0";
+
+    /// <summary>The address for programs that use libpq.</summary>
+    public string Address(int client = 0) => $"postgresql://{User}@127.0.0.1:{Ports[client % Ports.Count]}/postgres";
+
+    public void Dispose()
+    {
+        StopOnce();
+        Array.ForEach(_signals, static signal => signal.Dispose());
+    }
+
+    protected abstract void Stop();
+
+    private static long Number(string text) => long.Parse(text, CultureInfo.InvariantCulture);
+
+    private static string? Read(string path)
+    {
+        try
+        {
+            return File.ReadAllText(path);
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            // The process has just ended, and now counts towards its parent.
+            return null;
+        }
+    }
+
+    private static int ParentOf(string folder) =>
+        Read($"{folder}/stat") is { } text ? (int)Number(text[(text.LastIndexOf(')') + 2)..].Split(' ')[1]) : 0;
+
+    private long Sum(string file, Func<string, long> value)
+    {
+        HashSet<int> servers = [.. ProcessIds];
+        return Directory.GetDirectories("/proc")
+            .Where(folder => int.TryParse(Path.GetFileName(folder), CultureInfo.InvariantCulture, out int id)
+                && (servers.Contains(id) || servers.Contains(ParentOf(folder))))
+            .Sum(folder => Read($"{folder}/{file}") is { } text ? value(text) : 0);
+    }
+
+    private void StopOnce()
+    {
+        if (Interlocked.Exchange(ref _isStopped, 1) == 0)
+            Stop();
+    }
+}
