@@ -81,7 +81,10 @@ internal sealed class ScheduleComparison
 
         // The winner of a race may not show until the final tables are read, so a race excuses every later round.
         List<Round> sofar = [.. _expected.Take(SameRounds + 1)];
-        if (sofar.Exists(static round => round.HasRace))
+        // A waiter whose row was changed by the step itself has no race to win: it fails or skips the row, whoever else was woken.
+        bool waitsInVain = expected.Step.Kind == StepKind.End && differing.TrueForAll(static pair =>
+            pair.Actual.IsWaiting && pair.Expected.Text is Answer.SerializationFailure or "changed 0" && !IsUnordered(pair.Expected));
+        if (sofar.SkipLast(waitsInVain && differing.Count > 0 ? 1 : 0).Any(static round => round.HasRace))
             return Verdict.WakeUpRace;
 
         // A statement that waits in the middle of its rows holds an unknown part of them. That decides whether another statement can

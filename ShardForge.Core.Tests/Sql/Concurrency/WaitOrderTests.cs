@@ -6,6 +6,8 @@ namespace ShardForge.Tests.Sql.Concurrency;
 /// <summary>Tests for whom a statement waits, and what it holds meanwhile. The expected results are PostgreSQL's.</summary>
 public sealed class WaitOrderTests
 {
+    private const string Snapshot = "begin isolation level repeatable read;";
+
     private ShardForgeCluster _node = null!;
 
     [SetUp]
@@ -39,6 +41,45 @@ public sealed class WaitOrderTests
         }
 
         await update;
+    }
+
+    [TestCase("delete from t where id = 1", "insert into t values (1, 11, 0)", "", "update t set n = 9 where id = 1 returning n", "")]
+    [TestCase("delete from t where id = 1", "insert into t values (1, 11, 0)", "", "delete from t where code = 10 returning n", "")]
+    [TestCase("update t set id = 5 where id = 1", "insert into t values (1, 11, 0)", "", "delete from t where code = 10 returning id", "5")]
+    [TestCase("update t set n = 1 where id = 1", "update t set n = 2 where id = 1", Snapshot, "update t set n = 3 where id = 1", "40001")]
+    [TestCase("update t set n = 1 where id = 1", "update t set n = 2 where id = 1", Snapshot, "select from t for share", "40001")]
+    [TestCase("update t set code = 1 where id = 1", "delete from t where id = 1", Snapshot, "select from t for key share", "40001")]
+    public async Task A_second_waiter_does_not_wait_for_the_first_if_its_version_of_the_row_is_gone(
+        string held, string firstWait, string begin, string secondWait, string expected)
+    {
+        await using ShardForgeConnection holder = await _node.OpenAsync($"begin; {held}"), first = await _node.OpenAsync("begin");
+        await using ShardForgeConnection second = await _node.OpenAsync($"{begin} table other");
+        int[] pids = [await holder.PidAsync(), await first.PidAsync(), await second.PidAsync()];
+        Task firstRun = first.RunAsync(firstWait);
+        await _node.UntilBlockedAsync(pids[1], pids[0]);
+        Task<string> secondRun = second.RunAsync(secondWait);
+        await _node.UntilBlockedAsync(pids[2], pids[firstWait.StartsWith("insert", StringComparison.Ordinal) ? 0 : 1]);
+        await holder.RunAsync("commit");
+        await firstRun;
+
+        // The first waiter keeps its lock until the test ends.
+        string state = await secondRun.StateAsync().WaitAsync(TimeSpan.FromMinutes(1));
+        Assert.That(secondRun.IsCompletedSuccessfully ? await secondRun : state, Is.EqualTo(expected));
+    }
+
+    [Test]
+    public async Task Nowait_skips_a_deleted_row_whose_key_now_belongs_to_a_locked_row()
+    {
+        await using ShardForgeConnection gate = await _node.OpenAsync("select pg_advisory_lock(1)");
+        await using ShardForgeConnection reader = await _node.OpenAsync("select 1");
+        (int reading, int holding) = (await reader.PidAsync(), await gate.PidAsync());
+        Task<string> read = reader.RunAsync("select id from t where (select true from pg_advisory_lock(1)) for update nowait");
+        await _node.UntilBlockedAsync(reading, holding);
+        await _node.RunAsync("delete from t where id = 1; insert into t values (1, 11, 0)");
+        await using ShardForgeConnection holder = await _node.OpenAsync("begin; update t set n = 1 where id = 1");
+        await gate.RunAsync("select pg_advisory_unlock(1)");
+
+        Assert.That(await read, Is.EqualTo("2"));
     }
 
     [Test]

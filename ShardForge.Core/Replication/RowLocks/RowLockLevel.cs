@@ -73,10 +73,17 @@ internal readonly record struct RowLockItem(byte[] Key, RowLockLevel Level, RowL
     /// </summary>
     public RowLockLevel Held { get; init; }
 
+    /// <summary>Whether a blocked request is to report a version that is newer than its snapshot, in place of waiting (R45).</summary>
+    public bool ReportsNewer { get; init; }
+
     public bool IsKeptFor(bool isPresent) =>
         Keep == RowLockKeep.Always || Keep == (isPresent ? RowLockKeep.IfPresent : RowLockKeep.IfAbsent);
 }
 
 /// <summary>A lock that a transaction's own node reports to a new leader.</summary>
 /// <remarks><paramref name="WaitingSince"/> is zero for a lock that is held. Otherwise it orders the transactions that wait.</remarks>
-internal readonly record struct ReportedRowLock(OperationId Transaction, byte[] Key, RowLockLevel Level, Timestamp WaitingSince);
+internal readonly record struct ReportedRowLock(OperationId Transaction, byte[] Key, RowLockLevel Level, Timestamp WaitingSince)
+{
+    /// <summary>A wait is restored without its details, which the transaction's next request brings.</summary>
+    public RowLockItem Item => new(Key, Level, RowLockKeep.Always);
+}

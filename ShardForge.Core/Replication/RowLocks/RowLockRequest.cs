@@ -63,7 +63,7 @@ internal sealed record RowLockRequest : ReadRequest
 
     /// <remarks><code>
     /// | step 1 | id 16 | number 4 | overtaken 1 | start 8 | snapshot 8 | knows values 1 | milliseconds 4 | prefix? | items | decided |
-    /// item    | key | level 1 | keep 1 | held 1 |
+    /// item    | key | level 1 | keep 1 | held 1 | reports newer 1 |
     /// </code></remarks>
     public void Write(ref ShardWriter writer)
     {
@@ -83,6 +83,7 @@ internal sealed record RowLockRequest : ReadRequest
             writer.Byte(item.Level.Encoded);
             writer.Byte((byte)item.Keep);
             writer.Byte(item.Held.Encoded);
+            writer.Byte(item.ReportsNewer ? (byte)1 : (byte)0);
         }
 
         writer.Decided(Decided);
@@ -117,6 +118,7 @@ internal sealed record RowLockRequest : ReadRequest
             items[i] = new RowLockItem(reader.Bytes(), RowLockLevel.Decode(reader.Byte()), (RowLockKeep)reader.Byte())
             {
                 Held = RowLockLevel.Decode(reader.Byte()),
+                ReportsNewer = reader.Boolean(),
             };
         }
 

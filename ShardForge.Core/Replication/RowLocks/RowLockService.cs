@@ -126,10 +126,10 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         table.TryLock(request, results);
         ShardResponse? refusal = request.Step == RowLockStep.Peek ? null
             : await ReadAllAsync(leader, table, request, results, cancellationToken).ConfigureAwait(false);
-        if (refusal is null && request.Step == RowLockStep.Wait && results[0].IsBlocked)
+        if (refusal is null && request.Step == RowLockStep.Wait && results[0].IsBlocked
+            && !(request.Items[0].ReportsNewer && results[0].Value is not null))
         {
-            RowLockItem item = request.Items[0];
-            Task ended = table.EnqueueAsync(request.Transaction, request.Number, item.Key, item.Level);
+            Task ended = table.EnqueueAsync(request.Transaction, request.Number, request.Items[0]);
             long begun = Options.TimeProvider.GetTimestamp();
             TimeSpan longest = TimeSpan.FromMilliseconds(request.WaitMilliseconds);
             if (longest > TimeSpan.Zero && await TryWaitAsync(ended, longest, cancellationToken).ConfigureAwait(false))
@@ -171,7 +171,8 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
 
             // A statement without a snapshot has not read the row yet, so a blocked key is still read below. If the key has no committed
             // value, the statement must not wait for the transaction that is inserting it.
-            if (isBlocked && (item.Keep != RowLockKeep.IfPresent || (request.Snapshot != Timestamp.Max && !needsVersion)))
+            bool isRecheck = isBlocked && request.Snapshot != Timestamp.Max && !needsVersion, reportsNewer = false;
+            if (isBlocked && (item.Keep != RowLockKeep.IfPresent || (isRecheck && !LooksAgain(table, request, item, out reportsNewer))))
             {
                 results[i] = new RowLockResult(RowLockOutcome.Blocked, Written: request.Snapshot);
                 continue;
@@ -194,7 +195,9 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
             if (refusal is not null)
                 return refusal;
             bytes += results[i].Value?.Length ?? 0;
-            if (isBlocked && results[i].IsPresent)
+            if (isRecheck && results[i] is { IsPresent: true, Written: var written } row)
+                results[i] = new RowLockResult(outcome, reportsNewer && written > request.Snapshot ? row.Value : null, request.Snapshot);
+            else if (isBlocked && results[i].IsPresent)
                 results[i] = new RowLockResult(outcome, results[i].Value, results[i].Written);
             else if (!item.IsKeptFor(results[i].IsPresent))
                 (unwanted ??= []).Add(item);
@@ -203,6 +206,21 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
         if (unwanted is not null)
             table.Lower(request, unwanted);
         return null;
+    }
+
+    /// <summary>Decides whether a blocked request reads its row, to find out that it need not wait for the present holder (R45).</summary>
+    /// <remarks>
+    /// A deletes row 1. B inserts a row 1 and waits, and C updates row 1 and waits behind B. When A commits, B gets the key. The row that C
+    /// wanted is gone, so C does not wait for B. A request that has only just arrived does not look, because most waits are short.
+    /// </remarks>
+    private static bool LooksAgain(RowLockTable table, RowLockRequest request, RowLockItem item, out bool reportsNewer)
+    {
+        reportsNewer = false;
+        if (request.Step == RowLockStep.Try)
+            return item.ReportsNewer;
+        bool isQueued = table.IsQueued(request.Transaction, out bool hasMetLaterHolder);
+        reportsNewer = item.ReportsNewer && hasMetLaterHolder;
+        return isQueued;
     }
 
     private ShardResponse? Read(ShardShape shape, RowLockRequest request, RowLockItem item, out RowLockResult result)

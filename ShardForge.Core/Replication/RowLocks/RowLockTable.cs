@@ -42,8 +42,18 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         public Grant? Next { get; set; }
     }
 
-    private sealed record Waiter(LockedKey Key, Owner Owner, RowLockLevel Level, TaskCompletionSource Ended)
+    private sealed record Waiter(LockedKey Key, Owner Owner)
     {
+        public required RowLockItem Item { get; set; }
+
+        public RowLockLevel Level => Item.Level;
+
+        /// <summary>Completes when the waiter has the lock, has left the queue, or has to look at the row again.</summary>
+        public required TaskCompletionSource Woken { get; set; }
+
+        /// <summary>Whether all the holders that the waiter found at its arrival are gone, and it waits for a later one.</summary>
+        public bool HasMetLaterHolder { get; set; }
+
         /// <summary>The waiter is waiting for the grants up to this number. It meets later ones when all of those are released.</summary>
         public long LastGrant { get; set; }
     }
@@ -87,7 +97,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     /// </summary>
     public void TryLock(RowLockRequest request, RowLockResult[] results)
     {
-        List<Waiter>? woken = null;
+        List<TaskCompletionSource>? woken = null;
         lock (_gate)
         {
             Owner owner = HearLocked(request.Transaction);
@@ -135,9 +145,10 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
     /// <summary>Joins the queue of a key, or finds the position that the transaction has there.</summary>
     /// <returns>A task that completes when the wait ends, by a grant or otherwise. The caller tries again then.</returns>
-    public Task EnqueueAsync(OperationId transaction, int number, byte[] key, RowLockLevel level)
+    public Task EnqueueAsync(OperationId transaction, int number, RowLockItem item)
     {
-        List<Waiter>? woken = null;
+        (byte[] key, RowLockLevel level, _) = item;
+        List<TaskCompletionSource>? woken = null;
         Task ended;
         lock (_gate)
         {
@@ -146,11 +157,12 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                 DequeueLocked(owner, ref woken);
             if (owner.Waiter is null && number >= owner.NumberMin && !_isLost && IsBlockedLocked(key, transaction, level, ref woken))
             {
-                owner.Waiter = new Waiter(_keys[key], owner, level, new(continuations)) { LastGrant = _lastGrant };
+                owner.Waiter = new Waiter(_keys[key], owner) { Item = item, Woken = new(continuations), LastGrant = _lastGrant };
                 (_keys[key].Waiters ??= []).Add(owner.Waiter);
             }
 
-            ended = owner.Waiter?.Ended.Task ?? Task.CompletedTask;
+            owner.Waiter?.Item = item;
+            ended = owner.Waiter?.Woken.Task ?? Task.CompletedTask;
             ForgetIfIdleLocked(owner);
         }
 
@@ -158,12 +170,23 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         return ended;
     }
 
+    /// <summary>Tells whether a transaction is in a queue, and whether the holders that it found there are gone.</summary>
+    public bool IsQueued(OperationId transaction, out bool hasMetLaterHolder)
+    {
+        lock (_gate)
+        {
+            Waiter? waiter = _owners.GetValueOrDefault(transaction)?.Waiter;
+            hasMetLaterHolder = waiter?.HasMetLaterHolder == true;
+            return waiter is not null;
+        }
+    }
+
     /// <summary>
     /// Downgrades each lock to the level that the request says was held before, and removes the transaction from its queue.
     /// </summary>
     public void Lower(RowLockRequest request, IReadOnlyList<RowLockItem> items)
     {
-        List<Waiter>? woken = null;
+        List<TaskCompletionSource>? woken = null;
         lock (_gate)
         {
             Owner owner = HearLocked(request.Transaction);
@@ -192,7 +215,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     /// </summary>
     public void End(OperationId transaction, int numberMin = 0)
     {
-        List<Waiter>? woken = null;
+        List<TaskCompletionSource>? woken = null;
         lock (_gate)
         {
             if ((numberMin > 0 ? HearLocked(transaction) : _owners.GetValueOrDefault(transaction)) is not { } owner)
@@ -220,17 +243,17 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         }
 
         foreach (ReportedRowLock waiting in locks.Where(static each => !each.WaitingSince.IsZero).OrderBy(static each => each.WaitingSince))
-            _ = EnqueueAsync(waiting.Transaction, number: 0, waiting.Key, waiting.Level);
+            _ = EnqueueAsync(waiting.Transaction, number: 0, waiting.Item);
     }
 
     /// <summary>Drops all locks because the leadership or the range has changed. Waiters are woken to ask again.</summary>
     public void Lose()
     {
-        List<Waiter> woken;
+        List<TaskCompletionSource> woken;
         lock (_gate)
         {
             _isLost = true;
-            woken = [.. _owners.Values.Select(static owner => owner.Waiter).OfType<Waiter>()];
+            woken = [.. _owners.Values.Select(static owner => owner.Waiter?.Woken).OfType<TaskCompletionSource>()];
             _owners.Clear();
             _keys.Clear();
         }
@@ -325,7 +348,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         return grant;
     }
 
-    private bool IsBlockedLocked(byte[] key, OperationId owner, RowLockLevel level, ref List<Waiter>? woken)
+    private bool IsBlockedLocked(byte[] key, OperationId owner, RowLockLevel level, ref List<TaskCompletionSource>? woken)
     {
         while (_keys.TryGetValue(key, out LockedKey? locked) && FindGrant(locked, owner)?.Level.Covers(level) != true
             && FindConflict(locked, owner, level) is { } conflict)
@@ -356,7 +379,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         long now = timeProvider.GetTimestamp();
         if (timeProvider.GetElapsedTime(Volatile.Read(ref _sweptAt), now) < ownerLife)
             return;
-        List<Waiter>? woken = null;
+        List<TaskCompletionSource>? woken = null;
         lock (_gate)
         {
             _sweptAt = now;
@@ -397,7 +420,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         }
     }
 
-    private void ReleaseLocked(Owner owner, ref List<Waiter>? woken)
+    private void ReleaseLocked(Owner owner, ref List<TaskCompletionSource>? woken)
     {
         DequeueLocked(owner, ref woken);
         foreach (Grant grant in owner.Grants)
@@ -410,17 +433,17 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         ForgetIfIdleLocked(owner);
     }
 
-    private void DequeueLocked(Owner owner, ref List<Waiter>? woken)
+    private void DequeueLocked(Owner owner, ref List<TaskCompletionSource>? woken)
     {
         if (owner.Waiter is not { } waiter)
             return;
         waiter.Key.Waiters!.RemoveAll(each => each.Owner == owner);
         owner.Waiter = null;
-        (woken ??= []).Add(waiter);
+        (woken ??= []).Add(waiter.Woken);
         ServeQueueLocked(waiter.Key, ref woken);
     }
 
-    private void LowerLocked(Grant grant, RowLockLevel level, ref List<Waiter>? woken)
+    private void LowerLocked(Grant grant, RowLockLevel level, ref List<TaskCompletionSource>? woken)
     {
         LockedKey key = grant.Key;
         grant.Level = level;
@@ -435,18 +458,30 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         ServeQueueLocked(key, ref woken);
     }
 
-    private void ServeQueueLocked(LockedKey key, ref List<Waiter>? woken)
+    private void ServeQueueLocked(LockedKey key, ref List<TaskCompletionSource>? woken)
     {
+        // A waiter that wants an existing row releases its lock at once if the row is gone, so the next one finds that out in its turn.
+        // Only the others can stay in the way of a waiter whose row is gone. This spares the long queue of a hot row a read per commit.
+        bool mayOutliveRow = false;
         for (int at = 0; at < key.Waiters?.Count; at++)
         {
             Waiter waiter = key.Waiters[at];
             Grant? awaited = FindAwaited(waiter);
             if (awaited?.Number > waiter.LastGrant)
-                waiter.LastGrant = _lastGrant;
+            {
+                (waiter.LastGrant, waiter.HasMetLaterHolder) = (_lastGrant, true);
+                if (waiter.Item.ReportsNewer || (mayOutliveRow && waiter.Item.Keep == RowLockKeep.IfPresent))
+                {
+                    (woken ??= []).Add(waiter.Woken);
+                    waiter.Woken = new(continuations);
+                }
+            }
+
             if (awaited is not null || (at > 0 && WaitersAhead(waiter).Any()))
                 continue;
             GrantLocked(key, waiter.Owner, waiter.Level);
-            (woken ??= []).Add(waiter);
+            (woken ??= []).Add(waiter.Woken);
+            mayOutliveRow |= waiter.Item.Keep != RowLockKeep.IfPresent;
             at--;
         }
 
@@ -455,5 +490,5 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         Volatile.Write(ref _count, _keys.Count);
     }
 
-    private static void Wake(List<Waiter>? woken) => woken?.ForEach(static waiter => waiter.Ended.TrySetResult());
+    private static void Wake(List<TaskCompletionSource>? woken) => woken?.ForEach(static each => each.TrySetResult());
 }

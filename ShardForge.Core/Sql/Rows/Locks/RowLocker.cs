@@ -108,6 +108,7 @@ internal sealed class RowLocker(TransactionStore store)
             KeyToLock key = keys[open[blocked]];
             if (key.Wait == LockWait.NoWait && !KeyShareLocks.MustWait(key, results[open[blocked]]))
                 throw new SqlException(SqlState.LockNotAvailable, $"could not obtain lock on row in relation \"{key.Table.Name}\"");
+            key = key with { Item = key.Item with { ReportsNewer = hasSnapshot && key.Item.Keep == RowLockKeep.IfPresent } };
             RowLockResult result = await WaitAsync(key, snapshot, knowsValues, cancellationToken).ConfigureAwait(false);
             results[open[blocked]] = FindOwn(key.Item.Key) ?? result;
             open.RemoveRange(0, blocked + 1);
@@ -248,7 +249,12 @@ internal sealed class RowLocker(TransactionStore store)
         RowLockItem[] items = new RowLockItem[open.Count];
         KeyClaim[] before = new KeyClaim[open.Count];
         for (int i = 0; i < items.Length; i++)
-            before[i] = Locks.Find((items[i] = keys[open[i]].Item).Key);
+        {
+            // NOWAIT must not fail because of a session that holds the key of a row that is gone.
+            items[i] = keys[open[i]].Item with { ReportsNewer = keys[open[i]].Wait == LockWait.NoWait };
+            before[i] = Locks.Find(items[i].Key);
+        }
+
         RowLockResult[] answers = await Locks.TryLockAsync(items, snapshot, knowsValues, cancellationToken).ConfigureAwait(false);
         for (int i = 0; i < answers.Length; i++)
         {
@@ -284,8 +290,16 @@ internal sealed class RowLocker(TransactionStore store)
             await store.Session!.Waits.RunAsync(wait, async cancellation =>
             {
                 // A blocked result carries the timestamp of the version that the statement is waiting for.
-                while (result.IsBlocked)
-                    result = await Locks.WaitAsync(key.Item, result.Written, knowsValue, s_laterWait, cancellation).ConfigureAwait(false);
+                for (RowLockItem item = key.Item; result.IsBlocked;)
+                {
+                    if (item.ReportsNewer && result.Value is not null)
+                    {
+                        item = item.Level.Mode == RowLockMode.KeyShare && !KeyShareLocks.HasOtherKeys(key, result)
+                            ? item with { ReportsNewer = false } : throw RowVersions.Conflict();
+                    }
+
+                    result = await Locks.WaitAsync(item, result.Written, knowsValue, s_laterWait, cancellation).ConfigureAwait(false);
+                }
             }, cancellationToken).ConfigureAwait(false);
             return result;
         }
