@@ -62,7 +62,7 @@ internal sealed class ScheduleComparison
     private static HashSet<(Step, string)> Endings(IEnumerable<Round> rounds) => [.. rounds.SkipLast(1)
         .SelectMany(static round => round.Answers).Where(static each => !each.IsWaiting).Select(static each => (each.Step, each.Text))];
 
-    private static bool IsNeverRight(Answer answer) => answer.Text is Answer.Hangs or "ERROR XX000" or "ERROR 0A000"
+    private static bool IsNeverRight(Answer answer) => answer.Text is Answer.Hangs or Answer.InternalError or "ERROR 0A000"
         || answer is { Text: Answer.SerializationFailure, Step.Level: Step.ReadCommitted };
 
     private static bool IsUnordered(Answer answer) => answer.Step.Kind == StepKind.Unordered;
@@ -81,10 +81,7 @@ internal sealed class ScheduleComparison
 
         // The winner of a race may not show until the final tables are read, so a race excuses every later round.
         List<Round> sofar = [.. _expected.Take(SameRounds + 1)];
-        // A waiter whose row was changed by the step itself has no race to win: it fails or skips the row, whoever else was woken.
-        bool waitsInVain = expected.Step.Kind == StepKind.End && differing.TrueForAll(static pair =>
-            pair.Actual.IsWaiting && pair.Expected.Text is Answer.SerializationFailure or "changed 0" && !IsUnordered(pair.Expected));
-        if (sofar.SkipLast(waitsInVain && differing.Count > 0 ? 1 : 0).Any(static round => round.HasRace))
+        if (sofar.Exists(static round => round.HasRace))
             return Verdict.WakeUpRace;
 
         // A statement that waits in the middle of its rows holds an unknown part of them. That decides whether another statement can

@@ -25,6 +25,10 @@ internal sealed class ScheduleRecorder
     /// <summary>The last round reads the final tables.</summary>
     public IReadOnlyList<Round> Rounds => _rounds;
 
+    /// <summary>An internal error of PostgreSQL, as concurrent DDL can cause. Such a run is no reference.</summary>
+    public Answer? InternalError =>
+        _rounds.SelectMany(static round => round.Answers).FirstOrDefault(static answer => answer.Text == Answer.InternalError);
+
     public int SelectsLeftOut { get; private set; }
 
     public static async Task<ScheduleRecorder> RecordAsync(ScheduleServer postgres, IReadOnlyList<Step> schedule)

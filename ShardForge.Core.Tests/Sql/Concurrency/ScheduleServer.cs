@@ -1,10 +1,11 @@
+using System.Data;
 using System.Diagnostics;
 using Npgsql;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
 /// <summary>The sessions of schedules on one server or cluster, in a schema of their own. It runs one step at a time.</summary>
-internal sealed class ScheduleServer : IAsyncDisposable
+internal sealed class ScheduleServer(string deadlockTimeout) : IAsyncDisposable
 {
     /// <summary>A statement that neither ends nor is blocked within this time hangs. It is far above what a busy machine needs.</summary>
     private static readonly TimeSpan s_hangLimit = TimeSpan.FromSeconds(60);
@@ -31,21 +32,26 @@ internal sealed class ScheduleServer : IAsyncDisposable
     /// <param name="deadlockTimeout">The value of <c>deadlock_timeout</c>.</param>
     public static async Task<ScheduleServer> ConnectAsync(string[] nodes, string deadlockTimeout)
     {
-        ScheduleServer server = new();
+        ScheduleServer server = new(deadlockTimeout);
         for (int i = 0; i <= ScheduleGenerator.SessionsMax; i++)
         {
-            NpgsqlConnection connection = new($"{nodes[i % nodes.Length]};Pooling=false;Timeout=60;Command Timeout=300");
-            server._connections.Add(connection);
-            await connection.OpenAsync();
-            await QueryAsync(connection, $"set search_path = {server._schema}; set deadlock_timeout = '{deadlockTimeout}'");
+            server._connections.Add(new($"{nodes[i % nodes.Length]};Pooling=false;Timeout=60;Command Timeout=300"));
+            string pid = await server.OpenAsync(server._connections[i]);
             if (i < ScheduleGenerator.SessionsMax)
-                server._pids.Add((await QueryAsync(connection, "select pg_backend_pid()")).Rows[0][0]);
+                server._pids.Add(pid);
         }
 
         // Older releases of ShardForge have a pg_blocking_pids that is always empty. They lack this function.
         Step probe = new(0, "select pg_isolation_test_session_is_blocked(0, '{}')");
         server.ReportsBlockers = (await ExecuteAsync(server.Observer, probe, default)).IsSuccess;
         return server;
+    }
+
+    private async Task<string> OpenAsync(NpgsqlConnection connection)
+    {
+        await connection.OpenAsync();
+        await QueryAsync(connection, $"set search_path = {_schema}; set deadlock_timeout = '{deadlockTimeout}'");
+        return (await QueryAsync(connection, "select pg_backend_pid()")).Rows[0][0];
     }
 
     public bool IsWaiting(int session) => _running.ContainsKey(session);
@@ -56,6 +62,12 @@ internal sealed class ScheduleServer : IAsyncDisposable
     /// <summary>Puts the tables into the state in which every schedule begins.</summary>
     public async Task ResetAsync()
     {
+        for (int i = 0; i < _pids.Count; i++)
+        {
+            if (_connections[i].State != ConnectionState.Open)
+                _pids[i] = await OpenAsync(_connections[i]);
+        }
+
         if (!_hasOriginalTables)
             await ObserveAsync($"drop schema if exists {_schema} cascade; create schema {_schema}; {ScheduleGenerator.Tables}");
         _hasOriginalTables = true;
@@ -188,6 +200,9 @@ internal sealed class ScheduleServer : IAsyncDisposable
 
     private static async Task<Answer> ExecuteAsync(NpgsqlConnection connection, Step step, CancellationToken cancellationToken)
     {
+        // Npgsql closes a connection after an internal error of the server.
+        if (connection.State != ConnectionState.Open)
+            return new Answer(step, "ERROR 08003");
         try
         {
             (List<string[]> rows, int count) = await QueryAsync(connection, step.Sql, cancellationToken);

@@ -80,6 +80,12 @@ public sealed class ScheduleTests
         {
             List<Step> schedule = ScheduleGenerator.Generate(seed, workloads);
             ScheduleRecorder recorded = await ScheduleRecorder.RecordAsync(reference, schedule);
+            if (recorded.InternalError is { } error)
+            {
+                Report($"-- The seed {seed} is left out, because PostgreSQL failed in {error.Step} {error}");
+                continue;
+            }
+
             selectsLeftOut += recorded.SelectsLeftOut;
             List<Round>[] replays = await Task.WhenAll(tallies.Select(tally => tally.Server.ReplayAsync(recorded.Rounds)));
             foreach ((Tally tally, List<Round> replay) in tallies.Zip(replays))
@@ -164,8 +170,10 @@ public sealed class ScheduleTests
         {
             if (attemptsLeft-- <= 0)
                 return;
-            IReadOnlyList<Round> expected = (await ScheduleRecorder.RecordAsync(reference, smaller)).Rounds;
-            ScheduleComparison comparison = new(expected, await tested.ReplayAsync(expected));
+            ScheduleRecorder expected = await ScheduleRecorder.RecordAsync(reference, smaller);
+            if (expected.InternalError is not null)
+                return;
+            ScheduleComparison comparison = new(expected.Rounds, await tested.ReplayAsync(expected.Rounds));
             if (comparison.Verdict == Verdict.Different && (comparison.HasOtherData || !found.HasOtherData))
                 (schedule, found) = (smaller, comparison);
         }

@@ -42,6 +42,7 @@ internal sealed record Step(int Session, string Sql, StepKind Kind = StepKind.Or
 internal sealed record Answer(Step Step, string Text, string? Message = null)
 {
     public const string Waits = "waits", Hangs = "hangs", Deadlock = "ERROR 40P01", SerializationFailure = "ERROR 40001";
+    public const string InternalError = "ERROR XX000";
 
     public bool IsWaiting => Text == Waits;
 
