@@ -159,7 +159,7 @@ public sealed class MemoryBudgetTests
         Assert.That(await AskAsync("create unique index on t (s)"), Is.EqualTo("done"));
         Assert.That(await AskAsync("select id from t where s = repeat('3999', 500)"), Does.EndWith("\n3999"));
 
-        Assert.That(await AskAsync("update t set s = s || 'x'"), Is.EqualTo("ERROR 53200"));
+        Assert.That(await AskAsync("update t set s = s || 'x'"), Is.EqualTo("4000 rows"));
         Assert.That(await AskAsync("update t set s = s || 'x' where id <= 100"), Is.EqualTo("100 rows"));
         Assert.That(await UseOfAsync(node, IndexBuilds), Is.Zero);
     }

@@ -5,8 +5,8 @@ using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
-using ShardForge.Storage;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Admin;
 
@@ -46,7 +46,7 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
         {
             CatalogImage catalog = await engine.Catalogs.ReadAsync(new TransactionStore(reading, engine.Client), cancellationToken)
                 .ConfigureAwait(false);
-            RowSnapshot snapshot = new(engine.Client.Context.Reads, reading.Start, SortedMap.Empty);
+            RowSnapshot snapshot = new(engine.Client.Context.Reads, reading.Start, OwnWrites.None);
             List<ConsistencyProblem> problems = [];
             List<string> skipped = [];
             ConsistencyReport report = new() { At = reading.Start.Time, Problems = problems, Skipped = skipped };

@@ -15,6 +15,9 @@ internal enum KeySpace : byte
     /// <summary>Locks of undecided transactions, one per user key: <see cref="LockRecord"/>.</summary>
     Lock = 0x20,
 
+    /// <summary>Writes of large transactions that are not versions yet, by transaction: <see cref="StagedKey"/> (R84).</summary>
+    Staged = 0x28,
+
     /// <summary>Rollback marks, transaction decisions and request results: <see cref="OperationRecord"/> (R18).</summary>
     Operation = 0x30,
 

@@ -37,6 +37,9 @@ internal sealed record LockRecord
     /// <summary>The value's time to live, counted from the commit (R27), or 0 if it never expires.</summary>
     public long LifeMilliseconds { get; init; }
 
+    /// <summary>For a staged write that stands in for a lock: its commit timestamp, if it has one. This is never encoded.</summary>
+    public Timestamp CommittedAt { get; init; }
+
     /// <summary>
     /// The value that a read at <paramref name="moment"/> sees, given that the transaction committed at or before that timestamp.
     /// </summary>

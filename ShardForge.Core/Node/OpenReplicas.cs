@@ -81,6 +81,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         {
             HurryDecision = primary => FindServing(primary)?.HurryDecision(primary),
             IsLeadershipMoving = () => IsLeadershipMoving!(descriptor.Shard),
+            Tasks = core.Tasks,
             FindRowLocks = slots => RowLockRecovery!.CollectAsync(slots),
             IsOpenHere = transaction => RowLockRecovery!.IsOpenHere(transaction),
             FindOutcome = FindOutcome,

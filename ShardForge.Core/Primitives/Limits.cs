@@ -27,6 +27,7 @@ public sealed record Limits
     public int ValueBytesMax { get; init; } = 16 * 1024 * 1024;
 
     /// <summary>Largest transaction or batch: keys and values of its writes together, in bytes. Default 64 MiB.</summary>
+    /// <remarks>The rows of a SQL transaction count only if this is set, or while a node runs a build below feature level 4.</remarks>
     public int TransactionBytesMax { get => (int)_transaction.Value; init => _transaction = _transaction with { Assigned = value }; }
 
     /// <summary>The largest page of a scan sent in one message, in bytes; a single entry may be larger. Default 256 KiB.</summary>

@@ -10,6 +10,7 @@ using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Replication.Splits;
+using ShardForge.Replication.Staging;
 using ShardForge.Replication.Upkeep;
 using ShardForge.Replication.Writes;
 using ShardForge.Storage;
@@ -34,6 +35,7 @@ namespace ShardForge.Replication;
 ///
 /// reads            PointReads, ScanReads, ReadValidator (serializable transactions), FollowerReads (follower reads)
 ///                  ReplicaBarrier (read barriers), KeyLeaseGrants (leases on the catalog version)
+/// staged writes    StagingSteps, StagedRowLocks, StagedReads, StagedPublisher
 /// change feed      ShardFeed
 /// upkeep           background removal of old versions, expired values, and the leftovers of splits and transactions
 /// </code>
@@ -57,6 +59,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     private readonly LockWaits _lockWaits;
     private readonly PessimisticLocks _pessimisticLocks;
     private readonly RowLockService _rowLocks;
+    private readonly StagedReads _stagedReads;
     private readonly LockDrain _lockDrain;
     private readonly TransactionRequestHandler _questions;
     private readonly Proposals _proposals;
@@ -109,7 +112,14 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _writes = new ShardWrites(_core, _locks, evaluation, _lockEnds, _proposals, stall, _keyLeases);
         Joint = new OnePhaseParticipant(_core, _writes, evaluation, conflicts, _proposals);
         _pessimisticLocks = new PessimisticLocks(_core, _pointReads);
-        _rowLocks = new RowLockService(_core, _pointReads);
+        _rowLocks = new RowLockService(_core, _pointReads, new StagedRowLocks(_core, _locks.Staged));
+        _stagedReads = new StagedReads(_core);
+        Publisher = new StagedPublisher(_core, _locks.Staged, ExecuteAsync);
+        _locks.Staged.Changed = record =>
+        {
+            StagedRowLocks.Follow(_core.Leader?.RowLocks, record);
+            Publisher.Start();
+        };
         _lockDrain = new LockDrain(_core);
         _lockWaits = new LockWaits(_core, _locks, hints, _lockEnds, _pessimisticLocks, ExecuteOnceAsync);
         _history = new HistoryLimitRaise(_core, _locks, _proposals);
@@ -136,6 +146,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     /// <summary>This shard's steps of one-phase commits.</summary>
     public OnePhaseParticipant Joint { get; }
+
+    /// <summary>Turns the staged writes of committed transactions into versions.</summary>
+    public StagedPublisher Publisher { get; }
 
     /// <summary>This shard's part of read barriers.</summary>
     public ReplicaBarrier Barrier { get; }
@@ -223,6 +236,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _proposals.Stop(new ObjectDisposedException($"Shard {Shard} on {Options.NodeId}"));
         await _lockEnds.DisposeAsync().ConfigureAwait(false);
         await _leadership.EndTakeOversAsync().ConfigureAwait(false);
+        await Publisher.Running.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         await _core.Engine.CloseAsync().ConfigureAwait(false);
         _stopping.Dispose();
     }
@@ -293,6 +307,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     private ValueTask<ShardResponse> ExecuteOnceAsync(ShardCall call, CancellationToken cancellationToken) => call.Request switch
     {
         GetRequest get => _pointReads.GetAsync(get, call.Epoch, cancellationToken),
+        ReadRequest { Staged: not null } own => _stagedReads.AnswerAsync(own, call.Epoch, cancellationToken),
         ScanRequest scan => _scanReads.ScanAsync(scan, call.Epoch, cancellationToken),
         GetManyRequest many => _pointReads.GetManyAsync(many, call.Epoch, cancellationToken),
         WriteRequest write => _writes.WriteAsync(write, call.Epoch, cancellationToken),
@@ -442,6 +457,21 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>Returns the locks that this replica got before a time on the node's monotonic clock, whose owners may be gone.</summary>
     public IReadOnlyList<HeldLock> LocksSeenBefore(long moment) => _locks.SeenBefore(moment);
 
+    /// <summary>If this replica leads, resumes publishing and returns the undecided transactions that have staged writes here.</summary>
+    public OperationId[] ReviewStaged()
+    {
+        if (_locks.Staged.IsEmpty || !IsServing)
+            return [];
+
+        Publisher.Start();
+        OperationId[] undecided = [.. _locks.Staged.All.ToArray().Where(static each => each.Phase != StagedPhase.Committed)
+            .Select(static each => each.Id)];
+
+        // The locks that stand for staged writes last as long as their record does.
+        Array.ForEach(undecided, id => _core.Leader?.RowLocks?.Hear(id));
+        return undecided;
+    }
+
     /// <summary>Frees the state of change feeds that have timed out.</summary>
     public void EndSilentWatchers() => _feed.EndSilent();
 
@@ -452,6 +482,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     /// <summary>The number of deferred decisions and lock resolutions that wait to share a log entry.</summary>
     internal int LingeringCount => _lockEnds.Count;
+
+    /// <summary>The records of the transactions that have staged writes here.</summary>
+    internal StagedTransaction[] Staged => _locks.Staged.All.ToArray();
 
     /// <summary>The number of deleted ranges that scans can skip.</summary>
     internal int VacantRangeCount => _vacant.Ranges.Length;

@@ -50,6 +50,9 @@ internal sealed record ShardReplicaOptions
 
     public NodeInstruments Instruments { get; init; } = NodeInstruments.None;
 
+    /// <summary>The registry of the node's background tasks.</summary>
+    public BackgroundTasks Tasks { get; init; } = new(TimeProvider.System);
+
     /// <summary>The horizon: how long the records of a request are kept, so that a retry can find its outcome (R18).</summary>
     public TimeSpan Horizon { get; init; } = TimeSpan.FromMinutes(10);
 

@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using ShardForge.Common;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Staging;
 
 namespace ShardForge.Routing;
 
@@ -249,6 +250,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
                 Reverse = reader.Reverse,
                 Content = reader.Settings.Content,
                 After = reader.Settings.After,
+                Staged = reader.Settings.Staged,
                 EntriesMax = reader.EntriesMax,
                 BytesMax = reader.Settings.PageBytesMax,
             };
@@ -284,4 +286,7 @@ internal sealed record ScanSettings(Func<CancellationToken, Deadline> StartDeadl
 {
     /// <summary>Whether a scan of several shards begins with a read barrier (R80), so that local followers can answer.</summary>
     public bool PassesBarrier { get; init; }
+
+    /// <summary>See <see cref="ReadRequest.Staged"/>.</summary>
+    public StagedUpTo? Staged { get; init; }
 }

@@ -1,5 +1,6 @@
 using ShardForge.Common;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Staging;
 
 namespace ShardForge.Routing;
 
@@ -24,9 +25,11 @@ internal static class MultiGet
     /// timestamp covers the read answers in any case.</param>
     /// <param name="deadline">The deadline of the call.</param>
     /// <param name="expiring">If not null, receives all keys of every response in which some value has an expiry.</param>
+    /// <param name="staged">See <see cref="ReadRequest.Staged"/>.</param>
     /// <returns>The values in the order of the keys, with null for an absent key.</returns>
     public static async ValueTask<byte[]?[]> RunAsync(Router router, IReadOnlyList<ReadOnlyMemory<byte>> keys, Timestamp readAt,
-        int pageBytesMax, bool passesBarrier, Deadline deadline, HashSet<byte[]>? expiring = null)
+        int pageBytesMax, bool passesBarrier, Deadline deadline, HashSet<byte[]>? expiring = null,
+        StagedUpTo? staged = null)
     {
         byte[]?[] values = new byte[]?[keys.Count];
         ShardMap map;
@@ -57,14 +60,14 @@ internal static class MultiGet
 
         List<Task> reading = [];
         foreach (List<int> group in places.Values)
-            reading.Add(ReadGroupAsync(router, keys, group, values, readAt, pageBytesMax, deadline, expiring));
+            reading.Add(ReadGroupAsync(router, keys, group, values, readAt, pageBytesMax, deadline, expiring, staged));
         await Task.WhenAll(reading).ConfigureAwait(false);
         return values;
     }
 
     private static async Task ReadGroupAsync(
         Router router, IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, int pageBytesMax,
-        Deadline deadline, HashSet<byte[]>? expiring)
+        Deadline deadline, HashSet<byte[]>? expiring, StagedUpTo? staged)
     {
         ReadOnlyMemory<byte>[] own = new ReadOnlyMemory<byte>[places.Count];
         for (int i = 0; i < own.Length; i++)
@@ -79,6 +82,7 @@ internal static class MultiGet
                 Keys = new ArraySegment<ReadOnlyMemory<byte>>(own, at, wanted),
                 ReadAt = readAt,
                 BytesMax = pageBytesMax,
+                Staged = staged,
             };
             ShardResponse response = await router.ReadAsync(
                 request, static (request, map) => map.Find(request.Keys[0].Span), deadline, fromNearest: true).ConfigureAwait(false);

@@ -22,6 +22,8 @@ internal static class RouterErrors
                 {
                     Reason = response.OverloadReason,
                 },
+            (ReadRequest { Staged: not null }, ShardStatus.Conflict) => new TransactionConflictException(
+                $"The transaction was rolled back, because its node was silent for too long: {response.Message}"),
             (WriteRequest write, _) => ForWrite(response, write, route, target),
             _ => ForRead(response, route, target),
         };

@@ -7,6 +7,7 @@ using ShardForge.Transactions.Commits;
 using ShardForge.Transactions.History;
 using ShardForge.Transactions.Locks;
 using ShardForge.Transactions.Reads;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Transactions;
 
@@ -39,6 +40,7 @@ internal sealed class ClientTransaction
     private Timestamp _start, _known;
     private State _state;
     private TransactionRowLocks? _rows;
+    private WriteStaging? _staging;
     private TransactionMemory _memory;
 
     /// <param name="context">The node's transaction context.</param>
@@ -111,6 +113,15 @@ internal sealed class ClientTransaction
 
     /// <summary>The buffered writes, for callers that read the snapshot directly and merge these in.</summary>
     public TransactionWrites Writes => _writes;
+
+    /// <summary>Whether the buffered rows take so much memory that they should be staged at the next opportunity (R84).</summary>
+    public bool IsStagingDue => _writes.Journal is not null && _writes.StageableBytes > _context.Staging.BufferBytes;
+
+    /// <summary>Whether rows are written without their locks (R52), so that the lock level of a staged write is not known.</summary>
+    public bool SkipsRowLocks { get; set; }
+
+    /// <summary>Moves the buffered rows to the shards. Valid only after <see cref="AllowStaging"/>.</summary>
+    public WriteStaging Staging => _staging ??= new WriteStaging(_context, this, _age);
 
     /// <summary>An optional fence that must not change between the snapshot and the commit. Set it right before committing.</summary>
     public ShardFence? Fence { get; set; }
@@ -312,6 +323,13 @@ internal sealed class ClientTransaction
         _reads.MustNotChange(key);
     }
 
+    /// <summary>Like <see cref="KeepUnchanged(byte[])"/>, for a serializable read of a row. Many rows are validated as a range.</summary>
+    public void KeepRowUnchanged(byte[] key)
+    {
+        KeepUnchanged(key);
+        _reads.Coarsen();
+    }
+
     /// <summary>Records that the caller read the snapshot directly, so that only <see cref="AdvanceAsync"/> can move it.</summary>
     public void PinSnapshot() => _reads.HasRead = true;
 
@@ -354,13 +372,23 @@ internal sealed class ClientTransaction
         _writes.Put(key, value, lifeMilliseconds);
     }
 
+    /// <summary>
+    /// Lifts the size limit for rows, unless the user has chosen one or a node is too old. Call this before the first write.
+    /// </summary>
+    public void AllowStaging()
+    {
+        if (_writes.Count == 0 && !_context.Limits.IsChosen(nameof(Limits.TransactionBytesMax))
+            && _context.Features.AreKnown(FeatureLevels.Locks))
+            _writes.Journal = new WriteJournal();
+    }
+
     /// <summary>Reserves memory for what the transaction holds and for the given bytes more, or throws if the node lacks it.</summary>
     public void ReserveMemory(long moreBytes) => _memory.Resize(_context, MemoryBytes + moreBytes);
 
     /// <summary>Returns the memory that a rollback to a savepoint has freed.</summary>
     public void ReleaseUnusedMemory() => _memory.Shrink(MemoryBytes);
 
-    private long MemoryBytes => TransactionMemory.OfWrites(_writes.Count, _writes.Bytes) + (_rows?.MemoryBytes ?? 0);
+    private long MemoryBytes => TransactionMemory.OfWrites(_writes.BufferedCount, _writes.Bytes) + (_rows?.MemoryBytes ?? 0);
 
     /// <summary>Sets a savepoint at the current state of the write buffer.</summary>
     public TransactionWrites.Savepoint SetSavepoint()
@@ -375,6 +403,8 @@ internal sealed class ClientTransaction
     {
         CheckOpen();
         bool isDone = _writes.TryRollbackTo(savepoint);
+        if (isDone)
+            _staging?.RollbackTo(savepoint.Number);
         ReleaseUnusedMemory();
         return isDone;
     }
@@ -420,6 +450,12 @@ internal sealed class ClientTransaction
         long bytes = _writes.Bytes;
         try
         {
+            if (IsStagingDue || _staging is { HasSent: true })
+            {
+                await Staging.PrepareAsync(cancellationToken).ConfigureAwait(false);
+                bytes = _writes.Bytes;
+            }
+
             // A read-only transaction is serializable at its snapshot and needs no log entry (R23).
             if ((_writes.Count == 0 && _locks.IsEmpty) || await PrepareAsync(cancellationToken).ConfigureAwait(false) is not { } spec)
             {
@@ -432,6 +468,8 @@ internal sealed class ClientTransaction
             commit = new ShardCommit(_context, spec);
             Committed = await commit.RunAsync(deadline.Remaining, cancellationToken).ConfigureAwait(false);
             committed = spec.Writes;
+            if (_staging is { HasSent: true })
+                await _staging.CompleteAsync(Committed.Value).ConfigureAwait(false);
         }
         catch (ShardForgeException error) when (IsOutOfTime(error))
         {
@@ -442,6 +480,7 @@ internal sealed class ClientTransaction
             calls?.Leave(bytes);
             Cleanup = commit?.Cleanup ?? Task.CompletedTask;
             _locks.Release(committed);
+            _staging?.End();
             _rows?.End(commit?.CommittedIn);
             _memory.Release();
 
@@ -588,6 +627,7 @@ internal sealed class ClientTransaction
         _state = State.Ended;
         _snapshot.Dispose();
         _locks.Release([]);
+        _staging?.End();
         _rows?.End();
         _writes.Clear();
         _memory.Release();

@@ -3,6 +3,7 @@ using System.Runtime.CompilerServices;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Mvcc;
+using ShardForge.Replication.Feed;
 using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Routing.Feed;
@@ -211,8 +212,19 @@ internal sealed class StoreClient
     /// <summary>
     /// Streams the changes of a range of any namespace, within the slots that it names. Each enumeration is a separate feed.
     /// </summary>
+    public IAsyncEnumerable<ChangeSet> WatchAsync(
+        PlacedRange range, FeedPosition from, WatchOptions options, CancellationToken cancellationToken) =>
+        WatchAsync(range, from, options, mayOmit: false, cancellationToken);
+
+    /// <summary>Whether a commit's changes of tables were cut short (R92). <see cref="ExportAsync"/> can read them, in key order.</summary>
+    public static bool IsOmitted(ChangeSet set) => set.Changes is [.., var last] && last.Key.AsSpan().SequenceEqual(ChangePage.OmittedKey);
+
+    /// <summary>
+    /// Streams the changes of a range. With <paramref name="mayOmit"/>, the caller must look for <see cref="IsOmitted"/>.
+    /// </summary>
     public async IAsyncEnumerable<ChangeSet> WatchAsync(
-        PlacedRange range, FeedPosition from, WatchOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
+        PlacedRange range, FeedPosition from, WatchOptions options, bool mayOmit,
+            [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         Check(cancellationToken);
         ChangeFeed feed = new(_context.Router, new ChangeFeedSettings
@@ -224,6 +236,7 @@ internal sealed class StoreClient
             Track = _context.Background.Track,
             TimeProvider = _context.TimeProvider,
             ProgressInterval = options.ProgressInterval,
+            MayOmit = () => mayOmit && _context.Features.AreKnown(FeatureLevels.Locks),
             PageBytesMax = _context.Limits.ScanPageBytesMax,
         }, range);
         using OpenFeeds.Reader reader = _context.Feeds.Open();

@@ -8,6 +8,7 @@ using ShardForge.Transactions.History;
 using ShardForge.Transactions.Locks;
 using ShardForge.Transactions.Reads;
 using ShardForge.Transactions.Retries;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Transactions;
 
@@ -81,6 +82,9 @@ internal sealed class TransactionContext
     public ConcurrentDictionary<OperationId, TransactionLocks> OpenLocks { get; } = new();
 
     public OpenRowLocks RowLocks { get; } = new();
+
+    /// <summary>The settings and the outcomes of transactions that stage their writes.</summary>
+    public StagedOutcomes Staging => field ?? Interlocked.CompareExchange(ref field, new StagedOutcomes(this), null) ?? field;
 
     /// <summary>The keys that have recently had conflicts.</summary>
     public ContendedKeys Contended => field ??= new ContendedKeys(TimeProvider);

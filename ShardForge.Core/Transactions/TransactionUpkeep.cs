@@ -3,6 +3,7 @@ using ShardForge.Common;
 using ShardForge.Replication;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Staging;
 using ShardForge.Transactions.History;
 using ShardForge.Transactions.Locks;
 
@@ -37,6 +38,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
     public Task RunAsync(CancellationToken cancellationToken) => Task.WhenAll(
         Start("transaction heartbeats", static () => s_round, SendHeartbeatsAsync, cancellationToken),
         Start("abandoned lock resolution", static () => s_round, ResolveOldLocksAsync, cancellationToken),
+        Start("staged write review", static () => s_round, () => context.Staging.ReviewAsync(replicas()), cancellationToken),
         Start("expired value collection", static () => s_round, () => CollectAsync(cancellationToken), cancellationToken),
         Start("deleted range compaction", RaisePause, () => CollectVacantAsync(cancellationToken), cancellationToken),
         Start("old version collection", RaisePause, RaiseLimitsAsync, cancellationToken),
@@ -82,6 +84,8 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         foreach ((_, TransactionLocks locks) in context.OpenLocks)
             locks.SendHeartbeats(s_round);
         context.RowLocks.SendHeartbeats(s_round);
+        foreach ((OperationId id, _) in context.Staging.Open.Where(static each => !each.Value.IsOverdue))
+            context.Background.Track(SendHeartbeatAsync(id, StagingRequests.OutcomeKeyOf(id)));
         return Task.CompletedTask;
     }
 

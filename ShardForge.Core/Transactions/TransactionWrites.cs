@@ -1,5 +1,7 @@
+using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Transactions;
 
@@ -17,7 +19,31 @@ internal sealed class TransactionWrites(Limits limits)
     // The time to live, in milliseconds, of each value that expires, keyed by the identity of the value's array.
     private Dictionary<byte[], long>? _lives;
 
-    public int Count => _writes?.Count ?? 0;
+    private Dictionary<byte[], RecalledWrite>? _recalled;
+    private long _stagedCount, _recalledBytes;
+
+    /// <summary>The number of writes, including those that were staged. A key that is staged twice counts twice.</summary>
+    public int Count => (int)Math.Min(int.MaxValue, BufferedCount + _stagedCount);
+
+    public int BufferedCount => _writes?.Count ?? 0;
+
+    /// <summary>The buffered writes that may be staged (R84), or null if the transaction keeps all its writes in memory.</summary>
+    public WriteJournal? Journal { get; set; }
+
+    /// <summary>The staged writes, or null if there are none. They are older than all buffered ones.</summary>
+    public StagedView? Staged { get; private set; }
+
+    /// <summary>The staged writes that have been read back since the last staging.</summary>
+    public IReadOnlyDictionary<byte[], RecalledWrite> Recalled => _recalled ??= new(KeyComparer.Instance);
+
+    /// <summary>The estimated memory that staging would free.</summary>
+    public long StageableBytes => (Journal?.MemoryBytes ?? 0) + _recalledBytes;
+
+    /// <summary>An immutable view of all writes so far.</summary>
+    public OwnWrites View => new(Current, Staged);
+
+    /// <summary>The number of the last savepoint.</summary>
+    public int SavepointCount => (int)_savepointCount;
 
     /// <summary>The total size of the buffered keys and values.</summary>
     public long Bytes => _writes?.Bytes ?? 0;
@@ -32,15 +58,26 @@ internal sealed class TransactionWrites(Limits limits)
     public SortedMap Current => _current ??= _writes!.ToMap();
 
     /// <summary>The written keys, in key order.</summary>
-    public byte[][] Keys => Count == 0 ? [] : Array.ConvertAll(Current.ToArray(), static write => write.Key);
+    public byte[][] Keys => BufferedCount == 0 ? [] : Array.ConvertAll(Current.ToArray(), static write => write.Key);
 
     public bool Contains(ReadOnlySpan<byte> key) => TryGet(key, out _);
 
-    /// <summary>Looks up the buffered write of a key. A null value means that the key was deleted.</summary>
+    public bool IsBuffered(ReadOnlySpan<byte> key) => _writes is not null && _writes.TryGet(key, out _);
+
+    /// <summary>Whether the key is written, or may be staged without having been recalled.</summary>
+    public bool MayContain(ReadOnlySpan<byte> key) => Contains(key) || Staged?.Covers(key) == true;
+
+    /// <summary>Looks up the buffered or recalled write of a key. A null value means that the key was deleted.</summary>
+    /// <remarks>Locking a key recalls its staged write, so the answer is exact for the keys of the batch that is being written.</remarks>
     public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value)
     {
         value = null;
-        return _writes is not null && _writes.TryGet(key, out value);
+        if (_writes is not null && _writes.TryGet(key, out value))
+            return true;
+        if (_recalled is null || !_recalled.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out RecalledWrite recalled))
+            return false;
+        value = recalled.Value;
+        return true;
     }
 
     /// <summary>Buffers a write.</summary>
@@ -51,9 +88,10 @@ internal sealed class TransactionWrites(Limits limits)
     public void Put(byte[] key, byte[]? value, long lifeMilliseconds)
     {
         long total = Bytes + key.Length + (value?.Length ?? 0);
+        bool isStageable = Journal is not null && WriteJournal.IsStageable(key);
         if (total > limits.TransactionBytesMax && TryGet(key, out byte[]? old))
             total -= key.Length + (old?.Length ?? 0);
-        if (total > limits.TransactionBytesMax)
+        if (total > limits.TransactionBytesMax && !isStageable)
         {
             throw new LimitExceededException(nameof(Limits.TransactionBytesMax), limits.TransactionBytesMax, total,
                 $"With key {ByteOrder.Show(key)} the transaction would write {total:N0} bytes of keys and values, over the limit of "
@@ -61,7 +99,10 @@ internal sealed class TransactionWrites(Limits limits)
         }
 
         HasNamespaces |= NamespaceKey.IsReserved(key);
-        (_writes ??= new SortedMapEditor(SortedMap.Empty)).Put(key, lifeMilliseconds == 0 ? value : CopyWithLife(value!, lifeMilliseconds));
+        value = lifeMilliseconds == 0 ? value : CopyWithLife(value!, lifeMilliseconds);
+        (_writes ??= new SortedMapEditor(SortedMap.Empty)).Put(key, value);
+        if (isStageable)
+            Journal!.Add(key, value, SavepointCount);
         _current = null;
         PutCount++;
     }
@@ -78,7 +119,7 @@ internal sealed class TransactionWrites(Limits limits)
     /// <summary>Returns all writes in key order, in the form that shards accept.</summary>
     public KeyWrite[] ToArray()
     {
-        KeyWrite[] writes = new KeyWrite[Count];
+        KeyWrite[] writes = new KeyWrite[BufferedCount];
         if (Current.Root is { } root)
             CopyTo(root, writes);
         return writes;
@@ -106,7 +147,7 @@ internal sealed class TransactionWrites(Limits limits)
     }
 
     /// <summary>Sets a savepoint at the current writes.</summary>
-    public Savepoint SetSavepoint() => new(Current, ++_savepointCount);
+    public Savepoint SetSavepoint() => new(Current, ++_savepointCount, Staged);
 
     /// <summary>Discards the writes made since a savepoint.</summary>
     /// <returns>False if the savepoint is gone, because the transaction has rolled back to an earlier one.</returns>
@@ -118,12 +159,52 @@ internal sealed class TransactionWrites(Limits limits)
             return false;
         _passed.RemoveRange(kept, _passed.Count - kept);
         _passed.Add((savepoint.Number, _savepointCount));
-        _writes?.Reset(_current = savepoint.Writes);
+        _writes?.Reset(_current = savepoint.Staged == Staged ? savepoint.Writes : WithoutStageable(savepoint.Writes));
+        Journal?.RollbackTo(savepoint.Number);
         return true;
     }
 
-    public void Clear() => (_writes, _current) = (null, SortedMap.Empty);
+    /// <summary>Returns the time to live of a buffered value in milliseconds, or 0 if it never expires.</summary>
+    public long LifeOf(byte[]? value) => value is null ? 0 : _lives?.GetValueOrDefault(value) ?? 0;
+
+    /// <summary>Drops the buffered writes that have just been staged, and the recalled ones.</summary>
+    public void ReplaceWith(StagedView? staged, int keyCount)
+    {
+        _writes?.Reset(_current = WithoutStageable(Current));
+        (Staged, _recalled, _recalledBytes) = (staged, null, 0);
+        _stagedCount += keyCount;
+        foreach (byte[] value in _lives is null ? [] : Journal!.Values)
+            _lives!.Remove(value);
+        Journal!.Clear();
+    }
+
+    public void Recall(byte[] key, RecalledWrite write)
+    {
+        (_recalled ??= new(KeyComparer.Instance)).Add(key, write);
+        _recalledBytes += TransactionMemory.OfWrites(1, key.Length + (write.Value?.Length ?? 0));
+    }
+
+    /// <summary>Drops the recalled writes after a sequence number, because they were rolled back.</summary>
+    public void ForgetRecalled(ulong after)
+    {
+        foreach ((byte[] key, RecalledWrite write) in _recalled ?? [])
+        {
+            if (write.Sequence > after)
+                _recalled!.Remove(key);
+        }
+    }
+
+    private static SortedMap WithoutStageable(SortedMap writes)
+    {
+        SortedMapEditor kept = new(SortedMap.Empty);
+        foreach ((byte[] key, byte[]? value) in writes.In(KeyRange.All,
+            reverse: false).Where(static each => !WriteJournal.IsStageable(each.Key)))
+            kept.Put(key, value);
+        return kept.ToMap();
+    }
+
+    public void Clear() => (_writes, _current, _recalled, Journal, _stagedCount) = (null, SortedMap.Empty, null, null, 0);
 
     /// <summary>The buffered writes at a savepoint. <paramref name="Number"/> rises from one savepoint to the next.</summary>
-    public sealed record Savepoint(SortedMap Writes, long Number);
+    public sealed record Savepoint(SortedMap Writes, long Number, StagedView? Staged);
 }

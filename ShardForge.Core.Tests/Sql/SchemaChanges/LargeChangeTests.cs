@@ -107,7 +107,8 @@ public sealed class LargeChangeTests
         await node.AssertIndexesAgreeAsync();
     }
 
-    [TestCase("default", "select", "25P04")]
+    [TestCase("default", "select", "done")]
+    [TestCase("'5min'", "select", "25P04")]
     [TestCase("'1h'", "select", "done")]
     [TestCase("'1h'", "create index on t (a)", "40001")]
     public async Task The_transaction_lifetime_follows_its_setting(string timeout, string meanwhile, string state)

@@ -76,15 +76,22 @@ public sealed class ClusterRecovery
         // A lock is newer than every version of its key, so the value of a committed one replaces them.
         Timestamp at = _cut.At;
         Dictionary<byte[], (LockRecord Lock, Timestamp Commit)> committed = _cut.CommittedLocksOf(shard);
+        StagedRecovery staged = _cut.CommittedStagedOf(shard);
         foreach (KeyRange range in BackupRanges.Of(KeyRange.All))
         {
             using MvccCursor cursor = new(shard.Engine, range, at, reverse: false, snapshot: null);
             while (cursor.MoveNext())
             {
                 byte[] key = cursor.Key.ToArray();
-                if (_shards.OwnerOf(key) == shard && !committed.ContainsKey(key))
+                if (_shards.OwnerOf(key) == shard && !committed.ContainsKey(key) && !staged.Replaces(key))
                     yield return EntryOf(key, cursor.Value.ToArray(), cursor.Expiry);
             }
+        }
+
+        foreach ((byte[] key, LockRecord write) in staged.Read())
+        {
+            if (_shards.OwnerOf(key) == shard && write.ValueAt(at, write.CommittedAt) is { } value)
+                yield return EntryOf(key, value, VersionHeader.ExpiryAfter(write.CommittedAt, write.LifeMilliseconds));
         }
 
         foreach ((byte[] key, (LockRecord held, Timestamp commit)) in committed)

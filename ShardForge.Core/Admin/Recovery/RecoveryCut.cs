@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using ShardForge.Mvcc;
+using ShardForge.Replication.Staging;
 
 namespace ShardForge.Admin.Recovery;
 
@@ -19,6 +20,7 @@ internal sealed class RecoveryCut
     private const long SilenceMillisecondsMax = 20_000;
 
     private readonly SurvivingShards _shards;
+    private readonly HashSet<OperationId> _staged = [];
     private readonly Dictionary<OperationId, TracedTransaction> _transactions = [];
 
     public RecoveryCut(SurvivingShards shards, LoggedWrites logged, bool assumeIdle, CancellationToken cancellationToken)
@@ -28,9 +30,13 @@ internal sealed class RecoveryCut
         foreach (SurvivingShard shard in shards.All)
             ReadLocksAndDecisions(shard, closed, cancellationToken);
         foreach (SurvivingShard shard in shards.All)
+            ReadStaged(shard, closed);
+        foreach (SurvivingShard shard in shards.All)
             ReadVersions(shard, logged, cancellationToken);
         foreach ((OperationId id, TracedTransaction transaction) in _transactions)
             Judge(id, transaction);
+        RequireStaged();
+
         NewestWrite = shards.All.Select(static shard => shard.NewestWrite).DefaultIfEmpty().Max();
         foreach (SurvivingShard shard in shards.All.Where(shard => !shard.IsComplete && (!assumeIdle || shard.IsBehind)))
             Lower(shard.Reached);
@@ -71,6 +77,12 @@ internal sealed class RecoveryCut
         return committed;
     }
 
+    /// <summary>Returns a shard's staged writes whose transactions committed by <see cref="At"/>.</summary>
+    public StagedRecovery CommittedStagedOf(SurvivingShard shard) => new(shard.Engine, [.. StagedTransactions.Read(shard.Engine)
+        .Where(static record => record.Phase != StagedPhase.Open)
+        .Select(record => record with { Phase = StagedPhase.Committed, Commit = _transactions[record.Id].Commit })
+        .Where(record => !record.Commit.IsZero && record.Commit <= At)]);
+
     private void Lower(Timestamp moment) => At = Timestamp.Earlier(At, moment);
 
     private TracedTransaction Trace(OperationId id, byte[] primary)
@@ -101,6 +113,43 @@ internal sealed class RecoveryCut
             TracedTransaction transaction = Trace(id, key.ToArray());
             (transaction.Commit, transaction.Others) = (decision.Timestamp, OperationRecord.ReadOthers(value));
         }, cancellationToken);
+    }
+
+    // A transaction with staged writes is decided like any other that writes its outcome key (R88).
+    private void ReadStaged(SurvivingShard shard, Timestamp closed)
+    {
+        foreach (OperationId id in StagedRecovery.FindCommitted(shard.Engine, closed))
+            TraceStaged(id);
+        foreach (StagedTransaction record in StagedTransactions.Read(shard.Engine))
+        {
+            TracedTransaction transaction = TraceStaged(record.Id);
+            if (record.Phase == StagedPhase.Committed)
+                (transaction.Commit, shard.NewestWrite) = (record.Commit, Timestamp.Later(shard.NewestWrite, record.Commit));
+            else if (transaction.HighestLock.IsZero)
+                transaction.HighestLock = record.Age;
+        }
+    }
+
+    private TracedTransaction TraceStaged(OperationId id)
+    {
+        _staged.Add(id);
+        return Trace(id, StagingRequests.OutcomeKeyOf(id));
+    }
+
+    // Every shard was prepared before the commit timestamp was issued (R87). A replica that shows neither that nor a later write is behind.
+    private void RequireStaged()
+    {
+        foreach (SurvivingShard shard in _shards.All.Where(static shard => !shard.IsComplete))
+        {
+            List<StagedTransaction> records = StagedTransactions.Read(shard.Engine);
+            foreach (OperationId id in _staged.Where(id => !records.Exists(record => record.Id == id && record.Phase != StagedPhase.Open)))
+            {
+                if (_transactions[id].Commit <= shard.Reached)
+                    continue;
+                shard.IsBehind = true;
+                Lower(_transactions[id].Commit.Previous);
+            }
+        }
     }
 
     private void ReadVersions(SurvivingShard shard, LoggedWrites logged, CancellationToken cancellationToken)

@@ -16,6 +16,7 @@ internal sealed class ArchiveBuffer(int feedCount, Timestamp start, long bytesMa
     private List<VersionRow> _rows = [];
     private TaskCompletionSource _taken = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private long _bytes;
+    private (Timestamp Commit, TaskCompletionSource Taken)? _omitted;
 
     /// <summary>The approximate size of the buffered changes.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
@@ -45,6 +46,40 @@ internal sealed class ArchiveBuffer(int feedCount, Timestamp start, long bytesMa
         }
     }
 
+    /// <summary>Whether every feed has reached a commit whose changes were omitted, so that its segment is due.</summary>
+    public bool HasOmitted
+    {
+        get
+        {
+            lock (_gate)
+                return _omitted?.Commit <= _reached.MinBy(static it => it.Value);
+        }
+    }
+
+    /// <summary>Notes a commit that is too large for the feed (R92). The task completes when a segment has taken it.</summary>
+    public Task AddOmitted(int feed, Timestamp commit)
+    {
+        lock (_gate)
+        {
+            (_reached[feed], _omitted) = (commit, (commit, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)));
+            return _omitted.Value.Taken.Task;
+        }
+    }
+
+    /// <summary>Removes and returns the omitted commit at or below a timestamp, if there is one.</summary>
+    public Timestamp? TakeOmitted(Timestamp upTo)
+    {
+        (Timestamp Commit, TaskCompletionSource Taken)? taken;
+        lock (_gate)
+            _omitted = (taken = _omitted?.Commit <= upTo ? _omitted : null) is null ? _omitted : null;
+        taken?.Taken.SetResult();
+        return taken?.Commit;
+    }
+
+    /// <summary>Compares versions in SSTable order.</summary>
+    public static int Compare(VersionRow left, VersionRow right) =>
+        BackupRanges.Compare(left.Key, right.Key) is not 0 and int order ? order : right.Version.Commit.CompareTo(left.Version.Commit);
+
     /// <summary>Removes and returns the changes up to the position of the slowest feed, in SSTable order.</summary>
     public List<VersionRow> Take(out Timestamp upTo)
     {
@@ -60,10 +95,7 @@ internal sealed class ArchiveBuffer(int feedCount, Timestamp start, long bytesMa
         }
 
         waiting.SetResult();
-        taken.Sort(static (left, right) =>
-            BackupRanges.Compare(left.Key, right.Key) is not 0 and int order
-                ? order
-                : right.Version.Commit.CompareTo(left.Version.Commit));
+        taken.Sort(Compare);
         return taken;
     }
 }

@@ -199,7 +199,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
                 if (end is null && _ending.IsCancellationRequested)
                     end = await _client.TakeTimestampAsync(_stop.Token).ConfigureAwait(false);
                 bool isAtEnd = end is { } last && buffer.Reached >= last;
-                if (isAtEnd || buffer.Bytes >= SegmentBytes || _time.GetElapsedTime(sent) >= s_segmentAge)
+                if (isAtEnd || buffer.HasOmitted || buffer.Bytes >= SegmentBytes || _time.GetElapsedTime(sent) >= s_segmentAge)
                 {
                     if (!await MayGoOnAsync().ConfigureAwait(false))
                         return;
@@ -301,9 +301,16 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
 
     private async Task FeedAsync(KeyRange range, int feed, Timestamp start, ArchiveBuffer buffer, CancellationToken cancellationToken)
     {
+        bool hasRows = NamespaceKey.IsReserved(range.Start.Span);
         await foreach (ChangeSet set in _client.WatchAsync(
-            (PlacedRange)range, new FeedPosition(start), WatchOptions.Default, cancellationToken).ConfigureAwait(false))
+            (PlacedRange)range, new FeedPosition(start), WatchOptions.Default, mayOmit: hasRows, cancellationToken).ConfigureAwait(false))
         {
+            if (hasRows && StoreClient.IsOmitted(set))
+            {
+                await buffer.AddOmitted(feed, set.Position.Timestamp).WaitAsync(cancellationToken).ConfigureAwait(false);
+                continue;
+            }
+
             List<VersionRow> rows = new(set.Changes.Count);
             foreach (KeyChange change in set.Changes)
                 rows.Add(RowOf(change, set.Position.Timestamp));
@@ -321,6 +328,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     private async Task<Timestamp> SendSegmentAsync(ArchiveBuffer buffer, Timestamp after)
     {
         List<VersionRow> rows = buffer.Take(out Timestamp upTo);
+        Timestamp? omitted = buffer.TakeOmitted(upTo);
         if (upTo <= after)
             return after;
         Invariant.Check(rows.TrueForAll(row => row.Version.Commit > after && row.Version.Commit <= upTo));
@@ -330,7 +338,14 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         RunWriter run = new(_catalog.Store, $"{_options.Chain}/{BackupCatalog.ArchiveFolder}", key);
         await using (run.ConfigureAwait(false))
         {
-            foreach (VersionRow row in rows)
+            int next = 0;
+            await foreach (VersionRow large in ReadCommitAsync(omitted).ConfigureAwait(false))
+            {
+                for (; next < rows.Count && ArchiveBuffer.Compare(rows[next], large) < 0; next++)
+                    await run.AddAsync(rows[next], _stop.Token).ConfigureAwait(false);
+                await run.AddAsync(large, _stop.Token).ConfigureAwait(false);
+            }
+            foreach (VersionRow row in rows.Skip(next))
                 await run.AddAsync(row, _stop.Token).ConfigureAwait(false);
             await run.FinishAsync(_stop.Token).ConfigureAwait(false);
             ArchiveSegment segment = new()
@@ -352,6 +367,11 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
             _client.Context.Instruments.BackedUp(upTo);
         return upTo;
     }
+
+    // Streams the rows of a commit that is too large for the change feed.
+    private IAsyncEnumerable<VersionRow> ReadCommitAsync(Timestamp? commit) => commit is not { } at ? AsyncEnumerable.Empty<VersionRow>()
+        : _client.ExportAsync(NamespaceKey.Prefix(KeyNamespace.Tables, []), at.Previous, at, _stop.Token)
+            .Select(static each => new VersionRow(each.Key, each.Version, each.Value));
 
     private Task WaitAsync(TimeSpan pause) => Task.Delay(pause, _time, _ending.Token).ContinueWith(static _ => { }, TaskScheduler.Default);
 

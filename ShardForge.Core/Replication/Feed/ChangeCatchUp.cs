@@ -19,7 +19,7 @@ namespace ShardForge.Replication.Feed;
 /// if those are larger.</para>
 /// <para>Threads: one request at a time until the scan is complete, then any number (<see cref="ChangeCatchUps"/>).</para>
 /// </remarks>
-internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timestamp upTo, int bytesMax)
+internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timestamp upTo, int bytesMax, bool mayOmit = false)
 {
     private const int NoteOverheadBytes = 64;
 
@@ -27,13 +27,16 @@ internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timest
         Comparer<Timestamp>.Create(static (left, right) => right.CompareTo(left)));
     private List<(Timestamp Timestamp, byte[] Key)>? _sorted;
     private byte[]? _next;
-    private Timestamp _cut = upTo, _earliest = Timestamp.Max;
+    private Timestamp _cut = upTo, _earliest = Timestamp.Max, _omitted;
     private long _bytes;
 
     /// <summary>The end of the window: once the scan is complete, it holds every change up to this timestamp.</summary>
     public Timestamp Cut => _cut;
 
     public bool IsComplete => _sorted is not null;
+
+    /// <summary>Whether a commit whose keys alone exceed the memory limit is replaced by <see cref="ChangePage.OmittedKey"/>.</summary>
+    public bool MayOmit => mayOmit;
 
     /// <summary>The memory used by the recorded keys, in bytes.</summary>
     public long HeldBytes => _bytes;
@@ -65,7 +68,7 @@ internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timest
             }
 
             Timestamp timestamp = MvccKey.ReadSuffix(key[^MvccKey.SuffixBytes..]);
-            if (timestamp <= after || timestamp > _cut)
+            if (timestamp <= after || timestamp > _cut || timestamp == _omitted)
                 continue;
             if (userKey.Length < key.Length)
                 userKey = new byte[2 * key.Length];
@@ -112,6 +115,7 @@ internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timest
             }
         }
 
+        isCut = _omitted == _cut && !page.TryAdd(new ChangeEvent(_cut, ChangePage.OmittedKey, null));
         return true;
     }
 
@@ -130,6 +134,12 @@ internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timest
                 _latestFirst.Dequeue();
                 _bytes -= dropped.Length + NoteOverheadBytes;
             }
+        }
+
+        if (_bytes > bytesMax && mayOmit)
+        {
+            _latestFirst.Clear();
+            (_cut, _omitted, _earliest, _bytes) = (_earliest, _earliest, Timestamp.Max, 0);
         }
     }
 }

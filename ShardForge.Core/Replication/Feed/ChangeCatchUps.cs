@@ -70,20 +70,21 @@ internal sealed class ChangeCatchUps(TimeProvider timeProvider)
     /// Borrows a scan that covers a watcher's request, starting one if needed. Pass it to <see cref="Return"/> afterwards.
     /// </summary>
     /// <returns>The scan, or null if none is available; then call <see cref="WaitAsync"/> and ask again.</returns>
-    public ChangeCatchUp? TryTake(OperationId watcher, ChangeFilter filter, Timestamp after, Timestamp upTo)
+    public ChangeCatchUp? TryTake(OperationId watcher, ChangeFilter filter, Timestamp after, Timestamp upTo, bool mayOmit = false)
     {
         lock (_gate)
         {
             long now = timeProvider.GetTimestamp();
-            Entry? entry = _runs.Find(entry => entry.IsComplete && entry.Run.Serves(filter, after))
-                ?? _runs.Find(entry => !entry.IsComplete && after < entry.Cut && entry.Run.Covers(filter, after));
+            Entry? entry = _runs.Find(entry => entry.IsComplete && entry.Run.MayOmit == mayOmit && entry.Run.Serves(filter, after))
+                ?? _runs.Find(entry => !entry.IsComplete && entry.Run.MayOmit == mayOmit && after < entry.Cut
+                    && entry.Run.Covers(filter, after));
             if (entry is null)
             {
                 LeaveLocked(watcher);
                 EndSilentLocked(now);
                 if (_runs.Count(static entry => !entry.IsComplete) >= WalksMax)
                     return null;
-                _runs.Add(entry = new Entry(new ChangeCatchUp(filter, after, upTo, RunBytesMax)));
+                _runs.Add(entry = new Entry(new ChangeCatchUp(filter, after, upTo, RunBytesMax, mayOmit)));
                 _begun++;
             }
 

@@ -11,18 +11,26 @@ namespace ShardForge.Replication.Feed;
 /// A value with an expiry has the tag 2 instead of 1 and is followed by its expiry (8 bytes). Such values occur only once the cluster has
 /// the feature level for them.
 /// </remarks>
-internal sealed class ChangePage(int bytesMax)
+internal sealed class ChangePage(int bytesMax, bool mayOmit = false)
 {
+    /// <summary>The size in bytes above which the changes of one timestamp may be cut short, unless pages are larger.</summary>
+    private const int CommitBytesMax = 4 * 1024 * 1024;
+
     private const byte ValueWithExpiry = 2;
 
     private readonly ArrayBufferWriter<byte> _bytes = new();
+
+    /// <summary>
+    /// The key of a change that stands for the omitted rest of a commit (R92). It sorts after all keys of tables, and so ends its commit.
+    /// </summary>
+    public static byte[] OmittedKey { get; } = [0xFF];
 
     /// <summary>The commit timestamp of the last change, or zero if the page is empty.</summary>
     public Timestamp Last { get; private set; }
 
     /// <summary>
     /// Adds a change. Returns false if the page is full; it then holds everything up to <see cref="Last"/>. Further changes of the last
-    /// timestamp always fit.
+    /// timestamp always fit, unless they may be omitted.
     /// </summary>
     public bool TryAdd(ChangeEvent change)
     {
@@ -30,6 +38,18 @@ internal sealed class ChangePage(int bytesMax)
         if (change.Timestamp != Last && _bytes.WrittenCount > 0
             && _bytes.WrittenCount + change.Key.Length + (change.Value?.Length ?? 0) > bytesMax)
             return false;
+        if (mayOmit && change.Timestamp == Last && _bytes.WrittenCount > Math.Max(2L * bytesMax, CommitBytesMax))
+        {
+            Write(new ChangeEvent(Last, OmittedKey, null));
+            return false;
+        }
+
+        Write(change);
+        return true;
+    }
+
+    private void Write(ChangeEvent change)
+    {
         ShardWriter writer = new(_bytes);
         writer.UInt64(change.Timestamp.Value);
         writer.Bytes(change.Key);
@@ -45,7 +65,6 @@ internal sealed class ChangePage(int bytesMax)
         }
 
         Last = change.Timestamp;
-        return true;
     }
 
     public byte[] ToArray() => _bytes.WrittenSpan.ToArray();

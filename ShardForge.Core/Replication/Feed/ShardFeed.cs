@@ -1,3 +1,4 @@
+using ShardForge.Mvcc;
 using ShardForge.Replication.Apply;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Locks;
@@ -130,7 +131,7 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
         // Check the locks before reading the changes; see ReplicaLocks.
         HeldLock? lowest = Rules.R13FeedBelowLocks ? LowestLock(filter, readAt) : null;
         Timestamp resolved = lowest?.Lowest.Previous ?? readAt;
-        ChangePage page = new(request.BytesMax);
+        ChangePage page = new(request.BytesMax, request.MayOmit);
         bool isCut = false;
         if (resolved <= request.After)
             resolved = request.After;
@@ -162,7 +163,7 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
             return NotLeader();
         try
         {
-            if (_catchUps.TryTake(request.Watch, filter, request.After, resolved) is not { } run)
+            if (_catchUps.TryTake(request.Watch, filter, request.After, resolved, request.MayOmit) is not { } run)
             {
                 isQueued = true;
                 resolved = request.After;
@@ -203,9 +204,15 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
 
     private HeldLock? LowestLock(ChangeFilter filter, Timestamp upTo)
     {
+        // Staged writes hold the feed back from when their transaction is prepared until they are all versions (R92).
         HeldLock? lowest = null;
+        if (locks.Staged.Affecting(filter.Range, upTo).MinBy(static each => each.Commit) is { } staged)
+        {
+            lowest = new HeldLock(staged.Ranges[0].Start.ToArray(), staged.ToLock(StagedWrite.Empty), seen: 0, Timestamp.Max,
+                Core.Continuations);
+        }
         if (locks.IsEmpty)
-            return null;
+            return lowest;
         foreach (HeldLock held in locks.All)
         {
             if (held.Lowest <= (lowest?.Lowest.Previous ?? upTo) && filter.Matches(held.Key))

@@ -39,8 +39,8 @@ internal static class IndexBuckets
     // Rows (index number 1) never share a bucket with secondary index entries, so filling an index does not make its table look changed.
     private static int BucketOf(ReadOnlySpan<byte> head) => (2 * (int)(KeyComparer.Hash(head) % (Count / 2))) + (head is [.., 0x81, 1] ? 0 : 1);
 
-    // Returns the key's prefix through the index number, or an empty span if it has none.
-    private static ReadOnlySpan<byte> HeadOf(ReadOnlySpan<byte> key)
+    /// <summary>Returns the key's prefix through the index number, or an empty span if it has none.</summary>
+    public static ReadOnlySpan<byte> HeadOf(ReadOnlySpan<byte> key)
     {
         if (NamespaceKey.NamespaceOf(key) != KeyNamespace.Tables)
             return [];

@@ -194,6 +194,9 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedCommandOutcom
     /// <summary>The committed transactions' locks that the write resolves in its own entry, or null.</summary>
     public MetLocks? Met { get; set; }
 
+    /// <summary>For a request that stages or publishes writes: the transaction's record after it.</summary>
+    public StagedTransaction? Staged { get; set; }
+
     /// <summary>
     /// For a decision or resolution: the encoded lock to resolve on each key of the request, which is empty for a key without one.
     /// </summary>

@@ -112,6 +112,11 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
         commit = default;
         if (met.MinimumCommit > readAt || !Rules.R14ReadsMeetLocks)
             return LockVisibility.Nothing;
+        if (!met.CommittedAt.IsZero)
+        {
+            commit = met.CommittedAt;
+            return LockVisibility.Committed;
+        }
         if (FindDecided(met.Transaction, decided) is not { } known)
             return LockVisibility.Undecided;
         commit = known.Commit;

@@ -43,7 +43,8 @@ internal sealed class LockWaits(
             return response;
 
         long begun = Options.TimeProvider.GetTimestamp();
-        while (response is { Status: ShardStatus.Locked, LockedKey: { } key, Lock: { } met } && MayWait(request, met))
+        while (response is { Status: ShardStatus.Locked, LockedKey: { } key, Lock: { } met } && MayWait(request, met)
+            && !StagedTransaction.IsStaged(met))
         {
             TimeSpan left = Options.LockWait - Options.TimeProvider.GetElapsedTime(begun);
             if (left <= TimeSpan.Zero)

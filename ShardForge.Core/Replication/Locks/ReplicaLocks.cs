@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Staging;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication.Locks;
@@ -44,6 +45,9 @@ internal sealed class ReplicaLocks
         _continuations = continuations;
     }
 
+    /// <summary>The transactions with staged writes. Those writes are not in this table, but may count as locks too.</summary>
+    public StagedTransactions Staged { get; } = new();
+
     /// <summary>Whether no key is locked.</summary>
     public bool IsEmpty => Volatile.Read(ref _count) == 0;
 
@@ -67,6 +71,7 @@ internal sealed class ReplicaLocks
         _removed.Clear();
         _replaced.Clear();
         _order.Reset(SortedMap.Empty);
+        Staged.Load(engine);
         using (SpaceCursor iterator = new(engine, KeySpace.Lock))
         {
             while (iterator.MoveNext())
@@ -106,6 +111,8 @@ internal sealed class ReplicaLocks
         StorageBatchReader reader = new(encodedBatch);
         while (reader.MoveNext())
         {
+            if (StagedTransaction.IsRecordKey(reader.Key))
+                Staged.Prepare(reader.Key, reader.Kind == StorageOperationKind.Put ? reader.Value : default);
             if (MvccKey.SpaceOf(reader.Key) != KeySpace.Lock || shape.HidesEngineKey(reader.Key))
                 continue;
             if (reader.Kind == StorageOperationKind.Put)
@@ -125,6 +132,7 @@ internal sealed class ReplicaLocks
         if (!_prepared)
             return;
         _prepared = false;
+        Staged.Settle();
         int first = gone.Count;
         foreach (HeldLock held in _removed)
         {
@@ -184,7 +192,7 @@ internal sealed class ReplicaLocks
     /// <summary>Returns the lowest minimum commit timestamp of any lock, or <see cref="Timestamp.Max"/> if there is no lock.</summary>
     public Timestamp LowestMinimumCommit()
     {
-        Timestamp lowest = Timestamp.Max;
+        Timestamp lowest = Staged.LowestCommit();
         if (!IsEmpty)
         {
             foreach (HeldLock held in _byKey.All())

@@ -1,6 +1,7 @@
 using System.Buffers;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Splits;
+using ShardForge.Replication.Staging;
 using ShardForge.Replication.Writes;
 using ShardForge.Storage;
 
@@ -66,6 +67,10 @@ internal static class EntryEncoder
             {
                 WriteEncoder.WriteVersions(batch, write);
                 WriteEncoder.EndMetLocks(lockBatch, write);
+            }
+            else if (command is RegisteredWrite { Request.IsStaging: true } staging)
+            {
+                StagingSteps.Encode(lockBatch, staging);
             }
             else if (command is RegisteredWrite step)
             {

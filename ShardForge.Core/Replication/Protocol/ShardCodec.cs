@@ -1,5 +1,6 @@
 using System.Buffers;
 using ShardForge.Replication.RowLocks;
+using ShardForge.Replication.Staging;
 
 namespace ShardForge.Replication.Protocol;
 
@@ -10,7 +11,7 @@ namespace ShardForge.Replication.Protocol;
 ///   scan    | range | read at 8 | order 1 | after 8 and pushdown, if flagged | entries max 4 | bytes max 4 | decided |
 ///   write   | id 16 | known timestamp 8 | flags 1 | step 1 | change 1 | age 8 | commit at 8 | prewrite? | writes | expected value? | start? | read keys | read ranges | locked at? | lives? |
 ///   many    | read at 8 | bytes max 4 | keys | decided |
-///   changes | watch id 16 | range | slots | after 8 | up to 8 | bytes max 4 |
+///   changes | watch id 16 | range | slots | after 8 | up to 8 | bytes max 4 | 1, if it may omit |
 ///   watch   | step 1 | watch id 16 | range | slots | after 8 | milliseconds 4 |
 ///   ping    | nothing |
 ///   validate    | id 16 | start 8 | age 8 | commit 8 | read keys | read ranges | decided |
@@ -60,6 +61,9 @@ internal static class ShardCodec
         Admission = 12,
         RowLock = 13,
         KeyLease = 14,
+
+        /// <summary>Precedes the kind of a multi-get or scan of staged writes, with their transaction 16 and sequence number 8.</summary>
+        Staged = 20,
     }
 
     public static void Write(IBufferWriter<byte> target, ShardCall call)
@@ -67,6 +71,12 @@ internal static class ShardCodec
         ShardRequest request = call.Request;
         ShardWriter writer = new(target);
         writer.Byte(Version);
+        if (request is ReadRequest { Staged: { } staged })
+        {
+            writer.Byte((byte)Kind.Staged);
+            writer.Id(staged.Transaction);
+            writer.UInt64(staged.Sequence);
+        }
         writer.Byte((byte)(request switch
         {
             GetRequest => Kind.Get,
@@ -107,6 +117,8 @@ internal static class ShardCodec
                 writer.UInt64(changes.After.Value);
                 writer.UInt64(changes.UpTo.Value);
                 writer.Int32(changes.BytesMax);
+                if (changes.MayOmit)
+                    writer.Byte(1);
                 break;
             case WatchRequest watch:
                 writer.Byte((byte)watch.Step);
@@ -187,6 +199,7 @@ internal static class ShardCodec
     {
         ShardReader reader = new(bytes);
         CheckVersion(reader.Byte(), "request");
+        StagedUpTo? staged = reader.TryByte((byte)Kind.Staged) ? new(reader.Id(), reader.UInt64()) : null;
         Kind kind = (Kind)reader.Byte();
         ShardId shard = new(reader.Int32());
         Epoch epoch = new(reader.UInt64());
@@ -208,6 +221,7 @@ internal static class ShardCodec
                 After = reader.Timestamp(),
                 UpTo = reader.Timestamp(),
                 BytesMax = reader.NotNegative(),
+                MayOmit = reader.TryByte(1),
             },
             Kind.Watch => new WatchRequest
             {
@@ -254,6 +268,11 @@ internal static class ShardCodec
             _ => throw new InvalidDataException($"Unknown shard request kind {(byte)kind}."),
         };
         reader.End();
+        if (staged is not null)
+        {
+            request = request is ReadRequest read and (GetManyRequest or ScanRequest) ? read with { Staged = staged }
+                : throw new InvalidDataException($"A shard request of kind {(byte)kind} cannot read staged writes.");
+        }
         return new ShardCall(shard, epoch, request);
     }
 
@@ -427,7 +446,7 @@ internal static class ShardCodec
             prewrite = new PrewriteSpec { Primary = primary, SecondaryKeys = others, IsExplicit = reader.Boolean() };
         }
 
-        if (step > WriteStep.Mark || (step == WriteStep.Prewrite) != (prewrite is not null))
+        if (step > WriteStep.Stage || (step == WriteStep.Prewrite) != (prewrite is not null))
             throw new InvalidDataException(
                 $"Invalid write request: step {(byte)step} {(prewrite is null ? "without" : "with")} prewrite data.");
         KeyWrite[] writes = new KeyWrite[reader.Count(elementBytesMin: 2)];

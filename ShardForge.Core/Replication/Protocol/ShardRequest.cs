@@ -5,6 +5,7 @@ using ShardForge.Replication.Feed;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Reads;
 using ShardForge.Replication.RowLocks;
+using ShardForge.Replication.Staging;
 
 namespace ShardForge.Replication.Protocol;
 
@@ -22,6 +23,9 @@ internal abstract record ReadRequest : ShardRequest
 {
     /// <summary>Transactions whose outcome the reader knows, so that their locks do not block it (R23).</summary>
     public IReadOnlyList<DecidedTransaction> Decided { get; init; } = [];
+
+    /// <summary>If set, a multi-get or scan returns these staged writes instead of versions (R86). It needs feature level 4.</summary>
+    public StagedUpTo? Staged { get; init; }
 }
 
 /// <summary>A point read: of the newest value (R08), or at <see cref="ReadAt"/> if that is set (R07).</summary>
@@ -64,6 +68,11 @@ internal sealed record ChangesRequest : ShardRequest
 
     /// <summary>The end of the interval. The shard may return changes beyond it.</summary>
     public required Timestamp UpTo { get; init; }
+
+    /// <summary>
+    /// Whether a commit that is too large for a page may be cut short (R92). It needs feature level 4 and a range of tables.
+    /// </summary>
+    public bool MayOmit { get; init; }
 
     public required int BytesMax { get; init; }
 }
@@ -347,6 +356,16 @@ internal enum WriteStep : byte
     /// <see cref="ShardStatus.Decided"/>.
     /// </summary>
     Mark = 4,
+
+    /// <summary>
+    /// Stores staged writes and their transaction's record (R84); see <see cref="StagingRequests"/>. It needs feature level 4.
+    /// </summary>
+    Stage = 5,
+
+    /// <summary>
+    /// Turns committed staged writes into versions at <see cref="WriteRequest.CommitAt"/> (R89). It never leaves the leader.
+    /// </summary>
+    Publish = 6,
 }
 
 /// <summary>The transaction information that a prewrite stores in its locks (R14).</summary>
@@ -449,8 +468,11 @@ internal sealed record WriteRequest : ShardRequest
     /// </summary>
     public bool EndsCommitted => Step is WriteStep.Resolve or WriteStep.Decide && !CommitAt.IsZero;
 
-    /// <summary>Whether this is a resolution or a commit decision, which needs no timestamp of its own.</summary>
-    public bool EndsLocks => Step == WriteStep.Resolve || EndsCommitted;
+    /// <summary>Whether this is a resolution, a commit decision or a step of staged writes, which needs no timestamp of its own.</summary>
+    public bool EndsLocks => Step == WriteStep.Resolve || EndsCommitted || IsStaging;
+
+    /// <summary>Whether the request stages or publishes writes.</summary>
+    public bool IsStaging => Step is WriteStep.Stage or WriteStep.Publish;
 
     /// <summary>
     /// Returns the timestamp above which a version of the key at an index is a conflict (R12), or null for a blind write.

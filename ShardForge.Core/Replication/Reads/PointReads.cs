@@ -4,6 +4,7 @@ using ShardForge.Replication.Apply;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Staging;
 using ShardForge.Storage;
 using ShardForge.Storage.Lsm.Reads;
 
@@ -187,7 +188,10 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     private bool IsSettled(LeaderState? leader, ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
         MayRead(shape, key, epoch)
         && (leader is null || leader.IsIdle || !IsRegistered(leader, KeyComparer.Hash(key)))
-        && !(locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt);
+        && !MayMeetLock(key, readAt);
+
+    private bool MayMeetLock(ReadOnlySpan<byte> key, Timestamp readAt) =>
+        locks.Staged.Affect(key, readAt) || (locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt);
 
     private bool IsStillRight(LeaderState? leader, ShardShape shape, Timestamp readAt) =>
         leader?.IsLost != true && Core.Shape == shape && readAt >= Core.Applied.HistoryLimit;
@@ -290,11 +294,12 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
             ShardResponse? locked = null;
             VersionRead version;
             // Check for a lock before reading the engine; see ReplicaLocks.
-            if (locks.TryGet(key, out HeldLock? held) && held.Lowest <= readAt)
+            ReadOnlySpan<StagedTransaction> staged = locks.Staged.All;
+            if (MayMeetLock(key, readAt))
             {
                 using IStorageSnapshot snapshot = engine.Engine.CreateSnapshot();
                 version = MvccReader.Read(engine.Engine, key, readAt, snapshot);
-                locked = ReadThroughLock(engine.Engine, shape, key, readAt, decided, snapshot, version, ref expiry);
+                locked = ReadThroughLock(engine.Engine, staged, shape, key, readAt, decided, snapshot, version, ref expiry);
             }
             else
             {
@@ -431,12 +436,13 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         IStorageEngine engine, ShardShape shape, GetManyRequest request, ReadOnlySpan<byte> key, out VersionRead version)
     {
         // Check for a lock before reading the engine; see ReplicaLocks.
-        if (locks.TryGet(key, out HeldLock? held) && held.Lowest <= request.ReadAt)
+        ReadOnlySpan<StagedTransaction> staged = locks.Staged.All;
+        if (MayMeetLock(key, request.ReadAt))
         {
             using IStorageSnapshot snapshot = engine.CreateSnapshot();
             version = MvccReader.Read(engine, key, request.ReadAt, snapshot);
             Timestamp expiry = default;
-            return ReadThroughLock(engine, shape, key, request.ReadAt, request.Decided, snapshot, version, ref expiry);
+            return ReadThroughLock(engine, staged, shape, key, request.ReadAt, request.Decided, snapshot, version, ref expiry);
         }
 
         version = MvccReader.Read(engine, key, request.ReadAt);
@@ -445,12 +451,13 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
 
     // Applies a key's lock to a point read, within the read's engine snapshot. Returns null if the lock does not affect the read.
     private ShardResponse? ReadThroughLock(
-        IStorageEngine engine, ShardShape shape, ReadOnlySpan<byte> key, Timestamp readAt, IReadOnlyList<DecidedTransaction> decided,
-        IStorageSnapshot snapshot, VersionRead version, ref Timestamp expiry)
+        IStorageEngine engine, ReadOnlySpan<StagedTransaction> staged, ShardShape shape, ReadOnlySpan<byte> key, Timestamp readAt,
+        IReadOnlyList<DecidedTransaction> decided, IStorageSnapshot snapshot, VersionRead version, ref Timestamp expiry)
     {
-        if (MvccReader.ReadLock(engine, key, snapshot) is not { } bytes)
+        LockRecord? met = MvccReader.ReadLock(engine, key, snapshot) is { } bytes ? LockRecord.Decode(bytes)
+            : StagedTransactions.FindLock(staged, engine, key, readAt, snapshot);
+        if (met is null)
             return null;
-        LockRecord met = LockRecord.Decode(bytes);
         switch (hints.LookAt(met, readAt, decided, out Timestamp commit))
         {
             case LockVisibility.Undecided:

@@ -81,8 +81,9 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
     public ShardResponse? Validate(IStorageEngine engine, ShardShape shape, ReadSet reads)
     {
         // Fetch the locks before taking the engine snapshot; see ReplicaLocks.
+        StagedTransaction[] staged = locks.Staged.IsEmpty ? [] : FindStaged(reads);
         SortedMap mayBeLocked = locks.Ordered;
-        if (reads.Ranges.Count == 0 && AreKnownUnchanged(reads, mayBeLocked))
+        if (reads.Ranges.Count + staged.Length == 0 && AreKnownUnchanged(reads, mayBeLocked))
             return null;
         using IStorageSnapshot snapshot = engine.CreateSnapshot();
         foreach (ReadOnlyMemory<byte> key in reads.Keys)
@@ -92,6 +93,9 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
             {
                 return locked;
             }
+
+            if (CheckStaged(engine, staged, key.Span, reads, snapshot) is { } refusal)
+                return refusal;
 
             VersionRead newest = MvccReader.ReadHeader(engine, key.Span, reads.Commit, snapshot);
             if (newest.Timestamp > reads.Start)
@@ -110,7 +114,8 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
 
         foreach (KeyRange range in reads.Ranges)
         {
-            LockCursor lockCursor = new(engine, mayBeLocked, range, reverse: false, reads.Commit, snapshot);
+            StagedTransaction[] committing = staged.Length == 0 ? [] : Committing(staged, range, reads.Commit);
+            using LockCursor lockCursor = new(engine, mayBeLocked, range, reverse: false, reads.Commit, snapshot, committing);
             while (shape.MoveToOwn(lockCursor))
             {
                 if (CheckLock(lockCursor.Lock!, lockCursor.Key, reads) is { } locked)
@@ -120,7 +125,7 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
             // Avoid scanning a large table if recent writes show that it is unchanged; rows never expire, so only a write can change them.
             // The change buffer is not trusted if the range had a lock, which may leave the engine before its version reaches the buffer.
             if (IsKnownUnchanged(range, reads.Start) || (NamespaceKey.NamespaceOf(range.Start.Span) == KeyNamespace.Tables
-                && !mayBeLocked.HasAny(range) && changes.IsKnownUnchanged(range, reads.Start, reads.Commit)))
+                && committing.Length == 0 && !mayBeLocked.HasAny(range) && changes.IsKnownUnchanged(range, reads.Start, reads.Commit)))
                 continue;
             Func<ReadOnlySpan<byte>, bool>? isHidden = shape.MayHoldForeign ? shape.HidesEngineKey : null;
             if (MvccReader.HasVersionBetween(engine, range, reads.Start, reads.Commit, snapshot, isHidden, vacant.Ranges))
@@ -131,6 +136,30 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
             }
         }
 
+        return null;
+    }
+
+    // Returns the other transactions whose staged writes may be in the read set, and were not visible at its start.
+    private StagedTransaction[] FindStaged(ReadSet reads) => Array.FindAll(locks.Staged.All.ToArray(), each => each.Id != reads.Transaction
+        && !(each.Phase == StagedPhase.Committed && each.Commit <= reads.Start)
+        && (reads.Ranges.Any(each.Overlaps) || reads.Keys.Any(key => each.Covers(key.Span))));
+
+    private static StagedTransaction[] Committing(StagedTransaction[] staged, KeyRange range, Timestamp commit) =>
+        Array.FindAll(staged, each => each.Affects(commit) && each.Overlaps(range));
+
+    // A staged key without a row lock, such as a guard key, keeps its readers from committing even while its transaction is open (R91).
+    private ShardResponse? CheckStaged(
+        IStorageEngine engine, StagedTransaction[] staged, ReadOnlySpan<byte> key, ReadSet reads, IStorageSnapshot snapshot)
+    {
+        foreach (StagedTransaction each in staged)
+        {
+            if (StagedKey.Find(engine, each, key, snapshot) is not { } write)
+                continue;
+            if (write.Level == 0 && each.Phase != StagedPhase.Committed)
+                return Responses.Conflict(key, $"a staged write of transaction {each.Id}");
+            if (each.Affects(reads.Commit) && CheckLock(each.ToLock(write), key, reads) is { } refusal)
+                return refusal;
+        }
         return null;
     }
 

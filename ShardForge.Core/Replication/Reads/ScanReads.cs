@@ -79,7 +79,7 @@ internal sealed class ScanReads(
         try
         {
             // A follower that installs a snapshot reloads its locks while the engine is closed, so they are checked after entering it.
-            if (isClosed && locks.Ordered.HasAny(range.Keys))
+            if ((isClosed && locks.Ordered.HasAny(range.Keys)) || locks.Staged.Affecting(range.Keys, readAt).Length > 0)
                 return false;
 
             // The iterator acts as the engine snapshot, so the vacant ranges are fetched after it is created.
@@ -130,6 +130,7 @@ internal sealed class ScanReads(
         try
         {
             // Fetch the locks before taking the engine snapshot; see ReplicaLocks.
+            StagedTransaction[] staged = locks.Staged.Affecting(page.Rest, request.ReadAt);
             SortedMap locked = locks.Ordered;
             using IStorageSnapshot snapshot = engine.Engine.CreateSnapshot();
             if (Rules.R07ChecksAgain)
@@ -146,9 +147,9 @@ internal sealed class ScanReads(
             {
                 After = request.After,
             };
-            if (locked.Count > 0)
+            if (locked.Count + staged.Length > 0)
             {
-                LockCursor lockCursor = new(engine.Engine, locked, page.Rest, request.Reverse, request.ReadAt, snapshot);
+                using LockCursor lockCursor = new(engine.Engine, locked, page.Rest, request.Reverse, request.ReadAt, snapshot, staged);
                 if (!MergeLocks(shape, page, cursor, lockCursor, request))
                 {
                     return !page.IsEmpty
@@ -195,6 +196,11 @@ internal sealed class ScanReads(
         return page.TryAdd(at.Key, value, version);
     }
 
+    // Mostly needs no read of its own: the key's visible version tells, and a delete of a key without one changes nothing.
+    private static bool IsPublished(LockCursor at, MvccCursor? version, ScanRequest request) => !at.Lock!.CommittedAt.IsZero
+        && (version is not null ? version.Timestamp >= at.Lock.CommittedAt
+            : (at.Lock.Value is null && request.After is null) || at.IsPublished());
+
     // Merges versions and locks in key order. Returns false at an undecided lock; the page then holds everything before it.
     private bool MergeLocks(ShardShape shape, ScanPage page, MvccCursor cursor, LockCursor lockCursor, ScanRequest request)
     {
@@ -218,7 +224,7 @@ internal sealed class ScanReads(
                 case LockVisibility.Undecided:
                     page.EndBefore(lockCursor.Key);
                     return false;
-                case LockVisibility.Committed:
+                case LockVisibility.Committed when !IsPublished(lockCursor, order == 0 ? cursor : null, request):
                     if (!TryAdd(page, lockCursor, commit, request))
                         return true;
 

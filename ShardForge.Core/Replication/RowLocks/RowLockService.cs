@@ -1,19 +1,20 @@
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
+using ShardForge.Replication.Staging;
 
 namespace ShardForge.Replication.RowLocks;
 
 /// <summary>Answers <see cref="RowLockRequest"/>s at a shard's leader: it grants locks, and reads each key under its lock (R59).</summary>
 /// <remarks>The lock table is not replicated. A new leader, and each half of a split, asks all nodes for the locks of their transactions
 /// before it grants one or lets a commit write a row (R60).</remarks>
-internal sealed class RowLockService(ReplicaCore core, PointReads reads) : ReplicaPart(core)
+internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedRowLocks staged) : ReplicaPart(core)
 {
     private const int AnswerBytesMax = 4 * 1024 * 1024, VersionsWalkedMax = 256;
 
     /// <summary>Whether a write has to wait for <see cref="PrepareWriteAsync"/> before it can be checked against the locks.</summary>
     public bool IsUnknownFor(WriteRequest write) =>
-        write is { Start: not null, Step: WriteStep.Commit or WriteStep.Prewrite }
+        write is { Start: not null, Step: WriteStep.Commit or WriteStep.Prewrite or WriteStep.Stage }
         && Array.Exists(write.Writes, static each => NamespaceKey.NamespaceOf(each.Key.Span) == KeyNamespace.Tables)
         && Core.Leader is { } leader && !(leader.RowLocks is { Recovery.IsCompleted: true } table && table.IsOf(Core.Shape));
 
@@ -124,7 +125,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
     {
         RowLockResult[] results = new RowLockResult[request.Items.Count];
         table.TryLock(request, results);
-        ShardResponse? refusal = request.Step == RowLockStep.Peek ? null
+        ShardResponse? refusal = request.Step == RowLockStep.Peek ? PeekStaged(table, request, results)
             : await ReadAllAsync(leader, table, request, results, cancellationToken).ConfigureAwait(false);
         if (refusal is null && request.Step == RowLockStep.Wait && results[0].IsBlocked
             && !(request.Items[0].ReportsNewer && results[0].Value is not null))
@@ -148,6 +149,18 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
                 ? table.ListBlocked(request) : null,
         };
         return refusal ?? await ConfirmAsync(leader, table, answer, cancellationToken).ConfigureAwait(false);
+    }
+
+    private ShardResponse? PeekStaged(RowLockTable table, RowLockRequest request, RowLockResult[] results)
+    {
+        for (int i = 0; i < results.Length; i++)
+        {
+            if (staged.Check(table, request, request.Items[i], out RowLockOutcome? blocked) is { } refusal)
+                return refusal;
+            if (blocked is { } outcome)
+                results[i] = new RowLockResult(outcome);
+        }
+        return null;
     }
 
     /// <summary>Reads the keys that were granted, and releases the locks that are not to be kept.</summary>
@@ -189,6 +202,15 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads) : Repli
 
             if (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false))
                 return NotLeader();
+            RowLockOutcome? blocked = null;
+            if (!isBlocked && staged.Check(table, request, item, out blocked) is { } failure)
+                return failure;
+            if (blocked is { } byStaged)
+            {
+                results[i--] = new RowLockResult(byStaged);     // the key is looked at again, as a blocked one
+                continue;
+            }
+
             (ShardResponse? refusal, results[i]) = await reads.DeferAsync((Service: this, table.Shape, Request: request, Item: item),
                 static call => (call.Service.Read(call.Shape, call.Request, call.Item, out RowLockResult result), result),
                 cancellationToken).ConfigureAwait(false);

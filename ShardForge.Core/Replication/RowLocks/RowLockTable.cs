@@ -74,6 +74,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
         public List<Grant> Grants { get; } = new(2);
 
+        /// <summary>The grants that stand for staged writes, each with its level without them and the write's sequence number.</summary>
+        public List<(Grant Grant, RowLockLevel Without, ulong Sequence)>? Imposed { get; set; }
+
         public Waiter? Waiter { get; set; }
     }
 
@@ -224,6 +227,59 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             ReleaseLocked(owner, ref woken);
         }
 
+        Wake(woken);
+    }
+
+    /// <summary>Gives a transaction the lock that its staged write of a key stands for, so that others can wait for it (R85).</summary>
+    public void Impose(OperationId transaction, byte[] key, RowLockLevel level, ulong sequence)
+    {
+        lock (_gate)
+        {
+            (Owner owner, LockedKey locked) = (HearLocked(transaction), FindOrAddLocked(key));
+            RowLockLevel without = FindGrant(locked, transaction)?.Level ?? default;
+            GrantLocked(locked, owner, level);
+            (owner.Imposed ??= []).Add((FindGrant(locked, transaction)!, without, sequence));
+        }
+    }
+
+    /// <summary>Releases the locks of keys that a transaction has staged, except those that somebody is waiting for.</summary>
+    public void Yield(OperationId transaction, IEnumerable<(ReadOnlyMemory<byte> Key, ulong Sequence)> staged)
+    {
+        List<TaskCompletionSource>? woken = null;
+        lock (_gate)
+        {
+            if (!_owners.TryGetValue(transaction, out Owner? owner))
+                return;
+            foreach ((ReadOnlyMemory<byte> key, ulong sequence) in staged)
+            {
+                if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key.Span, out LockedKey? locked)
+                    || FindGrant(locked, transaction) is not { } grant)
+                    continue;
+                if (locked.Waiters is [_, ..])
+                    (owner.Imposed ??= []).Add((grant, default, sequence));
+                else
+                    LowerLocked(grant, default, ref woken);
+            }
+            owner.Grants.RemoveAll(static grant => grant.Level.IsNone);
+        }
+        Wake(woken);
+    }
+
+    /// <summary>Takes back the locks that stand for staged writes which were rolled back.</summary>
+    public void ReleaseImposed(OperationId transaction, Func<ulong, bool> isRolledBack)
+    {
+        List<TaskCompletionSource>? woken = null;
+        lock (_gate)
+        {
+            List<(Grant Grant, RowLockLevel Without, ulong Sequence)> imposed = _owners.GetValueOrDefault(transaction)?.Imposed ?? [];
+            for (int i = imposed.Count - 1; i >= 0; i--)
+            {
+                (Grant grant, RowLockLevel without, ulong sequence) = imposed[i];
+                if (!grant.Level.IsNone && isRolledBack(sequence))
+                    LowerLocked(grant, without, ref woken);
+            }
+            imposed.RemoveAll(each => each.Grant.Level.IsNone || isRolledBack(each.Sequence));
+        }
         Wake(woken);
     }
 
@@ -430,6 +486,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         }
 
         owner.Grants.Clear();
+        owner.Imposed = null;
         ForgetIfIdleLocked(owner);
     }
 

@@ -47,7 +47,8 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
             }
         }
 
-        return doneCount == request.Writes.Length ? Responses.Written(write.EarlierTimestamp, shape.Epoch) : null;
+        return doneCount == request.Writes.Length ? Responses.Written(write.EarlierTimestamp, shape.Epoch)
+            : conflicts.MeetStagedWrites(engine, write);
     }
 
     /// <summary>

@@ -3,6 +3,7 @@ using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
+using ShardForge.Replication.Staging;
 
 namespace ShardForge.Replication.Writes;
 
@@ -136,7 +137,7 @@ internal sealed class ShardWrites(
                 return wrong;
         }
 
-        return request.ReadRanges.Count > 0 || request.Packed is not null ? CheckRanges(shape, epoch) : null;
+        return request.ReadRanges.Count > 0 || request.Packed is not null || request.IsStaging ? CheckRanges(shape, epoch) : null;
     }
 
     // A resolution or commit decision needs no oracle timestamp and no horizon check, because it affects only locks that still exist. The
@@ -198,6 +199,9 @@ internal sealed class ShardWrites(
                 write.Leader.RowLocks?.End(write.Request.Id);
         }
 
+        if (write.Request.Step == WriteStep.Stage && fate == CommandOutcome.Applied)
+            StagedRowLocks.Replace(write.Leader.RowLocks, write.Request);
+
         return fate switch
         {
             CommandOutcome.Applied when write.ChangedValue is not null =>
@@ -233,11 +237,11 @@ internal sealed class ShardWrites(
         {
             int valueBytes = write.Value?.Length ?? 0;
             limits.CheckKey(write.Key.Span);
-            limits.CheckValue(valueBytes);
+            limits.CheckValue(request.IsStaging ? 0 : valueBytes);      // it has several values, each checked by its sender
             bytes += write.Key.Length + valueBytes;
         }
 
-        if (bytes > limits.TransactionBytesMax)
+        if (bytes > limits.TransactionBytesMax && !request.IsStaging)
             throw new LimitExceededException(nameof(Limits.TransactionBytesMax), limits.TransactionBytesMax, bytes);
         if (!AreAscending(request.Writes))
         {

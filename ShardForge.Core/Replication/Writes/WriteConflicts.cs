@@ -39,6 +39,38 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
         return IsDoomed(write, at, held.Lock) ?? Responses.Locked(held.Key, held.Lock);
     }
 
+    /// <summary>
+    /// Checks a write against the staged writes of other transactions (R85). It publishes those that have committed (R89).
+    /// </summary>
+    public ShardResponse? MeetStagedWrites(IStorageEngine engine, RegisteredWrite write)
+    {
+        WriteRequest request = write.Request;
+        ShardResponse? locked = null;
+        foreach (StagedTransaction other in locks.Staged.All)
+        {
+            // Blind writes go only to ranges that no other transaction can commit to.
+            if (other.Id == request.Id || request.Packed is not null || (request.Start is null && other.Phase == StagedPhase.Open))
+                continue;
+            for (int at = 0; at < request.Writes.Length; at++)
+            {
+                ReadOnlySpan<byte> key = request.Writes[at].Key.Span;
+                if (write.Skipped?[at] == true || StagedKey.Find(engine, other, key) is not { } staged
+                    || StagedKey.IsPublished(engine, other, key))
+                    continue;
+
+                // A key without a lock of its own is met when the end of its transaction has reached the row's shard first.
+                if (other.Phase == StagedPhase.Committed ? other.Commit > request.StartOf(at) : staged.Level != 0
+                    && request.Start is not null)
+                    return Responses.Conflict(key, $"a staged write of transaction {other.Id}");
+                if (other.Phase == StagedPhase.Committed)
+                    (write.Met ??= new MetLocks(request.Writes.Length)).Add(at, other.ToLock(staged), other.Commit);
+                else
+                    locked ??= Responses.Locked(key.ToArray(), other.ToLock(staged).WithoutValue());
+            }
+        }
+        return locked;
+    }
+
     // Handles another transaction's pessimistic or row lock. A blind put holds nothing, and queues for a pessimistic lock. A transaction
     // fails at once, because it may hold locks elsewhere and would usually find a newer version after waiting.
     public ShardResponse? FindPessimisticLock(RegisteredWrite write, int at)

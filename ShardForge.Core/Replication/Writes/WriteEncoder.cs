@@ -61,6 +61,11 @@ internal static class WriteEncoder
         }
     }
 
+    /// <summary>Writes one version of a committed transaction.</summary>
+    public static void PutVersion(StorageBatch batch, in KeyWrite write, Timestamp commit, OperationId id) =>
+        PutVersion(batch, write.Key.Span,
+        commit, id, write.Value.GetValueOrDefault().Span, write.Value is null, VersionHeader.ExpiryAfter(commit, write.LifeMilliseconds));
+
     // A packed write is never retried, so its versions need no operation id.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private static void PutPacked(StorageBatch batch, PackedWrites packed, Timestamp commit)
@@ -122,7 +127,7 @@ internal static class WriteEncoder
         Timestamp commit = default;
         if (write.Met?.Find(key, out commit) is not { } met)
             return false;
-        Invariant.Require(commit < write.CommitTimestamp && commit >= met.MinimumCommit);
+        Invariant.Require((commit < write.CommitTimestamp || write.Request.IsStaging) && commit >= met.MinimumCommit);
         PutVersion(
             batch, write.Request.Writes[key].Key.Span, commit, met.Transaction, met.Value, met.Value is null,
             VersionHeader.ExpiryAfter(commit, met.LifeMilliseconds));

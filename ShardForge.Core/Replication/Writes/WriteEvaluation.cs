@@ -4,6 +4,7 @@ using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
+using ShardForge.Replication.Staging;
 using ShardForge.Storage;
 
 namespace ShardForge.Replication.Writes;
@@ -16,6 +17,8 @@ internal sealed class WriteEvaluation(
     ReplicaCore core, ReplicaLocks locks, EndedOperations ended, WriteConflicts conflicts, CommitSteps steps, ReadValidator validator)
     : ReplicaPart(core)
 {
+    private readonly StagingSteps _staging = new(core, locks, conflicts);
+
     // For this many keys, taking a newer timestamp is cheaper than reading each key's newest version.
     private const int ManyKeys = 256, NewerTimestampsMax = 3;
 
@@ -50,10 +53,12 @@ internal sealed class WriteEvaluation(
             return NotLeader();
         try
         {
-            if (request.Step is WriteStep.Decide or WriteStep.Resolve or WriteStep.Mark)
+            if (request.Step is not (WriteStep.Commit or WriteStep.Prewrite))
             {
                 // A response without a proposal is in effect a read, so it needs the lease.
-                return steps.Evaluate(engine.Engine, write, shape, answer) is not { } known ? null
+                ShardResponse? known = request.IsStaging
+                    ? _staging.Evaluate(engine.Engine, write, shape) : steps.Evaluate(engine.Engine, write, shape, answer);
+                return known is null ? null
                     : await MayReadAsync(write.Leader, cancellationToken).ConfigureAwait(false) ? known : NotLeader();
             }
 
@@ -170,7 +175,7 @@ internal sealed class WriteEvaluation(
                 return locked;
         }
 
-        return null;
+        return conflicts.MeetStagedWrites(engine, write);
     }
 
     /// <summary>

@@ -207,6 +207,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
             After = cursor.Resolved,
             UpTo = upTo,
             BytesMax = _settings.PageBytesMax,
+            MayOmit = _settings.MayOmit(),
         };
         try
         {
@@ -407,4 +408,7 @@ internal sealed record ChangeFeedSettings
     public required TimeSpan ProgressInterval { get; init; }
 
     public required int PageBytesMax { get; init; }
+
+    /// <summary>Tells whether shards may cut large commits short; see <see cref="ChangesRequest.MayOmit"/>.</summary>
+    public Func<bool> MayOmit { get; init; } = static () => false;
 }

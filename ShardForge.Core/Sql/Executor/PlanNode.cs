@@ -182,7 +182,7 @@ internal abstract class PlanNode
         }
     }
 
-    protected static IEnumerable<List<SqlValue[]>> InBatches(IEnumerable<SqlValue[]> rows, StatementRun run)
+    public static IEnumerable<List<SqlValue[]>> InBatches(IEnumerable<SqlValue[]> rows, StatementRun run)
     {
         List<SqlValue[]> batch = [];
         long bytes = 0;

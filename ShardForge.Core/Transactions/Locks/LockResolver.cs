@@ -37,6 +37,10 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
 
     public async ValueTask<DecidedTransaction?> CheckLockAsync(LockRecord met, byte[] key, bool resolve, Deadline deadline)
     {
+        // The shard itself learns the outcome of staged writes (R88), so the caller only has to ask again.
+        if (StagedTransaction.IsStaged(met))
+            return null;
+
         KnownOutcomes.Outcome? outcome = _context.Known.Find(met.Transaction);
         outcome ??= await AskOnceAsync(met).WaitAsync(deadline.Token).ConfigureAwait(false);
         if (outcome is not { } known)

@@ -107,6 +107,9 @@ internal sealed class RowLockCalls(
 
     // ---- releases run in the background, one after the other
 
+    /// <summary>Delays all later requests and releases until a task, which never fails, has ended.</summary>
+    public void ReleaseAfter(Task work) => Released = Task.WhenAll(Released, work);
+
     public void Lower(RowLockItem[] items, bool mayBeOvertaken)
     {
         if (_asked.Length == 0 || _hasEnded)

@@ -10,7 +10,11 @@ namespace ShardForge.Transactions.Locks;
 /// <paramref name="IsValidatedUnwritten"/> is set.
 /// </remarks>
 [StructLayout(LayoutKind.Auto)]
-internal readonly record struct KeyClaim(RowLockLevel Level, Timestamp Moment, bool IsValidatedUnwritten);
+internal readonly record struct KeyClaim(RowLockLevel Level, Timestamp Moment, bool IsValidatedUnwritten)
+{
+    /// <summary>The number of the last savepoint before the key was first claimed.</summary>
+    public int Savepoint { get; init; }
+}
 
 /// <summary>The client-side record of one SQL transaction's row locks, with the timestamps at which their keys were read.</summary>
 /// <remarks>
@@ -27,7 +31,7 @@ internal sealed class TransactionRowLocks
     private readonly TransactionContext _context;
     private readonly ClientTransaction _transaction;
     private readonly RowLockCalls _calls;
-    private List<(byte[] Key, KeyClaim Before)>? _undo;
+    private List<(byte[] Key, KeyClaim Before, int Savepoint)>? _undo;
     private (RowLockItem Item, Timestamp Since)? _waiting;
     private long _lockedBytes;
 
@@ -125,7 +129,7 @@ internal sealed class TransactionRowLocks
             bytes += items[i].Held.IsNone ? items[i].Key.Length + OverheadBytes : 0;
         }
 
-        if (bytes > _context.Limits.TransactionBytesMax && step != RowLockStep.Peek)
+        if (bytes > _context.Limits.TransactionBytesMax && _transaction.Writes.Journal is null && step != RowLockStep.Peek)
             throw new LimitExceededException(nameof(Limits.TransactionBytesMax), _context.Limits.TransactionBytesMax, bytes);
         if (bytes > _lockedBytes && step != RowLockStep.Peek)
             _transaction.ReserveMemory(TransactionMemory.OfLocks(items.Length, bytes - _lockedBytes));
@@ -186,8 +190,11 @@ internal sealed class TransactionRowLocks
 
     private void SetLocked(byte[] key, KeyClaim before, KeyClaim claim, bool isUndone = true)
     {
+        int savepoint = _transaction.Writes.SavepointCount;
         if (isUndone)
-            _undo?.Add((key, before));
+            _undo?.Add((key, before, savepoint));
+        if (isUndone && claim != default)
+            claim = claim with { Savepoint = before == default ? savepoint : before.Savepoint };
         if (claim == default)
             _claims.Remove(key);
         else
@@ -233,20 +240,63 @@ internal sealed class TransactionRowLocks
         _calls.Lower([item with { Held = Find(item.Key).Level }], mayBeOvertaken: true);
     }
 
-    /// <summary>Sets a savepoint, and returns the position to pass to <see cref="RollbackTo"/>.</summary>
-    public int Mark() => (_undo ??= []).Count;
+    /// <summary>Joins the write buffer's last savepoint, and returns its number, to pass to <see cref="RollbackTo"/>.</summary>
+    public int Mark()
+    {
+        _undo ??= [];
+        return _transaction.Writes.SavepointCount;
+    }
 
     public void RollbackTo(int mark)
     {
-        if (_undo is null || _undo.Count <= mark)
+        int kept = _undo?.FindLastIndex(each => each.Savepoint < mark) + 1 ?? 0;
+        if (_undo is null || _undo.Count == kept)
             return;
-        Restore(_undo.Skip(mark).Reverse(), isUndone: false);
-        _undo.RemoveRange(mark, _undo.Count - mark);
+
+        Restore(_undo.Skip(kept).Reverse().Select(static each => (each.Key, each.Before)), isUndone: false);
+        _undo.RemoveRange(kept, _undo.Count - kept);
         _transaction.ReleaseUnusedMemory();
     }
 
     /// <summary>Releases all locks. <paramref name="committedIn"/> names a shard whose commit has already released them, if any.</summary>
     public void End(ShardId? committedIn = null) => _calls.End(committedIn);
+
+    // ---- staged writes, which stand for their keys' locks (R85)
+
+    /// <summary>See <see cref="RowLockCalls.ReleaseAfter"/>.</summary>
+    public void ReleaseAfter(Task work) => _calls.ReleaseAfter(work);
+
+    /// <summary>Returns, oldest first, the levels that keys had before their claims were changed after a savepoint.</summary>
+    public ILookup<byte[], (int Savepoint, RowLockLevel Before)> FindUpgrades() => (_undo ?? [])
+        .Where(static each => each.Before != default && each.Before.Savepoint < each.Savepoint)
+        .ToLookup(static each => each.Key, static each => (each.Savepoint, each.Before.Level), KeyComparer.Instance);
+
+    /// <summary>Drops the claims of keys that are staged. Their leaders have already dropped the locks.</summary>
+    public void Forget(List<byte[]> keys)
+    {
+        lock (_gate)
+        {
+            foreach (byte[] key in keys)
+            {
+                if (_claims.Remove(key, out KeyClaim claim) && !claim.Level.IsNone)
+                    _lockedBytes -= key.Length + OverheadBytes;
+            }
+            _undo?.RemoveAll(each => !_claims.ContainsKey(each.Key));
+        }
+    }
+
+    /// <summary>Claims a staged key again, at the level of its write. Returns false if the key still had a claim.</summary>
+    public bool Reclaim(byte[] key, RowLockLevel level)
+    {
+        KeyClaim before = Find(key);
+        if (level.IsNone || before.Level.Covers(level))
+            return false;
+
+        // Nobody else has written the key since it was staged, so any timestamp after its own read will do.
+        lock (_gate)
+            SetLocked(key, before, before with { Level = before.Level.With(level), Moment = Timestamp.Later(Newest, _transaction.Start) });
+        return before == default;
+    }
 
     // ---- for other threads
 

@@ -5,6 +5,7 @@ using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 using ShardForge.Routing;
 using ShardForge.Storage;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Transactions.Reads;
 
@@ -134,6 +135,13 @@ internal sealed class SnapshotReads(TransactionContext context)
         own.HasAny(range.Keys)
             ? OwnWritesMerge.RunAsync(ScanAsync(range, readAt, options.Reverse, limit: null, cancellationToken), own, range, options)
             : ScanAsync(range, readAt, options.Reverse, options.Limit, cancellationToken);
+
+    /// <summary>Scans a range in key order, merged with a transaction's buffered and staged writes.</summary>
+    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+        PlacedRange range, Timestamp readAt, OwnWrites own, ScanOptions options, CancellationToken cancellationToken) =>
+        own.Staged?.Overlaps(range.Keys) == true
+            ? own.MergeAsync(ScanAsync(range, readAt, options.Reverse, limit: null, cancellationToken), range, options, cancellationToken)
+            : ScanAsync(range, readAt, own.Buffered, options, cancellationToken);
 
     /// <summary>Scans a range with pushdown. The results are not in key order.</summary>
     public IAsyncEnumerable<IScanResult> ComputeAsync(

@@ -1,3 +1,6 @@
+using ShardForge.Replication.Leaders;
+using ShardForge.Transactions.Staging;
+
 namespace ShardForge.Transactions.Reads;
 
 /// <summary>A transaction's read set, used to validate its commit and to prefetch keys for a retry. Not thread-safe.</summary>
@@ -6,6 +9,7 @@ internal sealed class TransactionReads(bool isSerializable)
 {
     // Few transactions read more keys than this one at a time.
     private const int KeysReadAheadMax = 32;
+    private const int KeysKeptMax = 100_000;
 
     // Allocated on first use, because most SQL transactions read the snapshot directly and never need these.
     private HashSet<byte[]>? _unchanged;
@@ -74,6 +78,23 @@ internal sealed class TransactionReads(bool isSerializable)
         }
 
         return keys;
+    }
+
+    /// <summary>
+    /// Replaces a large number of read rows by one range for each of their indexes, which the commit validates as a whole.
+    /// </summary>
+    public void Coarsen()
+    {
+        if (_unchanged is null || _unchanged.Count % KeysKeptMax != 0)
+            return;
+
+        foreach (IGrouping<byte[], byte[]> keys in _unchanged.Where(static key => WriteJournal.IsStageable(key))
+            .GroupBy(static key => IndexBuckets.HeadOf(key).ToArray(), ByteOrder.Instance).ToArray())
+        {
+            Note(new PlacedRange(KeyRange.Between(keys.Min(ByteOrder.Instance), (byte[])[.. keys.Max(ByteOrder.Instance)!, 0]),
+                SlotRange.All));
+            _unchanged.ExceptWith(keys);
+        }
     }
 
     /// <summary>Stores prefetched values. A key joins the read set only when it is asked for.</summary>

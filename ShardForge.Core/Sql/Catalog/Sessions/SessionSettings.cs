@@ -44,7 +44,7 @@ internal sealed class SessionSettings
         ["lock_timeout"] = "0",
         ["log_min_duration_statement"] = "-1",
         ["log_parameter_max_length"] = "0",
-        ["transaction_timeout"] = "5min",
+        ["transaction_timeout"] = "0",
         ["deadlock_timeout"] = "1s",
 
         // This applies only to waits for nodes below feature level 4. Otherwise DDL waits as long as lock_timeout allows.

@@ -12,7 +12,7 @@ internal sealed class ChangedRows(StoreClient client, Table table, Timestamp fro
     // The feed reports progress after every round, so that a read never has to wait for a new change.
     private readonly IAsyncEnumerator<ChangeSet> _feed = client
         .WatchAsync(RowSnapshot.RowsOf(table), new FeedPosition(from), new WatchOptions { ProgressInterval = TimeSpan.Zero },
-            CancellationToken.None)
+            mayOmit: true, CancellationToken.None)
         .GetAsyncEnumerator(CancellationToken.None);
 
     private ChangeSet? _ahead;
@@ -21,8 +21,8 @@ internal sealed class ChangedRows(StoreClient client, Table table, Timestamp fro
     public Timestamp Position { get; private set; } = from;
 
     /// <summary>Advances <see cref="Position"/> towards a past timestamp, by whole commits.</summary>
-    /// <returns>The keys of the rows that those commits wrote.</returns>
-    public async ValueTask<byte[][]> NextAsync(Timestamp upTo, CancellationToken cancellationToken)
+    /// <returns>The keys of the rows that those commits wrote, in any order. They can be enumerated repeatedly.</returns>
+    public async ValueTask<IAsyncEnumerable<byte[]>> NextAsync(Timestamp upTo, CancellationToken cancellationToken)
     {
         HashSet<byte[]> keys = new(ByteOrder.Instance);
         while (Position < upTo && keys.Count < KeysAtOnce)
@@ -30,6 +30,15 @@ internal sealed class ChangedRows(StoreClient client, Table table, Timestamp fro
             cancellationToken.ThrowIfCancellationRequested();
             _ahead ??= await _feed.MoveNextAsync().ConfigureAwait(false)
                 ? _feed.Current : throw new InvalidOperationException("The feed ended.");
+            if (_ahead.Position.Timestamp <= upTo && StoreClient.IsOmitted(_ahead))
+            {
+                if (keys.Count > 0)
+                    break;
+                (Position, _ahead) = (_ahead.Position.Timestamp, null);
+                return client.ExportAsync(RowSnapshot.RowsOf(table), Position.Previous, Position, cancellationToken)
+                    .Select(static row => row.Key);
+            }
+
             Position = Timestamp.Earlier(_ahead.Position.Timestamp, upTo);
             if (_ahead.Position.Timestamp > upTo)
                 break;
@@ -37,7 +46,7 @@ internal sealed class ChangedRows(StoreClient client, Table table, Timestamp fro
             _ahead = null;
         }
 
-        return [.. keys];
+        return keys.ToAsyncEnumerable();
     }
 
     public ValueTask DisposeAsync() => _feed.DisposeAsync();

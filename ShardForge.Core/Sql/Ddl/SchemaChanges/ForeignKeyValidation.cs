@@ -14,6 +14,9 @@ internal sealed class ForeignKeyValidation(ForeignKeyLink link, EvaluationContex
 {
     private const int RowsAtOnce = 1_024, GoneMax = 10_000;
 
+    // After a commit of this many parents, all children are checked again.
+    private const int ChangedKeysMax = 100_000;
+
     // The referenced keys that were deleted or changed. Null if there were too many, in which case all rows are checked again.
     private List<SqlValue[]>? _gone = [];
 
@@ -47,13 +50,14 @@ internal sealed class ForeignKeyValidation(ForeignKeyLink link, EvaluationContex
         while (Changes?.Position < snapshot.At && _gone is not null)
         {
             RowSnapshot before = snapshot with { At = Changes.Position };
-            byte[][] keys = await Changes.NextAsync(snapshot.At, cancellationToken).ConfigureAwait(false);
+            byte[][] keys = await (await Changes.NextAsync(snapshot.At, cancellationToken).ConfigureAwait(false)).Take(ChangedKeysMax)
+                .ToArrayAsync(cancellationToken).ConfigureAwait(false);
             List<SqlValue[]> olds = (await before.FindAsync(keys, cancellationToken).ConfigureAwait(false))
                 .ConvertAll(row => Target.Storage.Read(row.Key, row.Value));
             byte[]?[] now = await snapshot
                 .GetManyAsync(olds.ConvertAll(row => (ReadOnlyMemory<byte>)link.EntryKeyOf(row)), cancellationToken).ConfigureAwait(false);
             _gone.AddRange(olds.Where((_, i) => now[i] is null).Select(link.ValuesOf).OfType<SqlValue[]>());
-            if (_gone.Count > (link.ChildIndex is null ? 0 : GoneMax))
+            if (keys.Length == ChangedKeysMax || _gone.Count > (link.ChildIndex is null ? 0 : GoneMax))
                 _gone = null;
         }
     }

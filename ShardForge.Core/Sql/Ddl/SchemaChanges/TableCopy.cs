@@ -60,12 +60,11 @@ internal sealed class TableCopy(
         while (changes.Position < upTo.At)
         {
             RowSnapshot before = upTo with { At = changes.Position };
-            byte[][] keys = await changes.NextAsync(upTo.At, _cancellation).ConfigureAwait(false);
+            IAsyncEnumerable<byte[]> keys = await changes.NextAsync(upTo.At, _cancellation).ConfigureAwait(false);
             RowSnapshot after = upTo with { At = changes.Position };
-            count += keys.Length;
-
+            
             // All old entries are deleted first, because a unique value may have moved from one row to another.
-            foreach (byte[][] some in conversion.Indexes.Length == 0 ? [] : keys.Chunk(RowsAtOnce))
+            await foreach (byte[][] some in (conversion.Indexes.Length == 0 ? keys.Take(0) : keys).Chunk(RowsAtOnce).ConfigureAwait(false))
             {
                 EntryBuffer gone = new();
                 foreach (KeyValuePair<byte[], byte[]> row in await before.FindAsync(some, _cancellation).ConfigureAwait(false))
@@ -74,8 +73,11 @@ internal sealed class TableCopy(
                 await BulkEntries.WriteAsync(_client.Context, gone, deletes: true, _cancellation).ConfigureAwait(false);
             }
 
-            foreach (byte[][] some in keys.Chunk(RowsAtOnce))
+            await foreach (byte[][] some in keys.Chunk(RowsAtOnce).ConfigureAwait(false))
+            {
+                count += some.Length;
                 await AddAsync(await after.FindAsync(some, _cancellation).ConfigureAwait(false), after).ConfigureAwait(false);
+            }
             await FlushAsync(after).ConfigureAwait(false);
             foreach (ForeignKeyValidation reference in references)
                 await reference.FollowAsync(after).ConfigureAwait(false);
@@ -164,7 +166,7 @@ internal sealed class TableCopy(
         if (!_mayHaveEntries || entries.Count == 0 || conversion.HasNoUniqueIndex)
             return null;
         Timestamp written = await _client.TakeTimestampAsync(_cancellation).ConfigureAwait(false);
-        RowSnapshot now = new(snapshot.Reads, written, context.Store.Transaction.Writes.Current);
+        RowSnapshot now = new(snapshot.Reads, written, context.Store.Transaction.Writes.View);
         foreach (ReadOnlyMemory<byte>[] keys in Enumerable.Range(0, entries.Count).Select(entries.KeyAt)
             .Where(key => conversion.IndexOf(key.Span) is { IsUnique: true, IsHidden: false }).Chunk(RowsAtOnce))
         {

@@ -71,7 +71,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
 
         if (_pending.Count == 0)
             _pendingKeys.Clear();
-        RowSnapshot snapshot = new(_client.Context.Reads, Timestamp.Later(_writtenUpTo, store.PrivateAt), store.Transaction.Writes.Current);
+        RowSnapshot snapshot = new(_client.Context.Reads, Timestamp.Later(_writtenUpTo, store.PrivateAt), store.Transaction.Writes.View);
         byte[]?[] found = await snapshot.GetManyAsync(unique, run.Cancellation).ConfigureAwait(false);
         int next = 0;
         foreach ((int row, TableIndex index, StoredEntry entry) in entries)
@@ -81,7 +81,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
                 throw DuplicateKey.OfNewRow(table, index, rows[row], run.Context);
             _client.Context.Limits.CheckKey(entry.Key);
             _client.Context.Limits.CheckValue(entry.Value!.Length);
-            if (!isBulk || snapshot.Own.TryGet(entry.Key, out _))
+            if (!isBulk || snapshot.Own.MayHave(entry.Key))
                 store.Put(entry.Key, entry.Value);
             else
                 _pending.Add(entry.Key, entry.Value);

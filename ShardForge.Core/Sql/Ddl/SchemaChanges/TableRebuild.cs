@@ -61,7 +61,7 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
 
     private async ValueTask<Table> RebuildAsync()
     {
-        bool hasOwnRows = _work.IsPrivate(old) || _store.Transaction.Writes.Current.HasAny(RowSnapshot.RowsOf(old).Keys);
+        bool hasOwnRows = _work.IsPrivate(old) || _store.Transaction.Writes.View.HasAny(RowSnapshot.RowsOf(old).Keys);
         FilledIndexes? filled = !hasOwnRows && rewrite is null && _work.Job.Filled?.AreFor(wanted) == true ? _work.Job.Filled : null;
         _work.Job.Filled = null;
         Table table = filled?.Table ?? await DrawRangesAsync().ConfigureAwait(false);
@@ -190,5 +190,5 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
 
     private ValueTask<Timestamp> NowAsync() => _work.Service.Client.TakeTimestampAsync(_cancellation);
 
-    private RowSnapshot SnapshotAt(Timestamp at) => new(_work.Service.Client.Context.Reads, at, _store.Transaction.Writes.Current);
+    private RowSnapshot SnapshotAt(Timestamp at) => new(_work.Service.Client.Context.Reads, at, _store.Transaction.Writes.View);
 }

@@ -4,6 +4,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Monitoring;
@@ -115,6 +116,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
             for (int first = 0; first < some.Count; first += BatchRowsMax)
             {
                 List<SqlValue[]> shown = some.GetRange(first, Math.Min(BatchRowsMax, some.Count - first));
+                if (run.Transaction.Transaction.IsStagingDue)
+                    await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
                 List<SqlValue[]> rows = new(shown.Count);
                 using (new SequenceBatch(run, NextValues, shown.Count))
                 {
@@ -142,9 +145,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
     {
         // The source may read the target table, so all of it is read before the first write. A row-by-row statement uses a frozen view
         // instead.
-        using StatementMemory.Share memory = run.Memory.Open();
-        IAsyncEnumerable<List<SqlValue[]>> source = run.IsRowByRow ? Source.ReadAsync(run, seed)
-            : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
+        IAsyncEnumerable<List<SqlValue[]>> source =
+            run.IsRowByRow ? Source.ReadAsync(run, seed) : RowBuffer.ReadAllFirstAsync(Source.ReadAsync(run, seed), run);
         Upsert? upsert = CreateUpsert(run);
         int batchRows = run.IsRowByRow ? 1 : BatchRowsMax;
         await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
@@ -162,6 +164,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     private async ValueTask<List<SqlValue[]>> WriteAsync(List<SqlValue[]> shown, Upsert? upsert, StatementRun run)
     {
+        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
+        run.References?.SpillIfLarge(run);
         List<NewRow> rows = new(shown.Count);
         ExceptionDispatchInfo? failure = null;
         try

@@ -5,6 +5,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -51,6 +52,8 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
 
     private async ValueTask<List<SqlValue[]>> ChangeAsync(List<SqlValue[]> shown, bool areLocked, StatementRun run)
     {
+        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
+        run.References?.SpillIfLarge(run);
         List<ChangedRow> rows = new(shown.Count);
         ExceptionDispatchInfo? failure = null;
         try
@@ -134,6 +137,8 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
 
     private async ValueTask<List<SqlValue[]>> DeleteAsync(List<SqlValue[]> shown, bool areLocked, StatementRun run)
     {
+        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
+        run.References?.SpillIfLarge(run);
         if (areLocked)
         {
             await run.Transaction.Rows.StrengthenAsync(Table, shown.Select(row => (found.KeyOf(row), Level)), run.Cancellation)

@@ -1,5 +1,7 @@
 using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax.Tree;
@@ -36,29 +38,94 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
         {
             await foreach (List<SqlValue[]> rows in source.ReadAsync(run, seed).ConfigureAwait(false))
             {
-                foreach (SqlValue[] row in rows.Where(row => seen.Add(KeyOf(row)) || WasPassed(row, run)))
-                    yield return [row];
+                foreach (SqlValue[] row in rows)
+                {
+                    if (seen.Add(KeyOf(row)) || await WasPassedAsync(row, run).ConfigureAwait(false))
+                        yield return [row];
+                }
             }
 
             yield break;
         }
 
-        List<SqlValue[]> found = await source.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
+        List<SqlValue[]> found = [];
+        IAsyncEnumerator<List<SqlValue[]>> batches = source.ReadAsync(run, seed).GetAsyncEnumerator(CancellationToken.None);
+        await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = batches.ConfigureAwait(false);
+        while (!memory.IsFull && await batches.MoveNextAsync().ConfigureAwait(false))
+        {
+            memory.AddAll(batches.Current);
+            found.AddRange(batches.Current);
+        }
+        if (memory.IsFull)
+        {
+            memory.Clear();
+            IAsyncEnumerable<List<SqlValue[]>> all = ResumeAsync(found, batches);
+            await foreach (List<SqlValue[]> rows in (source is TableScanNode ? RowBuffer.ReadAllFirstAsync(all, run) : SortAsync(all, run))
+                .ConfigureAwait(false))
+            {
+                yield return rows;
+            }
+            yield break;
+        }
+
         List<SqlValue[]> again = found.Count > 1 ? found.FindAll(row => !seen.Add(KeyOf(row))) : [];
         if (again.Count > 0)
             found = [.. found.DistinctBy(KeyOf, ByteOrder.Instance)];
         for (int first = 0; first < found.Count; first += PlanNode.BatchRowsMax)
             yield return found.Count <= PlanNode.BatchRowsMax
                 ? found : found.GetRange(first, Math.Min(PlanNode.BatchRowsMax, found.Count - first));
-        foreach (SqlValue[] row in again.Where(row => WasPassed(row, run)))
-            yield return [row];
+        foreach (SqlValue[] row in again)
+        {
+            if (await WasPassedAsync(row, run).ConfigureAwait(false))
+                yield return [row];
+        }
+    }
+
+    private static async IAsyncEnumerable<List<SqlValue[]>> ResumeAsync(List<SqlValue[]> first, IAsyncEnumerator<List<SqlValue[]>> rest)
+    {
+        foreach (SqlValue[][] rows in first.Chunk(PlanNode.BatchRowsMax))
+            yield return [.. rows];
+        first.Clear();
+        while (await rest.MoveNextAsync().ConfigureAwait(false))
+            yield return rest.Current;
+    }
+
+    /// <summary>Finds the repeated rows of a join that does not fit into memory, by sorting it by key.</summary>
+    private async IAsyncEnumerable<List<SqlValue[]>> SortAsync(IAsyncEnumerable<List<SqlValue[]>> joined, StatementRun run)
+    {
+        using ExternalSorter sorter = new(run, [SortKey.OfSlot(SqlTypes.Bytea, target.KeySlot)]);
+        await foreach (List<SqlValue[]> rows in joined.ConfigureAwait(false))
+            rows.ForEach(sorter.Add);
+
+        byte[]? previous = null;
+        foreach (List<SqlValue[]> rows in PlanNode.InBatches(sorter.Read(), run))
+        {
+            List<SqlValue[]> first = [], again = [];
+            foreach (SqlValue[] row in rows)
+            {
+                (UniqueKeys.IsSame(previous, KeyOf(row)) ? again : first).Add(row);
+                previous = KeyOf(row);
+            }
+            if (first.Count > 0)
+                yield return first;
+            foreach (SqlValue[] row in again)
+            {
+                if (await WasPassedAsync(row, run).ConfigureAwait(false))
+                    yield return [row];
+            }
+        }
     }
 
     /// <summary>
     /// Returns whether a row was skipped because its newer version failed the recheck. It may still qualify with another join partner.
     /// </summary>
-    private bool WasPassed(SqlValue[] row, StatementRun run) => recheck is not null && run.Transaction.Rows.LocksRowsOf(target.Table)
-        && !run.Transaction.Transaction.Writes.Contains(KeyOf(row));
+    private async ValueTask<bool> WasPassedAsync(SqlValue[] row, StatementRun run)
+    {
+        if (recheck is null || !run.Transaction.Rows.LocksRowsOf(target.Table))
+            return false;
+        await run.Transaction.Transaction.Staging.RecallAsync([KeyOf(row)], run.Cancellation).ConfigureAwait(false);
+        return !run.Transaction.Transaction.Writes.Contains(KeyOf(row));
+    }
 
     /// <summary>Lists the lock on the row of a primary-key lookup.</summary>
     public bool TryListLock(LocksAhead locks, RowLockLevel level, StatementRun run, SqlValue[] seed) =>

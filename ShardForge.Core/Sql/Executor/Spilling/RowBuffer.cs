@@ -14,6 +14,30 @@ internal sealed class RowBuffer(StatementRun run) : IDisposable
 
     public bool IsEmpty => _batches.Count == 0;
 
+    /// <summary>Reads all rows before it returns the first, in batches of about <see cref="PlanNode.BatchRowsMax"/>.</summary>
+    public static async IAsyncEnumerable<List<SqlValue[]>> ReadAllFirstAsync(IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run)
+    {
+        using RowBuffer all = new(run);
+        await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
+            all.Add(rows);
+
+        long position = 0;
+        while (all.ReadBatch(ref position) is { Count: > 0 } batch)
+            yield return batch;
+    }
+
+    /// <summary>Like <see cref="Read"/>, but joins small batches. The list is empty at the end.</summary>
+    public List<SqlValue[]> ReadBatch(ref long position)
+    {
+        List<SqlValue[]> batch = Read(ref position) ?? [];
+        for (long bytes = 0; batch.Count < PlanNode.BatchRowsMax && bytes < PlanNode.BatchBytesMax && Read(ref position) is { } more;)
+        {
+            batch.AddRange(more);
+            bytes += more.Sum(StatementMemory.SizeOf);
+        }
+        return batch;
+    }
+
     public void Add(List<SqlValue[]> rows)
     {
         if (rows.Count == 0)

@@ -82,6 +82,9 @@ internal sealed class RowLocker(TransactionStore store)
     public async ValueTask<RowLockResult[]> LockAsync(
         IReadOnlyList<KeyToLock> keys, Timestamp snapshot, bool knowsValues, bool stopsAtDuplicate, CancellationToken cancellationToken)
     {
+        if (store.Transaction.Writes.Staged is not null)
+            await store.Transaction.Staging.RecallAsync(keys.Select(static key => key.Item.Key), cancellationToken).ConfigureAwait(false);
+
         RowLockResult[] results = new RowLockResult[keys.Count];
         List<int> open = await AnswerWithoutLocksAsync(keys, results, knowsValues, cancellationToken).ConfigureAwait(false);
         for (int i = _ahead is { Count: > 0 } ? open.Count - 1 : -1; i >= 0; i--)

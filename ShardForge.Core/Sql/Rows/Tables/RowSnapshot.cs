@@ -1,11 +1,11 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Storage;
 using ShardForge.Transactions.Reads;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Sql.Rows.Tables;
 
 /// <summary>Reads the store at any timestamp, merged with a transaction's own writes. These reads are not validated at commit.</summary>
-internal sealed record RowSnapshot(SnapshotReads Reads, Timestamp At, SortedMap Own)
+internal sealed record RowSnapshot(SnapshotReads Reads, Timestamp At, OwnWrites Own)
 {
     public static PlacedRange RangeOf(byte[] prefix) => new(NamespaceKey.Prefix(KeyNamespace.Tables, prefix), SlotRange.All);
 
@@ -21,11 +21,11 @@ internal sealed record RowSnapshot(SnapshotReads Reads, Timestamp At, SortedMap 
         List<int> others = new(keys.Count);
         for (int i = 0; i < values.Length; i++)
         {
-            if (!Own.TryGet(keys[i].Span, out values[i]))
+            if (!Own.Buffered.TryGet(keys[i].Span, out values[i]))
                 others.Add(i);
         }
 
-        return Reads.FillAsync(keys, others, values, At, passesBarrier: true, cancellationToken);
+        return Own.OverlayAsync(keys, Reads.FillAsync(keys, others, values, At, passesBarrier: true, cancellationToken), cancellationToken);
     }
 
     /// <summary>Returns those of the keys that exist, with their values.</summary>

@@ -25,14 +25,14 @@ internal sealed class FreedKeys(ClientTransaction transaction)
     /// <exception cref="TransactionConflictException">The transaction has reused this key.</exception>
     public void RequireReadable(ReadOnlySpan<byte> key)
     {
-        if (transaction.Writes.Contains(key) && FindKeysOfTable(key)?.Contains(key.ToArray()) == true)
+        if (transaction.Writes.MayContain(key) && FindKeysOfTable(key)?.Contains(key.ToArray()) == true)
             throw Conflict();
     }
 
     /// <exception cref="TransactionConflictException">The transaction has reused a key of the table that the range is in.</exception>
     public void RequireScannable(KeyRange range)
     {
-        if (FindKeysOfTable(range.Start.Span)?.Any(key => transaction.Writes.Contains(key)) == true)
+        if (FindKeysOfTable(range.Start.Span)?.Any(key => transaction.Writes.MayContain(key)) == true)
             throw Conflict();
     }
 

@@ -1,7 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Replication.Reads;
-using ShardForge.Storage;
 using ShardForge.Transactions.Reads;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Sql.Rows.Transactions;
 
@@ -31,11 +31,11 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     /// </summary>
     protected bool HidesLaterStorages { get; set; }
 
-    private SortedMap? Frozen { get; init; }
+    private OwnWrites? Frozen { get; init; }
 
     public bool IsFrozen => Frozen is not null;
 
-    private SortedMap Own => Frozen ?? Owner.Transaction.Writes.Current;
+    private OwnWrites Own => Frozen ?? Owner.Transaction.Writes.View;
 
     private SnapshotReads Reads => Owner.Client.Context.Reads;
 
@@ -66,10 +66,10 @@ internal class StoreView(TransactionStore? owner) : IRowStore
         {
             ReadAt = moment,
             PrivateAt = Timestamp.Later(moment, Owner.PrivateAt),
-            Frozen = seesOwnWrites ? null : SortedMap.Empty,
+            Frozen = seesOwnWrites ? null : OwnWrites.None,
         };
 
-    private StoreView Copy(SortedMap? frozen) => new(Owner)
+    private StoreView Copy(OwnWrites? frozen) => new(Owner)
     {
         ReadAt = ReadAt,
         PrivateAt = PrivateAt,
@@ -99,7 +99,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     public Guid NextRowId() => Owner.TakeRowId();
 
     private bool TryGetOwn(ReadOnlySpan<byte> key, out byte[]? value) =>
-        Frozen is null ? Owner.Transaction.Writes.TryGet(key, out value) : Frozen.TryGet(key, out value);
+        Frozen is { } frozen ? frozen.Buffered.TryGet(key, out value) : Owner.Transaction.Writes.TryGet(key, out value);
 
     private Timestamp MomentOf(ReadOnlySpan<byte> key) => Owner.IsPrivate(key) ? PrivateAt : ReadAt;
 
@@ -117,7 +117,11 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     }
 
     /// <remarks>All keys of one call must belong to the same table.</remarks>
-    public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
+    public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
+        Owner.Transaction.Writes.Staged is null ? GetUnstagedAsync(keys, cancellationToken)
+            : Own.OverlayAsync(keys, GetUnstagedAsync(keys, cancellationToken), cancellationToken);
+
+    private ValueTask<byte[]?[]> GetUnstagedAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
         byte[]?[] values = new byte[]?[keys.Count];
@@ -130,7 +134,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
             if (TryGetOwn(key, out values[i]) || IsHidden(key))
                 continue;
             if (IsValidated(key))
-                Owner.Transaction.KeepUnchanged(key.ToArray());
+                Owner.Transaction.KeepRowUnchanged(key.ToArray());
             if (values.Length > 1 || !Reads.TryGet(key, at, out values[i]))
                 (others ??= new(values.Length - i)).Add(i);
         }
@@ -143,7 +147,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     {
         Freed?.RequireScannable(range.Keys);
         IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries = IsHidden(range.Keys.Start.Span)
-            ? OwnWritesMerge.RunAsync(AsyncEnumerable.Empty<KeyValuePair<byte[], byte[]>>(), Own, range, options)
+            ? Own.MergeAsync(AsyncEnumerable.Empty<KeyValuePair<byte[], byte[]>>(), range, options, cancellationToken)
             : Reads.ScanAsync(range, MomentOf(range.Keys.Start.Span), Own, options, cancellationToken);
         return IsValidated(range.Keys.Start.Span) ? Owner.Transaction.KeepUnchangedAsync(range, options, entries) : entries;
     }
@@ -154,6 +158,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
         Freed?.RequireScannable(range);
         return IsValidated(range.Start.Span) || IsHidden(range.Start.Span) ? null
             : !Own.HasAny(range) ? Reads.ComputeAsync(range, MomentOf(range.Start.Span), program, cancellationToken)
-            : Frozen is null ? null : Reads.TryCompute(range, MomentOf(range.Start.Span), Frozen, program, cancellationToken);
+            : Frozen is not { } frozen || frozen.Staged?.Overlaps(range) == true ? null
+            : Reads.TryCompute(range, MomentOf(range.Start.Span), frozen.Buffered, program, cancellationToken);
     }
 }

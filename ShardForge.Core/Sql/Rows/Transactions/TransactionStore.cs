@@ -22,6 +22,7 @@ internal sealed class TransactionStore : StoreView
 {
     private readonly OperationId _rowIds;
     private uint _rowCount;
+    private int _openBatches;
     private Timestamp _rowVersion;
 
     /// <summary>Wraps a transaction that takes no locks, because it only reads or relies on validation alone.</summary>
@@ -42,6 +43,7 @@ internal sealed class TransactionStore : StoreView
         Tables = new TransactionTableLocks(this, session, lockClock);
         session.TableLocks.Shared.Transaction = transaction;
         transaction.OnEnd += End;
+        transaction.AllowStaging();
     }
 
     public ClientTransaction Transaction { get; }
@@ -214,7 +216,7 @@ internal sealed class TransactionStore : StoreView
     /// <summary>Decides whether a client statement with this plan takes row locks, and how it reads.</summary>
     public void ChooseLocking(IStatementAccess plan)
     {
-        SkipsLocks = MaySkipLocks && (plan.FastPaths & FastPaths.OptimisticAutocommit) != FastPaths.None;
+        Transaction.SkipsRowLocks = SkipsLocks = MaySkipLocks && (plan.FastPaths & FastPaths.OptimisticAutocommit) != FastPaths.None;
         ReadsOneRow = Snapshot.IsZero && (plan.FastPaths & (FastPaths.PointRead | FastPaths.SingleRowWrite)) != FastPaths.None;
     }
 
@@ -258,6 +260,27 @@ internal sealed class TransactionStore : StoreView
     /// </summary>
     public void WriteDerived(byte[] key, byte[]? value) => Transaction.PutOwned(key, value);
 
+    /// <summary>Begins a batch of row changes, after staging the earlier ones if they take too much memory (R84).</summary>
+    /// <remarks>A batch relies on what its locks have read back, so a function that it calls stages nothing.</remarks>
+    public async ValueTask<OpenBatch> BeginBatchAsync(CancellationToken cancellationToken)
+    {
+        if (Transaction.IsStagingDue)
+            await TryStageAsync(cancellationToken).ConfigureAwait(false);
+        _openBatches++;
+        return new OpenBatch(this);
+    }
+
+    /// <summary>Stages all buffered rows now. Returns false if that is not possible.</summary>
+    public async ValueTask<bool> TryStageAsync(CancellationToken cancellationToken)
+    {
+        if (_openBatches > 0 || Transaction.Writes.Journal is null)
+            return false;
+
+        Transaction.Rows.NoteRead(PrivateAt);
+        await Transaction.Staging.StageAsync(cancellationToken).ConfigureAwait(false);
+        return true;
+    }
+
     /// <remarks><code>| timestamp of the transaction 8 | its id 4 | number of the row 4 |</code></remarks>
     public Guid TakeRowId()
     {
@@ -295,5 +318,11 @@ internal sealed class TransactionStore : StoreView
     {
         Session!.NoteEnded(Transaction);
         Schema?.End();
+    }
+
+    /// <summary>A batch of row changes, which lasts until it is disposed.</summary>
+    public readonly struct OpenBatch(TransactionStore store) : IDisposable
+    {
+        public void Dispose() => store._openBatches--;
     }
 }

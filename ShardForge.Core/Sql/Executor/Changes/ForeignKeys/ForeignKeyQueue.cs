@@ -30,6 +30,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     private CatalogImage _catalog = catalog;
     private List<ForeignKeyEvent> _events = [];
     private List<KeyEvent>? _keys;
+    private SpilledEvents? _spilled;
 
     /// <summary>Creates the queue for a statement that runs inside this statement, as in a function body.</summary>
     public ForeignKeyQueue CreateInner(CatalogImage planned) => new(planned, deferred);
@@ -82,26 +83,44 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         }
     }
 
+    /// <summary>Moves the queued changes out of memory if they are many. Call this between two batches.</summary>
+    public void SpillIfLarge(StatementRun run)
+    {
+        if (_events.Count < SpilledEvents.ChunkMin)
+            return;
+        (_spilled ??= new SpilledEvents(run)).Add(_events);
+        _events = [];
+    }
+
     /// <summary>Processes all queued changes, and the changes that their referential actions cause.</summary>
     /// <exception cref="SqlException">23503: a row would reference a parent that does not exist.</exception>
     public async ValueTask CompleteAsync(StatementRun run)
     {
         // The checks see all that the statement has written.
-        if (_events.Count > 0 && run.View.IsFrozen)
+        if ((_events.Count > 0 || _spilled is not null) && run.View.IsFrozen)
             run = run.With(run.View.Thaw());
-        while (_events.Count > 0)
+        while (_events.Count > 0 || _spilled is not null)
         {
-            List<ForeignKeyEvent> events = _events;
-            _events = [];
-            foreach (IGrouping<(ForeignKeyLink, bool), ForeignKeyEvent> group in events.GroupBy(static each =>
-                (each.Link, each.IsParentEvent)))
-                await ProcessAsync(group.Key.Item1, [.. group], run).ConfigureAwait(false);
+            using SpilledEvents? spilled = _spilled;
+            List<ForeignKeyEvent> last = _events;
+            (_events, _spilled) = ([], null);
+            foreach (List<ForeignKeyEvent> events in spilled?.Read().Append(last) ?? [last])
+                await ProcessAsync(events, run).ConfigureAwait(false);
         }
 
         if (_keys is not { } keys)
             return;
         _keys = null;
         await deferred.CheckOrDeferAsync(keys, run).ConfigureAwait(false);
+    }
+
+    private async ValueTask ProcessAsync(List<ForeignKeyEvent> events, StatementRun run)
+    {
+        // The checks write child marks.
+        if (run.Transaction.Transaction.IsStagingDue)
+            await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
+        foreach (IGrouping<(ForeignKeyLink, bool), ForeignKeyEvent> group in events.GroupBy(static each => (each.Link, each.IsParentEvent)))
+            await ProcessAsync(group.Key.Item1, [.. group], run).ConfigureAwait(false);
     }
 
     private ValueTask ProcessAsync(ForeignKeyLink link, IReadOnlyList<ForeignKeyEvent> events, StatementRun run)
@@ -132,6 +151,9 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
             .ToLookup(each => ActionOf(each) == ReferentialAction.NoAction && deferred.IsDeferred(planned.Key, planned.Table.Id));
         deferred.Add(byTime[true]);
         bool changesRows = byTime[false].Any(each => ActionOf(each) >= ReferentialAction.Cascade);
+        // Once the guard keys are staged, no new child can commit, so a snapshot from after that has all children (R91).
+        bool areGuardsStaged = run.Transaction.Transaction.Writes.Staged is not null && byTime[false].Any()
+            && await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
         if (!byTime[false].Any() || await BeginAsync(planned, changesRows, run).ConfigureAwait(false) is not var (link, latest))
             return;
 
@@ -140,7 +162,8 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         foreach (ForeignKeyEvent each in byTime[false])
         {
             ReferentialAction action = ActionOf(each);
-            KeepNewChildrenOut(link, each.Row, latest);
+            if (!areGuardsStaged || (each.Replacement is { } now && UniqueKeys.IsSame(link.GuardKeyOf(each.Row), link.GuardKeyOf(now))))
+                KeepNewChildrenOut(link, each.Row, latest);
             if (action >= ReferentialAction.Cascade)
             {
                 SqlValue[] after = each.Replacement is null ? [] : link.AllValuesOf(each.Replacement);

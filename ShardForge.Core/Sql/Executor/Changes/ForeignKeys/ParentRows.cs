@@ -97,7 +97,7 @@ internal static class ParentRows
             let target = link.ToTarget(row, run.Context)
             where target is not null
             let guard = link.GuardKeyOf(target)
-            where !store.Transaction.Rows.Find(guard).IsValidatedUnwritten || store.Transaction.Writes.Contains(guard)
+            where !store.Transaction.Rows.Find(guard).IsValidatedUnwritten || store.Transaction.Writes.MayContain(guard)
             select new Parent(link.EntryKeyOf(target), guard, row);
         foreach (Parent[] some in parents.DistinctBy(static parent => parent.Key, ByteOrder.Instance).Chunk(PlanNode.BatchRowsMax))
         {

@@ -1,0 +1,156 @@
+using System.Text;
+using ShardForge.Admin;
+using ShardForge.Backup;
+using ShardForge.Sql;
+using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Testing;
+using ShardForge.Tests.Backup;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.LargeTransactions;
+
+/// <summary>Tests statements that stage their writes many times, beside the rest of the system.</summary>
+[Parallelizable(ParallelScope.All)]
+public sealed class LargeTransactionTests
+{
+    private const string Sum = "select count(*), sum(v) from t";
+
+    [Test]
+    public async Task A_transaction_writes_more_than_the_limit_of_keys_and_values()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await cluster[0].RunAsync("create table wide (id int primary key, v bytea)");
+        cluster[0].Staging().BufferBytes = 8 * 1024 * 1024;
+
+        await cluster[0].RunAsync("insert into wide select i, repeat('x', 100000)::bytea from generate_series(1, 700) i");
+        Assert.That(await cluster[0].RunAsync("select count(*), sum(length(v)) from wide"), Is.EqualTo("700|70000000"));
+    }
+
+    [Test]
+    public async Task Statements_whose_rows_exceed_work_mem_change_each_row_once()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await using ShardForgeConnection session = await cluster[0].OpenAsync("""
+            create table child (id int primary key, parent int references t on delete cascade, next int references child);
+            create index on child (parent); create index on child (next); set work_mem = '64kB'
+            """);
+        await session.RunAsync("begin");
+        string lines = string.Concat(Enumerable.Range(41, 4_960).Select(static i => $"{i}\t{i}\t0\n"));
+        await session.CopyFromAsync("copy t from stdin", new MemoryStream(Encoding.UTF8.GetBytes(lines)));
+
+        Assert.That(await session.RunAsync($"update t set v = v + 1, code = -code; {Sum}"), Is.EqualTo("5000|5000"));
+        Assert.That(await session.RunAsync($"update t set v = v + 1 from generate_series(1, 2) twice; {Sum}"), Is.EqualTo("5000|10000"));
+        Assert.That(
+            await session.RunAsync("savepoint s; insert into t select id + 5000, id - 4999, 0 from t order by id desc").StateAsync(),
+            Is.EqualTo("23505"));
+        Assert.That(await session.RunAsync("rollback to s; insert into child select id, id, id + 1 from t").StateAsync(),
+            Is.EqualTo("23503"));
+        await session.RunAsync(
+            "rollback to s; insert into child select id, id, least(id + 1, 5000) from t; delete from t where id <= 100; commit");
+
+        Assert.That(await session.RunAsync($"{Sum}; select count(*) from child"), Is.EqualTo("4900|9800 4900"));
+        await cluster[0].AssertIndexesAgreeAsync();
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task Readers_see_all_or_nothing_while_shards_split_and_leaders_move()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 3);
+        await cluster[0].RunAsync("insert into t select i, i, 0 from generate_series(41, 2500) i");
+        Task changes = ChangeShardsAsync();
+        int rounds = 0;
+        Task writes = Task.Run(async () =>
+        {
+            for (; rounds < 3 || !changes.IsCompleted; rounds++)
+                await cluster[rounds % 3].RunAsync("update t set v = v + 1");
+        });
+        for (int read = 0; !writes.IsCompleted; read++)
+            Assert.That(await cluster[read % 3].RunAsync("select count(*), count(distinct v) from t"), Is.EqualTo("2500|1"));
+
+        await Task.WhenAll(writes, changes);
+        Assert.That(await cluster[1].RunAsync(Sum), Is.EqualTo($"2500|{2500 * rounds}"));
+        await cluster[1].UntilPublishedAsync();
+        await cluster[1].AssertIndexesAgreeAsync();
+
+        async Task ChangeShardsAsync()
+        {
+            for (int shard = 1; shard <= 2; shard++)
+            {
+                await cluster[0].SplitShardAsync(shard);
+                await cluster[0].Admin.MoveLeaderAsync(3, cluster[shard].GetStatus().NodeId);
+            }
+        }
+    }
+
+    [Test]
+    public async Task A_backup_has_the_committed_staged_writes_and_not_the_open_ones()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        MemoryStore store = new();
+        await cluster[0].BackupAsync(store, new BackupOptions { Chain = "c" });
+        await using ShardForgeConnection open = await CommitWithoutPublishingAsync(cluster[0]);
+        await cluster[0].BackupAsync(store, new BackupOptions { Chain = "c" });
+
+        await using ShardForgeCluster restored = await OpenEmptyAsync();
+        await restored.RestoreAsync(store, new RestoreOptions { Chain = "c" });
+        Assert.That(await restored.RunAsync(Sum), Is.EqualTo("39|30"));
+        await restored.AssertIndexesAgreeAsync();
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task R92_The_archive_and_an_index_build_stream_a_commit_that_is_too_large_for_the_feed([Values] bool isWide)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        ShardForgeCluster node = cluster[0];
+        (node.Staging().BufferBytes, int rows) = (4 * 1024 * 1024, isWide ? 400 : 200_000);
+        await node.RunAsync("create table large (id int primary key, v int, note text); insert into large values (-1), (-2), (-3)");
+        MemoryStore store = new();
+        await node.BackupAsync(store, new BackupOptions { Chain = "c" });
+        await using (await node.StartArchiveAsync(store, new ArchiveOptions { Chain = "c" }))
+        {
+            node.Hurry();
+            node.Changes().OnPhase = phase => phase != RebuildPhase.CatchingUp ? Task.CompletedTask : node.RunAsync(
+                $"insert into large select i, i, repeat('x', {(isWide ? 60_000 : 0)}) from generate_series(1, {rows}) i");
+            await node.RunAsync("create index on large (v)");
+            await node.RunAsync("update large set v = 0 where id = 7");
+        }
+
+        await using ShardForgeCluster restored = await OpenEmptyAsync();
+        await restored.RestoreAsync(store, new RestoreOptions { Chain = "c" });
+        foreach (ShardForgeCluster each in new[] { node, restored })
+        {
+            Assert.That(await each.RunAsync("select count(*) from large; set enable_seqscan = off; select count(*) from large where v > 0"),
+                Is.EqualTo($"{rows + 3} {rows - 1}"));
+        }
+    }
+
+    [Test]
+    public async Task Recover_copies_the_committed_staged_writes_and_not_the_open_ones()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await using ShardForgeConnection open = await CommitWithoutPublishingAsync(cluster[0]);
+        string directory = cluster[0].Node.Config.DataDirectory!;
+        await cluster.KillAsync(0);
+
+        await using StoppedNode stopped = StoppedNode.Open(directory);
+        await using ShardForgeCluster recovered = await OpenEmptyAsync();
+        await (await ClusterRecovery.PlanAsync([stopped])).CopyToAsync(recovered.Admin);
+        Assert.That(await recovered.RunAsync(Sum), Is.EqualTo("39|30"));
+        await recovered.AssertIndexesAgreeAsync();
+    }
+
+    private static async Task<ShardForgeCluster> OpenEmptyAsync() =>
+        await ShardForgeCluster.OpenAsync(new ShardForgeConfig { OperationTimeout = SqlCalls.Limit });
+
+    // Returns a session whose transaction is open, with staged writes.
+    private static async Task<ShardForgeConnection> CommitWithoutPublishingAsync(ShardForgeCluster node)
+    {
+        node.PausePublishing();
+        await node.RunAsync("update t set v = 1 where id <= 30; delete from t where id = 40");
+        ShardForgeConnection open = await node.OpenAsync("begin; update t set v = 100 where id > 25");
+        await open.StageAsync();
+        return open;
+    }
+}

@@ -1,0 +1,277 @@
+using ShardForge.Mvcc;
+using ShardForge.Sql;
+using ShardForge.Storage;
+using ShardForge.Testing;
+using ShardForge.Tests.Sql.Concurrency;
+using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions;
+
+namespace ShardForge.Tests.Sql.LargeTransactions;
+
+/// <summary>Tests the rules for staged writes, with transactions of a few rows.</summary>
+[Parallelizable(ParallelScope.All)]
+public sealed class StagingRuleTests
+{
+    private const string Sum = "select count(*), sum(v) from t";
+
+    [Test]
+    public async Task R84_A_key_is_validated_when_it_is_staged()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; update t set v = v + 1");
+        await large.LoseLocksAsync();
+        await cluster[0].RunAsync("update t set v = 100 where id = 7");
+
+        Assert.That(await large.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await cluster[0].RunAsync(Sum), Is.EqualTo("40|100"));
+        await cluster[0].UntilPublishedAsync();
+    }
+
+    [Test]
+    public async Task R85_Staged_writes_are_row_locks_with_their_modes_and_queues([Values(1, 3)] int nodes)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes);
+        ShardForgeCluster other = cluster[nodes - 1];
+        await using ShardForgeConnection large = await cluster[0].OpenAsync(
+            "begin; update t set v = 1 where id <= 38; delete from t where id = 39; insert into t values (41, 41, 1)");
+        await large.StageAsync();
+        Assert.That(large.Session.Transaction.Store!.Transaction.Rows.IsEmpty, Is.True, "no lock is left in memory");
+
+        Assert.That(await other.RunAsync(Sum), Is.EqualTo("40|0"));
+        Assert.That(await other.RunAsync("select id from t for update skip locked"), Is.EqualTo("40"));
+        Assert.That(await other.RunAsync("select id from t where id = 5 for key share nowait"), Is.EqualTo("5"));
+        Assert.That(await other.RunAsync("select id from t where id = 39 for key share nowait").StateAsync(), Is.EqualTo("55P03"));
+
+        await using ShardForgeConnection first = await other.OpenAsync("select 1"), second = await other.OpenAsync("select 1");
+        await using ShardForgeConnection duplicate = await other.OpenAsync("select 1");
+        int[] pids = [await large.PidAsync(), await first.PidAsync(), await second.PidAsync(), await duplicate.PidAsync()];
+        Task doubles = first.RunAsync("update t set v = v * 2 where id = 7");
+        await other.UntilBlockedAsync(pids[1], pids[0]);
+        Task adds = second.RunAsync("update t set v = v + 10 where id = 7");
+        await other.UntilBlockedAsync(pids[2], pids[1]);
+        Task inserts = duplicate.RunAsync("insert into t values (42, 41, 0)");
+        await other.UntilBlockedAsync(pids[3], pids[0]);
+
+        await large.RunAsync("commit");
+        await Task.WhenAll(doubles, adds);
+        Assert.That(await inserts.StateAsync(), Is.EqualTo("23505"));
+        Assert.That(await other.RunAsync($"select v from t where id = 7; {Sum}"), Is.EqualTo("12 40|50"));
+        await other.AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    public async Task R85_A_deadlock_through_staged_writes_is_detected()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await using ShardForgeConnection one =
+            await cluster[0].OpenAsync("set deadlock_timeout = 20; begin; update t set v = 1 where id <= 20");
+        await using ShardForgeConnection two =
+            await cluster[0].OpenAsync("set deadlock_timeout = 20; begin; update t set v = 2 where id > 20");
+
+        string[] states = await Task.WhenAll(
+            one.RunAsync("update t set v = 1 where id = 30").StateAsync(), two.RunAsync("update t set v = 2 where id = 10").StateAsync());
+        Assert.That(states, Is.EquivalentTo(["done", "40P01"]));
+    }
+
+    [Test]
+    public async Task R86_Savepoints_and_cursors_see_their_own_part_of_the_staged_writes()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        cluster[0].Staging().BufferBytes = long.MaxValue;
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("""
+            begin; update t set v = 1 where id <= 20; declare early cursor for select sum(v) from t;
+            savepoint s; update t set v = 5 where id > 10; delete from t where id = 1
+            """);
+        await large.StageAsync();
+        Assert.That(await large.RunAsync($"{Sum}; select id from t where v = 1 order by id desc limit 2; fetch early"),
+            Is.EqualTo("39|159 10 9 20"));
+
+        await using ShardForgeConnection waiter = await cluster[0].OpenAsync("select 1");
+        (int waiterPid, int largePid) = (await waiter.PidAsync(), await large.PidAsync());
+        Task waits = waiter.RunAsync("update t set v = v + 100 where id = 30");
+        await cluster[0].UntilBlockedAsync(waiterPid, largePid);
+        await large.RunAsync("rollback to s");
+        await waits;
+
+        Assert.That(await cluster[0].RunAsync("select min(id) from (select id from t for update skip locked) free"), Is.EqualTo("21"));
+        Assert.That(await large.RunAsync($"update t set v = v + 1 where id = 15; {Sum}; commit; {Sum}"), Is.EqualTo("40|121 40|121"));
+        await cluster[0].UntilPublishedAsync();
+        Assert.That(await cluster[0].RunAsync(Sum), Is.EqualTo("40|121"));
+        await cluster[0].AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    public async Task R87_A_read_after_the_commit_waits_for_a_shard_that_is_only_prepared([Values(1, 3)] int nodes)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes);
+        await using ShardForgeConnection before = await cluster[nodes - 1].OpenAsync($"begin isolation level repeatable read; {Sum}");
+        Task<Action> stopped = cluster[0].StopAtAsync(StagedPhase.Committed);
+        Task commits = cluster[0].RunAsync("update t set v = 1");
+        Action goOn = await stopped;
+
+        Assert.That(await before.RunAsync(Sum), Is.EqualTo("40|0"));
+        await using ShardForgeConnection hasty = await cluster[nodes - 1].OpenAsync("set statement_timeout = 100");
+        foreach (string query in new[] { Sum, "select v from t where id = 3" })
+        {
+            // A leader may have asked for the outcome by itself meanwhile. The old rows are never right.
+            Task<string> reads = hasty.RunAsync(query);
+            Assert.That(await reads.StateAsync() == "57014" || await reads is "40|40" or "1", Is.True, query);
+        }
+        goOn();
+        await commits;
+        Assert.That(await cluster[nodes - 1].RunAsync(Sum), Is.EqualTo("40|40"));
+    }
+
+    [Category("Slow")]
+    [TestCase(nameof(StagedPhase.Open), "40|1")]
+    [TestCase(nameof(StagedPhase.Prepared), "40|1")]
+    [TestCase(nameof(StagedPhase.Committed), "40|41")]
+    public async Task R88_The_shards_find_the_outcome_when_the_coordinator_is_killed(string phase, string sum)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 3);
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; update t set v = 1");
+        await large.StageAsync();
+        Task<Action>? stopped = phase == nameof(StagedPhase.Open) ? null : cluster[0].StopAtAsync(Enum.Parse<StagedPhase>(phase));
+        Task commits = stopped is null ? Task.CompletedTask : large.RunAsync("commit");
+        Action? goOn = stopped is null ? null : await stopped;
+        cluster.Partition([0], [1, 2]);
+        goOn?.Invoke();
+        await cluster.KillAsync(0);
+        await commits.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+
+        await cluster[1].UntilPublishedAsync();
+        Assert.That(await cluster[1].RunAsync($"update t set v = v + 1 where id = 9; {Sum}"), Is.EqualTo(sum));
+        await cluster[1].AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    public async Task R89_Committed_writes_are_read_and_overwritten_before_they_are_published(
+        [Values("lsm", "sqlite", "inmemory")] string engine)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1, StorageEngines.Parse(engine));
+        await using ShardForgeConnection before = await cluster[0].OpenAsync($"begin isolation level repeatable read; {Sum}");
+        cluster[0].PausePublishing();
+        await cluster[0].RunAsync("update t set v = 1; delete from t where id = 40");
+        await using ShardForgeConnection between = await cluster[0].OpenAsync($"begin isolation level repeatable read; {Sum}");
+        await cluster[0].RunAsync("update t set v = v + 1 where id <= 5");
+        cluster[0].Staging().BufferBytes = long.MaxValue;
+        await cluster[0].RunAsync("update t set v = v + 100 where id in (5, 6)");
+        await cluster[0].RunAsync("delete from t where id = 7");
+
+        await AssertRowsAsync();
+        await cluster[0].SplitShardAsync(1);
+        await AssertRowsAsync();
+        cluster[0].PausePublishing(isPaused: false);
+        await cluster[0].UntilPublishedAsync();
+        await AssertRowsAsync();
+        Assert.That(await before.RunAsync("update t set v = 9 where id = 20").StateAsync(), Is.EqualTo("40001"));
+
+        async Task AssertRowsAsync()
+        {
+            Assert.That(await before.RunAsync(Sum), Is.EqualTo("40|0"));
+            Assert.That(await between.RunAsync($"{Sum}; select v from t where id = 6"), Is.EqualTo("39|39 1"));
+            Assert.That(await cluster[0].RunAsync($"{Sum}; select id from t order by id desc limit 1; select v from t where id = 5"),
+                Is.EqualTo("38|243 39 102"));
+            await cluster[0].AssertIndexesAgreeAsync();
+        }
+    }
+
+    [Test]
+    public async Task R89_Publishing_resumes_after_a_power_cut()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        cluster[0].PausePublishing();
+        await cluster[0].RunAsync("update t set v = 1");
+        await cluster.PowerCutAsync(0);
+        await cluster.RestartAsync(0);
+
+        Assert.That(await cluster[0].RunAsync(Sum), Is.EqualTo("40|40"));
+        await cluster[0].UntilPublishedAsync();
+        Assert.That(await cluster[0].RunAsync(Sum), Is.EqualTo("40|40"));
+    }
+
+    [Test]
+    public async Task R90_A_transaction_that_others_have_aborted_neither_reads_nor_commits(
+        [Values("select count(*) from t", "insert into t values (50, 50, 0); commit", "commit")] string next)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; update t set v = 1");
+        await large.StageAsync();
+        await cluster[0].Staging().DecideAsync(large.Session.Transaction.Store!.Transaction.Id);
+
+        Assert.That(await large.RunAsync(next).StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await cluster[0].RunAsync(Sum), Is.EqualTo("40|0"));
+    }
+
+    [Test]
+    public async Task R90_A_prepared_transaction_that_others_have_aborted_does_not_commit()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; update t set v = 1");
+        ClientTransaction transaction = large.Session.Transaction.Store!.Transaction;
+        Task<Action> stopped = cluster[0].StopAtAsync(StagedPhase.Prepared);
+        Task commits = large.RunAsync("commit");
+        Action goOn = await stopped;
+        await cluster[0].Staging().DecideAsync(transaction.Id);
+        goOn();
+
+        Assert.That(await commits.StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await cluster[0].RunAsync(Sum), Is.EqualTo("40|0"));
+    }
+
+    [Test]
+    public async Task R91_A_child_that_has_lost_its_lock_does_not_commit_beside_a_staged_delete_of_its_parent()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await cluster[0].RunAsync("create table child (id int primary key, parent int references t)");
+        await using ShardForgeConnection child = await cluster[0].OpenAsync("begin; insert into child values (1, 7)");
+        await child.LoseLocksAsync();
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; update t set v = 1; delete from t");
+        Assert.That(large.Session.Transaction.Store!.UnchangedRanges, Is.Empty, "no range is kept for each parent");
+
+        Assert.That(await child.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await large.RunAsync("commit; select count(*) from child"), Is.EqualTo("0"));
+    }
+
+    [Test]
+    public async Task R91_Write_skew_with_a_large_transaction_is_refused_before_its_writes_are_published()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await cluster[0].RunAsync("create table other (id int primary key)");
+        await using ShardForgeConnection scans = await cluster[0].OpenAsync($"begin isolation level serializable; {Sum}");
+        await using ShardForgeConnection gets =
+            await cluster[0].OpenAsync("begin isolation level serializable; select v from t where id = 3");
+        cluster[0].PausePublishing();
+        await cluster[0].RunAsync("begin isolation level serializable; select count(*) from other; update t set v = 1; commit");
+
+        Assert.That(await scans.RunAsync("insert into other values (1); commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await gets.RunAsync("insert into other values (2); commit").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task R92_The_feed_passes_an_open_transaction_and_delivers_its_commit_whole()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; update t set code = -code where id < 40");
+        await large.StageAsync();
+        StoreClient client = cluster[0].Node.Client;
+        PlacedRange rows = ShardForge.Sql.Rows.Tables.RowSnapshot.RowsOf(large.Session.Transaction.Store!.Catalog!.Tables.Single());
+        using CancellationTokenSource limit = new(SqlCalls.Limit);
+        await using IAsyncEnumerator<int> sizes = client
+            .WatchAsync(rows, new FeedPosition(await client.TakeTimestampAsync(default)), WatchOptions.Default, limit.Token)
+            .Select(static set => set.Changes.Count).Where(static count => count > 0).GetAsyncEnumerator();
+
+        cluster[0].Staging().BufferBytes = long.MaxValue;
+        await cluster[0].RunAsync("update t set v = 1 where id = 40");
+        Assert.That(await sizes.MoveNextAsync() ? sizes.Current : 0, Is.EqualTo(1));
+
+        cluster[0].PausePublishing();
+        await large.RunAsync("commit");
+        await cluster[0].RunAsync("update t set v = 2 where id in (1, 40)");
+        Task<bool> next = sizes.MoveNextAsync().AsTask();
+        await Task.WhenAny(next, Task.Delay(200));      // a feed that is not held back has delivered the later commit by now
+        cluster[0].PausePublishing(isPaused: false);
+        Assert.That(await next ? sizes.Current : 0, Is.EqualTo(39));
+        Assert.That(await sizes.MoveNextAsync() ? sizes.Current : 0, Is.EqualTo(2));
+    }
+}

@@ -1,0 +1,133 @@
+using ShardForge.Common;
+using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
+using ShardForge.Replication.Protocol;
+using ShardForge.Storage;
+
+namespace ShardForge.Replication.Staging;
+
+/// <summary>On a leader, turns the staged writes of committed transactions into versions, in the background (R89). Thread-safe.</summary>
+/// <remarks>Each entry writes some versions and removes their keys from the record's ranges, so any later leader continues there.</remarks>
+internal sealed class StagedPublisher(
+    ReplicaCore core, StagedTransactions staged, Func<ShardCall, CancellationToken, ValueTask<ShardResponse>> execute) : ReplicaPart(core)
+{
+    private const string TaskName = "large transaction cleanup";
+
+    // A step holds the latches of its keys until it is applied, so it is kept short.
+    private const int StepKeysMax = 2_000, StepBytesMax = 512 * 1024;
+
+    private readonly Lock _gate = new();
+    private bool _isRunning;
+
+    /// <summary>Completes when the publisher has stopped, which it does when the replica is closed.</summary>
+    public Task Running { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); } = Task.CompletedTask;
+
+    /// <summary>For tests: stops the work before its next step.</summary>
+    public bool IsPaused { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
+    /// <summary>Starts the work, unless it is running or there is none.</summary>
+    public void Start()
+    {
+        lock (_gate)
+        {
+            if (_isRunning || FindNext() is null)
+                return;
+            _isRunning = true;
+            using (ExecutionContext.SuppressFlow())
+                Running = Task.Run(RunAsync, CancellationToken.None);
+        }
+    }
+
+    private StagedTransaction? FindNext()
+    {
+        foreach (StagedTransaction each in staged.All)
+        {
+            if (each.Phase == StagedPhase.Committed && Core.IsServing && !Core.Stopping.IsCancellationRequested && !IsPaused)
+                return each;
+        }
+        return null;
+    }
+
+    // After a failure, the node's upkeep starts the work again.
+    private async Task RunAsync()
+    {
+        bool isDone = false;
+        try
+        {
+            isDone = await Options.Tasks.RunAsync(TaskName, detail: null, Shard.Value, PublishAllAsync).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or ShardForgeException)
+        {
+            // The replica is closing, or its engine has been replaced.
+        }
+        finally
+        {
+            lock (_gate)
+                _isRunning = false;
+        }
+        if (isDone)
+            Start();
+    }
+
+    private async Task<bool> PublishAllAsync(BackgroundJob job)
+    {
+        long keyCount = 0;
+        job.ShowProgress("keys", () => (Volatile.Read(ref keyCount), null));
+        while (FindNext() is { } record)
+        {
+            ShardShape shape = Core.Shape;
+            if (ReadStep(record, shape) is not { } writes)
+                return false;
+
+            WriteRequest request = new()
+            {
+                Step = WriteStep.Publish,
+                Id = record.Id,
+                KnownTimestamp = default,
+                CommitAt = record.Commit,
+                MayUseReserve = writes.Skip(1).All(static each => each.Value is null),
+                Writes = writes,
+            };
+            if ((await execute(new ShardCall(Shard, shape.Epoch, request), Core.Stopping).ConfigureAwait(false)).Status != ShardStatus.Ok)
+                return false;
+            Interlocked.Add(ref keyCount, writes.Length - 1);
+        }
+        return true;
+    }
+
+    // Returns the anchor and the next keys, or null if the engine cannot be read.
+    private KeyWrite[]? ReadStep(StagedTransaction record, ShardShape shape)
+    {
+        if (!TryEnterEngine(out EngineHandle? engine))
+            return null;
+        try
+        {
+            List<KeyWrite> writes = [default];
+            using StagedCursor cursor = new(engine.Engine, record, KeyRange.From(record.Ranges[0].Start), reverse: false,
+                new StorageScanOptions { BypassesCache = true });
+            bool hasMore = cursor.MoveNext();
+            for (long count = 0, bytes = 0; hasMore && count < StepKeysMax && bytes < StepBytesMax; count++, hasMore = cursor.MoveNext())
+            {
+                if (cursor.Write is not { } write || shape.Hides(cursor.Key))
+                    continue;
+                writes.Add(new KeyWrite(cursor.Key, write.IsDelete ? null : (ReadOnlyMemory<byte>?)write.Value)
+                {
+                    LifeMilliseconds = write.LifeMilliseconds,
+                });
+                bytes += cursor.Key.Length + write.Value.Length;
+            }
+            writes[0] = StagingRequests.AnchorOf(
+                hasMore ? record.From(cursor.Key) : record with { Phase = StagedPhase.Ended, Round = record.Round + 1 }, shape.Slots);
+            return [.. writes];
+        }
+        catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
+        {
+            _ = Responses.Faulted(error);
+            return null;
+        }
+        finally
+        {
+            engine.Exit();
+        }
+    }
+}

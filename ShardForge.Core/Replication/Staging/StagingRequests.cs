@@ -1,0 +1,63 @@
+using System.Buffers.Binary;
+using ShardForge.Mvcc;
+using ShardForge.Replication.Protocol;
+
+namespace ShardForge.Replication.Staging;
+
+/// <summary>A transaction's own staged writes, as far as a sequence number (R86).</summary>
+internal sealed record StagedUpTo(OperationId Transaction, ulong Sequence);
+
+/// <summary>The layout of the write requests for <see cref="WriteStep.Stage"/> and <see cref="WriteStep.Publish"/>.</summary>
+/// <remarks><code>
+/// first write    the transaction's anchor in the shard  ─►  its record
+/// other writes   Stage: a key    ─►  | keeps its row lock 1 | the key's writes in their sent form, oldest first |
+///                Publish: a key  ─►  its value
+/// </code>
+/// The anchor is never stored. Its latch makes the requests of one transaction take turns in a shard.
+/// </remarks>
+internal static class StagingRequests
+{
+    public static KeyWrite AnchorOf(StagedTransaction record, SlotRange shard) =>
+        new(KeyOf("anchor/"u8, record.Id, new Slot(shard.First)), record.Encode());
+
+    /// <summary>Returns the key whose version decides a transaction (R88).</summary>
+    public static byte[] OutcomeKeyOf(OperationId transaction) =>
+        KeyOf("outcome/"u8, transaction, new Slot(unchecked((ushort)((transaction.High + transaction.Low) * 40_503))));
+
+    /// <summary>The value of the outcome key of a committed transaction.</summary>
+    public static byte[] CommittedOutcome { get; } = [1];
+
+    /// <summary>The range of all outcome keys.</summary>
+    public static KeyRange OutcomeKeys { get; } = NamespaceKey.Prefix(KeyNamespace.System, "outcome/"u8);
+
+    public static StagedTransaction RecordOf(WriteRequest request) =>
+        StagedTransaction.Decode(request.Writes[0].Value.GetValueOrDefault().Span);
+
+    /// <summary>Whether the transaction needs a key's row lock even if its staged writes are rolled back.</summary>
+    public static bool KeepsLock(in KeyWrite staged) => staged.Value.GetValueOrDefault().Span is [1, ..];
+
+    /// <summary>Returns the sent form of a key's writes.</summary>
+    public static ReadOnlyMemory<byte> WritesOf(in KeyWrite staged) =>
+        staged.Value is { Length: > 1 } value && NamespaceKey.NamespaceOf(staged.Key.Span) == KeyNamespace.Tables ? value[1..]
+            : throw new InvalidDataException("A staged key has no writes, or is not a key of a table.");
+
+    /// <summary>Returns the last of a key's writes.</summary>
+    public static StagedWrite LastOf(in KeyWrite staged)
+    {
+        ReadOnlyMemory<byte> rest = WritesOf(staged);
+        StagedWrite last;
+        do
+        {
+            last = StagedWrite.Take(ref rest);
+        }
+        while (!rest.IsEmpty);
+        return last;
+    }
+
+    private static byte[] KeyOf(ReadOnlySpan<byte> kind, OperationId transaction, Slot slot)
+    {
+        Span<byte> id = stackalloc byte[OperationId.Bytes];
+        BinaryPrimitives.WriteUInt128BigEndian(id, new UInt128(transaction.High, transaction.Low));
+        return NamespaceKey.Create(KeyNamespace.System, [.. kind, .. id], slot);
+    }
+}

@@ -1,0 +1,132 @@
+using ShardForge.Mvcc;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Locks;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Writes;
+using ShardForge.Storage;
+
+namespace ShardForge.Replication.Staging;
+
+/// <summary>Evaluates and encodes the requests that stage writes, change their transaction's phase, or publish them.</summary>
+/// <remarks>The caller holds the latches of the anchor and of all keys, so neither the record nor the keys can change.</remarks>
+internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteConflicts conflicts) : ReplicaPart(core)
+{
+    /// <summary>Returns null if the request was queued for proposal, and otherwise its response.</summary>
+    public ShardResponse? Evaluate(IStorageEngine engine, RegisteredWrite write, ShardShape shape)
+    {
+        StagedTransaction told = StagingRequests.RecordOf(write.Request);
+        StagedTransaction? known = locks.Staged.Find(told.Id);
+        write.Answer = Responses.Written(default, shape.Epoch);
+        ShardResponse? response = write.Request.Step == WriteStep.Publish ? LookAtPublish(engine, write, known, told)
+            : told.Phase >= StagedPhase.Committed ? LookAtOutcome(write, known, told)
+            : LookAtWrites(engine, write, known, told);
+        if (response is not null)
+            return response;
+
+        lock (Core.Gate)
+        {
+            if (conflicts.CheckBeforeQueueLocked(write, shape) is { } refusal)
+                return refusal;
+
+            // Noting a timestamp above a published write's own tells the publisher to look at its key.
+            if (write.Met is { } met)
+                write.Leader.NoteResolvedLocked(write, met.Highest.Next);
+            if (write.Request.Step == WriteStep.Publish)
+                write.Leader.NoteResolvedLocked(write, write.Request.CommitAt);
+            write.Leader.ToPropose.Enqueue(write);
+            return null;
+        }
+    }
+
+    /// <summary>Writes an evaluated request into a batch.</summary>
+    public static void Encode(StorageBatch batch, RegisteredWrite write)
+    {
+        (WriteRequest request, StagedTransaction record) = (write.Request, write.Staged!);
+        WriteEncoder.EndMetLocks(batch, write);
+        byte[] key = [];
+        for (int i = 1; i < request.Writes.Length; i++)
+        {
+            ref readonly KeyWrite each = ref request.Writes[i];
+            if (request.Step == WriteStep.Publish)
+            {
+                if (write.Skipped?[i] != true)
+                    WriteEncoder.PutVersion(batch, each, request.CommitAt, request.Id);
+                continue;
+            }
+
+            if (key.Length < StagedKey.BytesMax(each.Key.Length))
+                key = new byte[2 * StagedKey.BytesMax(each.Key.Length)];
+            for (ReadOnlyMemory<byte> rest = StagingRequests.WritesOf(each); !rest.IsEmpty;)
+            {
+                StagedWrite staged = StagedWrite.Take(ref rest);
+                batch.Put(key.AsSpan(0, StagedKey.Write(key, record.Id, each.Key.Span, staged.Sequence)), staged.Stored.Span);
+            }
+        }
+
+        if (record.Phase != StagedPhase.Ended)
+        {
+            batch.Put(record.RecordKey(), record.Encode());
+            return;
+        }
+        KeyRange all = StagedKey.AllOf(record.Id);
+        batch.DeleteRange(all.Start.Span, all.End.Span);
+        batch.Delete(record.RecordKey());
+    }
+
+    private ShardResponse? LookAtWrites(IStorageEngine engine, RegisteredWrite write, StagedTransaction? known, StagedTransaction told)
+    {
+        if (known is null && !told.MayBegin)
+            return RolledBack(write);
+
+        // A delayed request must not write: the engine relies on getting the writes of a key oldest first (R26).
+        if (known is not null && (known.Phase != StagedPhase.Open || known.Round > told.Round))
+            return write.Answer;
+
+        KeyWrite[] keys = write.Request.Writes;
+        for (int i = 1; i < keys.Length; i++)
+        {
+            _ = StagingRequests.LastOf(keys[i]);
+            if (conflicts.MeetForeignLock(engine, write, i, own: default) is { } locked)
+                return locked;
+
+            // A key that the transaction has staged before has been its own since then, although it has no row lock in memory.
+            if ((conflicts.FindPessimisticLock(write, i) ?? conflicts.FindConflict(engine, write, i)) is { } conflict
+                && (known is null || StagedKey.Find(engine, known, keys[i].Key.Span) is null))
+            {
+                return conflict;
+            }
+        }
+        write.Staged = told;
+        return conflicts.MeetStagedWrites(engine, write);
+    }
+
+    private static ShardResponse? LookAtOutcome(RegisteredWrite write, StagedTransaction? known, StagedTransaction told)
+    {
+        if (known is null || known.Phase == StagedPhase.Committed)
+            return write.Answer;
+
+        // Every shard was prepared before the commit, so an open record was begun again by a delayed request.
+        write.Staged = told.Phase == StagedPhase.Committed && known is { Phase: StagedPhase.Prepared, Ranges.Count: > 0 }
+            ? known with { Phase = StagedPhase.Committed, Commit = told.Commit } : known with { Phase = StagedPhase.Ended };
+        return null;
+    }
+
+    private ShardResponse? LookAtPublish(IStorageEngine engine, RegisteredWrite write, StagedTransaction? known, StagedTransaction told)
+    {
+        if (known is not { Phase: StagedPhase.Committed } || told.Round != known.Round + 1)
+            return RolledBack(write);
+
+        // A later writer of a key has published it first, and has left a higher bound.
+        KeyWrite[] keys = write.Request.Writes;
+        for (int i = 1; i < keys.Length; i++)
+        {
+            if (write.Leader.Recent.Bound(write.KeyHashes[i]) > known.Commit && StagedKey.IsPublished(engine, known, keys[i].Key.Span))
+                (write.Skipped ??= new bool[keys.Length])[i] = true;
+        }
+        write.Staged = told;
+        return null;
+    }
+
+    private ShardResponse RolledBack(RegisteredWrite write) =>
+        Responses.Conflict(write.Request.Writes[0].Key.Span, $"no staged writes of transaction {write.Request.Id} any more");
+}

@@ -1,0 +1,141 @@
+using System.Collections.Concurrent;
+using ShardForge.Common;
+using ShardForge.Mvcc;
+using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Staging;
+using ShardForge.Transactions.Commits;
+
+namespace ShardForge.Transactions.Staging;
+
+/// <summary>
+/// Brings the outcomes of transactions with staged writes to the shards, also for a coordinator that has died (R88, R90).
+/// </summary>
+/// <remarks>
+/// The outcome key decides. The transaction's own commit writes it, and anybody else may write an abort if the
+/// key is still absent, which makes that commit conflict. The key is deleted once every shard knows the outcome. Every step is idempotent,
+/// and may run on several nodes at once. Thread-safe.
+/// </remarks>
+internal sealed class StagedOutcomes(TransactionContext context)
+{
+    // With the two seconds after which a leader calls an owner silent, this is a little longer than row locks live.
+    private static readonly TimeSpan s_silenceMax = TimeSpan.FromSeconds(4);
+
+    // When each transaction was first reported as silent. Only the upkeep's loop uses this.
+    private Dictionary<OperationId, long> _silentSince = [];
+
+    /// <summary>The default of <see cref="BufferBytes"/> for the nodes that open afterwards. Only tests change it.</summary>
+    public static long DefaultBufferBytes { get; set; } = 8 * 1024 * 1024;
+
+    /// <summary>The estimated memory of a SQL transaction's buffered rows at which they are staged.</summary>
+    public long BufferBytes { get; set; } = Math.Min(DefaultBufferBytes, context.Memory.BytesMax / 8);
+
+    /// <summary>For tests: awaited when a transaction is prepared in all shards, and when it has committed but not told them.</summary>
+    public Func<StagedPhase, Task>? OnPhase { get; set; }
+
+    /// <summary>The transactions of this node that have staged writes and have not ended. They get heartbeats.</summary>
+    public ConcurrentDictionary<OperationId, ClientTransaction> Open { get; } = new();
+
+    /// <summary>Tells all shards an outcome that is already certain. Never throws.</summary>
+    /// <param name="id">The transaction.</param>
+    /// <param name="commit">The commit timestamp, or zero if the transaction can never commit.</param>
+    /// <returns>False if a shard has not confirmed it. Its leader then asks for the outcome itself.</returns>
+    public async Task<bool> TellAsync(OperationId id, Timestamp commit)
+    {
+        try
+        {
+            StagedTransaction outcome =
+                new() { Id = id, Phase = commit.IsZero ? StagedPhase.Ended : StagedPhase.Committed, Commit = commit };
+            await new StagingRound(context, outcome, start: null, context.StartBackground).RunAsync([]).ConfigureAwait(false);
+            return true;
+        }
+        catch (Exception error) when (IsTransient(error))
+        {
+            return false;
+        }
+    }
+
+    /// <summary>Aborts a transaction unless it has committed, and tells all shards which it was. Never throws.</summary>
+    public async Task DecideAsync(OperationId id)
+    {
+        try
+        {
+            byte[] key = StagingRequests.OutcomeKeyOf(id);
+            await WriteAsync(key, value: [0]).ConfigureAwait(false);
+            (byte[]? value, Timestamp written) = await context.Reads.AskAsync(key, readAt: null, context.Stopping).ConfigureAwait(false);
+            bool isCommitted = value.AsSpan().SequenceEqual(StagingRequests.CommittedOutcome);
+            if (value is not null && await TellAsync(id, isCommitted ? written : default).ConfigureAwait(false))
+                await ForgetAsync(id).ConfigureAwait(false);
+        }
+        catch (Exception error) when (IsTransient(error))
+        {
+            // The leaders that still have a record try again.
+        }
+    }
+
+    /// <summary>Deletes the outcome key of a transaction whose outcome all shards have confirmed. Never throws.</summary>
+    public async Task ForgetAsync(OperationId id)
+    {
+        try
+        {
+            await WriteAsync(StagingRequests.OutcomeKeyOf(id), value: null).ConfigureAwait(false);
+        }
+        catch (Exception error) when (IsTransient(error))
+        {
+            // A key of a few bytes stays behind.
+        }
+    }
+
+    /// <summary>One round of upkeep: resumes publishing, and ends the transactions whose coordinators are gone.</summary>
+    public async Task ReviewAsync(IEnumerable<ShardReplica> replicas)
+    {
+        OperationId[] undecided = [.. replicas.SelectMany(static replica => replica.ReviewStaged()).Distinct()
+            .Where(id => Open.GetValueOrDefault(id) is not { IsOverdue: false })];
+        ShardStatus[] states = await Task.WhenAll(undecided.Select(AskAsync)).ConfigureAwait(false);
+        Dictionary<OperationId, long> silentSince = [];
+        List<Task> deciding = [];
+        foreach ((OperationId id, ShardStatus state) in undecided.Zip(states).Where(static each => each.Second != ShardStatus.Live))
+        {
+            long since = silentSince[id] = _silentSince.GetValueOrDefault(id, context.TimeProvider.GetTimestamp());
+            if (state == ShardStatus.Decided || context.TimeProvider.GetElapsedTime(since) >= s_silenceMax)
+                deciding.Add(DecideAsync(id));
+        }
+        _silentSince = silentSince;
+        await Task.WhenAll(deciding).ConfigureAwait(false);
+    }
+
+    // A transaction counts as live while its outcome key has no leader, because its heartbeats cannot arrive either.
+    private async Task<ShardStatus> AskAsync(OperationId id)
+    {
+        TransactionRequest status =
+            new() { Question = TransactionRequestKind.Status, Transaction = id, Keys = [StagingRequests.OutcomeKeyOf(id)] };
+        try
+        {
+            using Deadline deadline = context.StartBackground();
+            return (await context.Router.ReadAsync(status, static (request, map) => map.Find(request.Keys[0].Span), deadline)
+                .ConfigureAwait(false)).Status;
+        }
+        catch (Exception error) when (IsTransient(error))
+        {
+            return ShardStatus.Live;
+        }
+    }
+
+    // A value is written only if the key is absent.
+    private async Task WriteAsync(byte[] key, byte[]? value)
+    {
+        using Deadline deadline = context.StartBackground();
+        WriteRequest request = new()
+        {
+            Id = context.NextId(),
+            KnownTimestamp = await context.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false),
+            MayUseReserve = true,
+            HasCondition = value is not null,
+            Writes = [new KeyWrite(key, value is null ? null : (ReadOnlyMemory<byte>?)value)],
+        };
+        await context.Router.WriteAsync(request, SingleShard.Find, deadline).ConfigureAwait(false);
+    }
+
+    private static bool IsTransient(Exception error) =>
+        error is OperationCanceledException or ObjectDisposedException or ShardForgeException;
+}

@@ -1,0 +1,86 @@
+using ShardForge.Common;
+using ShardForge.Mvcc;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Staging;
+using ShardForge.Routing;
+
+namespace ShardForge.Transactions.Staging;
+
+/// <summary>A staged key, with the timestamp from which it is validated (R62).</summary>
+internal readonly record struct KeyToStage(KeyWrite Write, Timestamp Moment);
+
+/// <summary>Sends a transaction's record to every shard, each with its share of some staged writes. Used once.</summary>
+/// <remarks>A shard that has been split refuses its request, and both halves get it again. Requests are idempotent.</remarks>
+/// <param name="context">The node's transaction context.</param>
+/// <param name="record">The record to send.</param>
+/// <param name="start">The transaction's first snapshot, which must still be in the history, or null if the record is an outcome.</param>
+/// <param name="startDeadline">Starts the deadline of one request.</param>
+internal sealed class StagingRound(TransactionContext context, StagedTransaction record, Timestamp? start, Func<Deadline> startDeadline)
+{
+    // These keep a request out of the large object heap, and its latches short.
+    private const int RequestKeysMax = 1_500, RequestBytesMax = 512 * 1024;
+
+    /// <exception cref="ShardForgeException">Some shard may lack its share. The transaction has not committed by that.</exception>
+    public Task RunAsync(List<KeyToStage> keys) => SendAllAsync(SlotRange.All, keys);
+
+    private Task SendAllAsync(SlotRange slots, List<KeyToStage> keys)
+    {
+        ShardMap map = context.Router.Maps.Current!;
+        int first = map.IndexOf(slots.First);
+        List<int>[] shares = [.. Enumerable.Range(first, map.IndexOf(slots.Last) - first + 1).Select(static _ => new List<int>())];
+        for (int i = 0; i < keys.Count; i++)
+            shares[map.IndexOf(keys[i].Write.Key.Span) - first].Add(i);
+        return Task.WhenAll(shares.Select((share, i) => SendShareAsync(map.Shards[first + i], keys, share)));
+    }
+
+    private async Task SendShareAsync(ShardRoute route, List<KeyToStage> keys, List<int> share)
+    {
+        // A local leader evaluates on the caller's thread, and the shards should work in parallel.
+        await ThreadPoolYield.Wait();
+        int next = 0;
+        try
+        {
+            do
+            {
+                WriteRequest request = CreateRequest(route, keys, share, next);
+                using Deadline deadline = startDeadline();
+                await context.Router.WriteAsync(request, (_, map) => map.Find(route.Shard, route.Epoch), deadline).ConfigureAwait(false);
+                next += request.Writes.Length - 1;
+            }
+            while (next < share.Count);
+        }
+        catch (ShardChangedException)
+        {
+            await SendAllAsync(route.Slots, [.. share.Skip(next).Select(at => keys[at])]).ConfigureAwait(false);
+        }
+        catch (OutcomeUnknownException error)
+        {
+            throw new ShardUnavailableException(
+                $"Shard {route.Shard} did not confirm the staged writes of transaction {record.Id}. Nothing was committed.", error);
+        }
+    }
+
+    private WriteRequest CreateRequest(ShardRoute route, List<KeyToStage> keys, List<int> share, int first)
+    {
+        int count = 0;
+        for (long bytes = 0; first + count < share.Count && count < RequestKeysMax && bytes < RequestBytesMax; count++)
+            bytes += keys[share[first + count]].Write.Key.Length + keys[share[first + count]].Write.Value!.Value.Length;
+
+        KeyWrite[] writes = new KeyWrite[1 + count];
+        Timestamp[] moments = new Timestamp[1 + count];
+        writes[0] = StagingRequests.AnchorOf(record, route.Slots);
+        for (int i = 0; i < count; i++)
+            (writes[1 + i], moments[1 + i]) = keys[share[first + i]];
+        return new WriteRequest
+        {
+            Step = WriteStep.Stage,
+            Id = record.Id,
+            Age = record.Age,
+            KnownTimestamp = default,
+            MayUseReserve = writes.Skip(1).All(static each => StagingRequests.LastOf(each).IsDelete),
+            Start = start,
+            Writes = writes,
+            LockedAt = moments,
+        };
+    }
+}

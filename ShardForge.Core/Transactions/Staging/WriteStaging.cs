@@ -1,0 +1,279 @@
+using System.Buffers;
+using System.Diagnostics.CodeAnalysis;
+using System.Runtime.InteropServices;
+using ShardForge.Common;
+using ShardForge.Metadata;
+using ShardForge.Mvcc;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.RowLocks;
+using ShardForge.Replication.Staging;
+using ShardForge.Transactions.Locks;
+
+namespace ShardForge.Transactions.Staging;
+
+/// <summary>
+/// The coordinator of a large SQL transaction: moves its write buffer to the shards, and takes those writes to their end.
+/// </summary>
+/// <remarks><code>
+/// buffer is full ─► stage ─► … ─► stage the rest ─► prepare all shards ─► commit the outcome key ─► tell all shards
+///                   R84           R84               R87                   R88, an ordinary commit   R89
+/// </code>
+/// A write's sequence number is the number of the last savepoint before it, followed by the number of the round that staged it. Only the
+/// transaction's thread calls this type, except for <see cref="SettleAsync"/>.
+/// </remarks>
+[SuppressMessage("Design", "CA1001", Justification = "The semaphore's wait handle is never used, so it has nothing to dispose.")]
+internal sealed class WriteStaging(TransactionContext context, ClientTransaction transaction, Timestamp age)
+{
+    private const int RoundBits = 32;
+
+    // Rounds take turns, so that the shards get the records in the order of their numbers.
+    private readonly SemaphoreSlim _turn = new(1, 1);
+
+    // For each index, the range of its staged keys.
+    private readonly SortedDictionary<byte[], KeyRange> _ranges = new(ByteOrder.Instance);
+    private volatile (ulong After, ulong Last)[] _rolledBack = [], _confirmedRollbacks = [];
+    private volatile KeyRange[] _sentRanges = [];
+    private long _round;
+    private uint _stagingCount;
+    private ulong _highestSent;
+    private bool _isBegun, _mayCommit, _hasEnded;
+
+    /// <summary>Whether any shard may have staged writes of the transaction.</summary>
+    public bool HasSent => _stagingCount > 0;
+
+    private TransactionWrites Writes => transaction.Writes;
+
+    private TransactionRowLocks Rows => transaction.Rows;
+
+    /// <summary>Stages all buffered writes of tables, and frees their memory. After an error they are still in the buffer.</summary>
+    /// <exception cref="TransactionConflictException">
+    /// One of the keys has changed since it was read, or another transaction holds it.
+    /// </exception>
+    public async ValueTask StageAsync(CancellationToken cancellationToken)
+    {
+        if (Writes.StageableBytes == 0 || Writes.Journal is not { } journal)
+            return;
+
+        await context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "Large transactions").ConfigureAwait(false);
+        context.Staging.Open[transaction.Id] = transaction;
+        List<byte[]> replaced = [];
+        List<KeyToStage> keys = Collect(journal, replaced);
+        StagedTransaction record = await SendAsync(StagedPhase.Open, keys, cancellationToken).ConfigureAwait(false);
+
+        replaced.AddRange(Writes.Recalled.Where(each => Rows.Find(each.Key).Level.Encoded == each.Value.Level && each.Value.OwnsClaim)
+            .Select(static each => each.Key));
+        Rows.Forget(replaced);
+        Writes.ReplaceWith(new StagedView(context, this, record, _highestSent), keys.Count);
+        transaction.ReleaseUnusedMemory();
+    }
+
+    /// <summary>Reads back the staged writes of some keys, so that the buffer and the row locks know them until the next round.</summary>
+    /// <remarks>A write comes with its key's row trace, which tells whether the row was at that key before the transaction (R61).</remarks>
+    public async ValueTask RecallAsync(IEnumerable<byte[]> keys, CancellationToken cancellationToken)
+    {
+        if (await FetchAsync(keys, cancellationToken).ConfigureAwait(false) is { Count: > 0 } found)
+            await FetchAsync(found.Select(static key => RowTrace.KeyOf(key)), cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Rolls back the staged writes that were made after a savepoint. The shards are told in the background.</summary>
+    public void RollbackTo(long savepoint)
+    {
+        ulong after = ((ulong)savepoint << RoundBits) - 1;
+        if (_highestSent <= after || (_rolledBack is [.., var last] && last.After <= after && last.Last == _highestSent))
+            return;
+
+        _rolledBack = [.. _rolledBack.Where(each => each.After < after), (after, _highestSent)];
+        Writes.ForgetRecalled(after);
+        Hold(SettleQuietlyAsync());
+    }
+
+    /// <summary>Returns when all shards know of every rollback to a savepoint. Any thread may call this.</summary>
+    public async ValueTask SettleAsync(CancellationToken cancellationToken)
+    {
+        if (_rolledBack != _confirmedRollbacks)
+            await SendAsync(StagedPhase.Open, [], cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Stages the rest of the buffer, prepares all shards, and adds the outcome key to the writes of the commit.</summary>
+    public async ValueTask PrepareAsync(CancellationToken cancellationToken)
+    {
+        await StageAsync(cancellationToken).ConfigureAwait(false);
+        await SendAsync(StagedPhase.Prepared, [], cancellationToken).ConfigureAwait(false);
+
+        // The commit validates the key from the current snapshot, but others may have aborted the transaction before that (R90).
+        byte[] outcome = StagingRequests.OutcomeKeyOf(transaction.Id);
+        if (transaction.First < transaction.Start)
+            await transaction.ValidateUpToStartAsync([outcome], [], transaction.First, cancellationToken).ConfigureAwait(false);
+        Writes.Put(outcome, StagingRequests.CommittedOutcome, lifeMilliseconds: 0);
+        _mayCommit = true;
+        if (context.Staging.OnPhase is { } observe)
+            await observe(StagedPhase.Prepared).ConfigureAwait(false);
+    }
+
+    /// <summary>Tells the shards that the transaction has committed, so that reads need not wait for its writes. Never throws.</summary>
+    public async ValueTask CompleteAsync(Timestamp commit)
+    {
+        _hasEnded = true;
+        if (context.Staging.OnPhase is { } observe)
+            await observe(StagedPhase.Committed).ConfigureAwait(false);
+        if (await context.Staging.TellAsync(transaction.Id, commit).ConfigureAwait(false))
+            context.Background.Track(context.Staging.ForgetAsync(transaction.Id));
+        context.Staging.Open.TryRemove(transaction.Id, out _);
+    }
+
+    /// <summary>Removes the staged writes in the background, unless the transaction has committed.</summary>
+    public void End()
+    {
+        if (_hasEnded)
+            return;
+        _hasEnded = true;
+        if (context.Staging.Open.TryRemove(transaction.Id, out _))
+            Hold(_mayCommit ? context.Staging.DecideAsync(transaction.Id) : context.Staging.TellAsync(transaction.Id, commit: default));
+    }
+
+    // Row locks are released and requested only after this work, so that the staged writes do not outlast the locks in memory.
+    private void Hold(Task work)
+    {
+        context.Background.Track(work);
+        Rows.ReleaseAfter(work);
+    }
+
+    private async Task SettleQuietlyAsync()
+    {
+        try
+        {
+            await SettleAsync(context.Stopping).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or ShardForgeException)
+        {
+            // The transaction's next read or round tries again.
+        }
+    }
+
+    private async ValueTask<StagedTransaction> SendAsync(StagedPhase phase, List<KeyToStage> keys, CancellationToken cancellationToken)
+    {
+        await _turn.WaitAsync(cancellationToken).ConfigureAwait(false);
+        try
+        {
+            (ulong, ulong)[] rolledBack = _rolledBack;
+            StagedTransaction record = new()
+            {
+                Id = transaction.Id,
+                Phase = phase,
+                Age = age,
+                Round = ++_round,
+                MayBegin = !_isBegun && !Volatile.Read(ref _hasEnded),
+                Commit = phase == StagedPhase.Prepared ? context.Timestamps.LastKnown.Next : default,
+                Ranges = _sentRanges,
+                RolledBack = rolledBack,
+            };
+            await new StagingRound(context, record, transaction.First, () => transaction.StartDeadline(cancellationToken)).RunAsync(keys)
+                .ConfigureAwait(false);
+            (_isBegun, _confirmedRollbacks) = (true, rolledBack);
+            return record;
+        }
+        finally
+        {
+            _turn.Release();
+        }
+    }
+
+    // Encodes the writes of each key. `replaced` receives the keys whose claims are no longer needed once the writes are staged.
+    private List<KeyToStage> Collect(WriteJournal journal, List<byte[]> replaced)
+    {
+        List<KeyToStage> keys = new(journal.Count);
+        ILookup<byte[], (int Savepoint, RowLockLevel Before)> upgrades = Rows.FindUpgrades();
+        Timestamp derivedFrom = Timestamp.Later(Rows.Newest, transaction.Start);
+        ArrayBufferWriter<byte> bytes = new();
+        ByteSlab slab = default;
+        _stagingCount++;
+
+        using IEnumerator<JournalEntry> entries = journal.InKeyOrder(Writes.Current).GetEnumerator();
+        for (bool hasMore = entries.MoveNext(); hasMore;)
+        {
+            (byte[] key, _, int firstSavepoint) = entries.Current;
+            KeyClaim claim = Rows.Find(key);
+            bytes.ResetWrittenCount();
+            bytes.Write<byte>([0]);
+            RowLockLevel level;
+            do
+            {
+                (_, byte[]? value, int savepoint) = entries.Current;
+                level = upgrades.Count == 0 ? claim.Level : LevelBefore(upgrades[key], savepoint + 1) ?? claim.Level;
+                ulong sequence = ((ulong)savepoint << RoundBits) | _stagingCount;
+                _highestSent = Math.Max(_highestSent, sequence);
+
+                // A statement that skips row locks (R52) holds its rows from now on, in the strongest mode.
+                bool isUnlocked = transaction.SkipsRowLocks && level.IsNone && !claim.Moment.IsZero;
+                StagedWrite.Append(
+                    bytes, sequence, (isUnlocked ? new RowLockLevel(RowLockMode.Update, Writes: true) : level)
+                        .Encoded, value, Writes.LifeOf(value));
+            }
+            while ((hasMore = entries.MoveNext()) && entries.Current.Key.AsSpan().SequenceEqual(key));
+
+            // A lock stays in memory if it is stronger than the last write needs, or if a rollback can undo the writes without it.
+            bool keepsLock = claim != default && (claim.Savepoint < firstSavepoint || claim.Level != level);
+            if (keepsLock)
+                MemoryMarshal.AsMemory(bytes.WrittenMemory).Span[0] = 1;
+            else if (claim != default)
+                replaced.Add(key);
+            keys.Add(new KeyToStage(new KeyWrite(key, slab.Copy(bytes.WrittenSpan)), claim.Moment.IsZero ? derivedFrom : claim.Moment));
+        }
+        AddRanges(keys);
+        return keys;
+    }
+
+    private static RowLockLevel? LevelBefore(IEnumerable<(int Savepoint, RowLockLevel Before)> upgrades, int savepoint) =>
+        upgrades.Where(each => each.Savepoint >= savepoint).Select(static each => (RowLockLevel?)each.Before).FirstOrDefault();
+
+    private void AddRanges(List<KeyToStage> sorted)
+    {
+        for (int first = 0, last; first < sorted.Count; first = last + 1)
+        {
+            ReadOnlyMemory<byte> start = sorted[first].Write.Key;
+            byte[] index = IndexBuckets.HeadOf(start.Span).ToArray();
+            for (last = first; last + 1 < sorted.Count && sorted[last + 1].Write.Key.Span.StartsWith(index);)
+                last++;
+
+            ReadOnlyMemory<byte> end = (byte[])[.. sorted[last].Write.Key.Span, 0];
+            _ranges[index] = !_ranges.TryGetValue(index, out KeyRange known) ? KeyRange.Between(start, end) : KeyRange.Between(
+                known.Start.Span.SequenceCompareTo(start.Span) < 0 ? known.Start : start,
+                known.End.Span.SequenceCompareTo(end.Span) > 0 ? known.End : end);
+        }
+        _sentRanges = [.. _ranges.Values];
+    }
+
+    // Returns the keys that have a staged write and were not known before.
+    private async ValueTask<List<byte[]>> FetchAsync(IEnumerable<byte[]> keys, CancellationToken cancellationToken)
+    {
+        List<byte[]> asked = [], found = [];
+        StagedView? view = Writes.Staged;
+        foreach (byte[] key in view is null ? [] : keys.Where(key => view.Covers(key) && !Writes.IsBuffered(key)))
+        {
+            // A rollback to a savepoint may have undone the claim of an earlier recall.
+            if (Writes.Recalled.TryGetValue(key, out RecalledWrite known))
+                Rows.Reclaim(key, RowLockLevel.Decode(known.Level));
+            else
+                asked.Add(key);
+        }
+        if (asked.Count == 0)
+            return found;
+
+        StagedWrite?[] writes = await view!.FindAsync(asked.ConvertAll(static key => (ReadOnlyMemory<byte>)key), cancellationToken)
+            .ConfigureAwait(false);
+        for (int i = 0; i < writes.Length; i++)
+        {
+            if (writes[i] is not { } write || Writes.Recalled.ContainsKey(asked[i]))
+                continue;
+            bool ownsClaim = Rows.Reclaim(asked[i], RowLockLevel.Decode(write.Level));
+            Writes.Recall(asked[i],
+                new RecalledWrite(write.IsDelete ? null : write.Value.ToArray(), write.Sequence, write.Level, ownsClaim));
+            found.Add(asked[i]);
+        }
+        return found;
+    }
+}
+
+/// <summary>A staged write that has been read back. <paramref name="OwnsClaim"/> is set if its key had no claim before that.</summary>
+internal readonly record struct RecalledWrite(byte[]? Value, ulong Sequence, byte Level, bool OwnsClaim);
