@@ -13,7 +13,8 @@ internal sealed class ClusterLease(StoreClient client, string name)
     /// <summary>The time after its last renewal at which the lease expires.</summary>
     public static readonly TimeSpan Life = TimeSpan.FromSeconds(10);
 
-    private readonly SystemNotes _notes = new(client);
+    // An archive must go on while the disk is full. Otherwise its hold would keep a dropped table, whose space is the way out.
+    private readonly SystemNotes _notes = new(client, new TransactionOptions { MayUseReserve = true });
     private readonly string _name = $"lease/{name}", _owner = Guid.NewGuid().ToString("N");
 
     /// <summary>The value that the holder published with its last renewal, if another caller holds the lease.</summary>

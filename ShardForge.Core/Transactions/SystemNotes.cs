@@ -7,7 +7,9 @@ namespace ShardForge.Transactions;
 /// Small named records in which the library keeps its own state in the cluster. They are replicated and durable like any key, but invisible
 /// to users.
 /// </summary>
-internal sealed class SystemNotes(StoreClient client)
+/// <param name="client">The node's client.</param>
+/// <param name="changeOptions">The options of the transactions that change a note, or null for the defaults.</param>
+internal sealed class SystemNotes(StoreClient client, TransactionOptions? changeOptions = null)
 {
     public async Task<byte[]?> ReadAsync(string name, CancellationToken cancellationToken) => await client.RunInTransactionAsync(
         (transaction, token) => transaction.GetAsync(KeyOf(name), token).AsTask(), options: null, cancellationToken).ConfigureAwait(false);
@@ -27,7 +29,7 @@ internal sealed class SystemNotes(StoreClient client)
                 transaction.Put(key, after is null ? null : (ReadOnlyMemory<byte>?)after);
             return after;
         },
-        options: null, cancellationToken);
+        changeOptions, cancellationToken);
 
     /// <summary>Returns a note's key. A zero byte follows the name, so that no note's key is a prefix of another's.</summary>
     public static byte[] KeyOf(string name)

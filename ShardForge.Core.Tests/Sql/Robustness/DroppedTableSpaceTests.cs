@@ -1,13 +1,17 @@
+using ShardForge.Backup;
 using ShardForge.Sql;
 using ShardForge.Storage;
 using ShardForge.Testing;
+using ShardForge.Tests.Backup;
 using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions.History;
 
 namespace ShardForge.Tests.Sql.Robustness;
 
 /// <summary>DROP and TRUNCATE give the space of a large table back, also on a full disk.</summary>
 [Category("Slow")]
+[Parallelizable(ParallelScope.All)]
 public sealed class DroppedTableSpaceTests
 {
     private const int Rows = 320, RowBytes = 64 * 1024, LeftBytesMax = 2 * 1024 * 1024;
@@ -31,30 +35,22 @@ public sealed class DroppedTableSpaceTests
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { Nodes = nodes });
         await FillAsync(cluster);
         FaultyFileSystem[] disks = [.. Enumerable.Range(0, nodes).Select(cluster.FilesOf)];
-        await SqlCalls.UntilAsync(async () =>
-        {
-            KeepFull();
-            return await cluster[0].RunAsync("update kept set note = note || 'x' where id = 1").StateAsync() == "53100";
-        }, "writes are refused");
+        await UntilWritesAreRefusedAsync(cluster);
         long[] capacities = [.. disks.Select(static disk => disk.CapacityBytes)];
 
         await using ShardForgeConnection reader = await cluster[0].OpenAsync($"begin isolation level repeatable read; {Count}");
         Timestamp beforeDrop = await cluster[0].Node.Client.TakeTimestampAsync(CancellationToken.None);
         await SqlCalls.UntilAsync(async () =>
         {
-            KeepFull();
+            KeepFull(cluster);
             return await cluster[nodes - 1].RunAsync(drop).StateAsync() is "done" or "42P01";
         }, drop);
-        await SqlCalls.UntilAsync(() => TryRoundAsync(cluster), "a round of the cleanup");
+        await CleanUpUntilWatchesHavePassedAsync(cluster);
         Assert.That(await reader.RunAsync(Count), Is.EqualTo($"{Rows}"), "an open snapshot keeps the rows");
         await reader.RunAsync("commit");
 
         // Truncating the log frees some space too. Another program takes that, until the history window has given way.
-        await SqlCalls.UntilAsync(async () =>
-        {
-            KeepFull();
-            return await TryRoundAsync(cluster) && cluster[0].Node.Replicas.All(replica => replica.HistoryLimit > beforeDrop);
-        }, "the history limit passes the drop");
+        await UntilHistoryIsGoneAsync(cluster, beforeDrop);
         foreach ((FaultyFileSystem disk, long capacity) in disks.Zip(capacities))
             disk.CapacityBytes = capacity;
         await UntilFreedAsync(cluster);
@@ -65,17 +61,56 @@ public sealed class DroppedTableSpaceTests
         await cluster.RestartAsync(0);
         await SqlCalls.UntilAsync(async () => await cluster[0].RunAsync(Kept).StateAsync() == "done", "the restart");
         Assert.That(await cluster[0].RunAsync(Kept), Is.EqualTo($"{Rows}|{Rows * (Rows + 1) / 2}"));
+    }
 
-        // Less than the margin stays free, so the node refuses puts and still has its reserve.
-        void KeepFull()
-        {
-            foreach ((int node, FaultyFileSystem disk) in disks.Index())
-            {
-                if (cluster[node].GetStatus() is var status && !status.ProblemDetails.Any(
-                    problem => problem.Kind == HealthProblemKinds.DiskFull && problem.Node == status.NodeId))
-                    disk.CapacityBytes -= Math.Max(0, disk.GetFreeBytes("/") - (256 * 1024));
-            }
-        }
+    [Test]
+    public async Task A_drop_on_a_full_disk_leaves_history_for_a_watch_that_keeps_up()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { Nodes = 1 });
+        ShardForgeCluster db = cluster[0];
+        await FillAsync(cluster);
+        await UntilWritesAreRefusedAsync(cluster);
+        FeedPosition beforeDrop = await db.GetFeedPositionAsync();
+        await db.RunAsync("drop table big cascade");
+        await UntilHistoryIsGoneAsync(cluster, beforeDrop.Timestamp);
+        Timestamp limit = db.Node.Replicas.Max(static replica => replica.HistoryLimit);
+        Assert.That((await db.Node.Client.TakeTimestampAsync(CancellationToken.None)).Milliseconds - limit.Milliseconds,
+            Is.GreaterThanOrEqualTo(HistoryLimits.WatchLagMilliseconds));
+    }
+
+    [Test]
+    public async Task A_drop_on_a_full_disk_leaves_the_archive_whole_and_fails_a_stale_watch()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { Nodes = 1 });
+        ShardForgeCluster db = cluster[0];
+        await FillAsync(cluster);
+        await db.PutAsync("deleted", "1");
+        MemoryStore store = new();
+        await db.BackupAsync(store, new BackupOptions { Chain = "main" });
+        await using BackupArchive archive = await db.StartArchiveAsync(store, new ArchiveOptions { Chain = "main" });
+        await SqlCalls.UntilAsync(() => Task.FromResult(!archive.RestorableUntil.IsZero), "the archive runs");
+        FeedPosition stale = await db.GetFeedPositionAsync();
+        await db.PutAsync("added", "2");
+        await db.DeleteAsync("deleted");
+        await UntilWritesAreRefusedAsync(cluster);
+        await db.RunAsync("drop table big cascade");
+        await CleanUpUntilWatchesHavePassedAsync(cluster);
+        Assert.That(db.Node.Replicas.Max(static replica => replica.HistoryLimit), Is.LessThanOrEqualTo(archive.RestorableUntil));
+
+        // Stopping sends the next segment at once, which needs the lease.
+        FeedPosition current = await db.GetFeedPositionAsync();
+        KeepFull(cluster);
+        await archive.DisposeAsync();
+        Assert.That(archive.RestorableUntil, Is.GreaterThanOrEqualTo(current.Timestamp), archive.Problem);
+        await UntilHistoryIsGoneAsync(cluster, stale.Timestamp);
+        Assert.ThrowsAsync<HistoryGoneException>(async () => await db.WatchAsync(KeyRange.All, stale).FirstAsync());
+
+        await using ShardForgeCluster restored = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+        await restored.RestoreAsync(store, new RestoreOptions { Chain = "main" });
+        Assert.That((await restored.GetStringAsync("added"), await restored.GetStringAsync("deleted")), Is.EqualTo(("2", (string?)null)));
+        Assert.That(await restored.RunAsync(Kept), Is.EqualTo($"{Rows}|{Rows * (Rows + 1) / 2}"));
+        Assert.That(await restored.RunAsync(Count).StateAsync(), Is.EqualTo("42P01"));
     }
 
     [Test]
@@ -96,6 +131,44 @@ public sealed class DroppedTableSpaceTests
     }
 
     private static PlacedRange AllTables => new(NamespaceKey.Prefix(KeyNamespace.Tables, []), SlotRange.All);
+
+    // Less than the margin stays free, so the node refuses puts and still has its reserve.
+    private static void KeepFull(ShardForgeTestCluster cluster)
+    {
+        for (int node = 0; node < cluster.Count; node++)
+        {
+            FaultyFileSystem disk = cluster.FilesOf(node);
+            if (cluster[node].GetStatus() is var status && !status.ProblemDetails.Any(
+                problem => problem.Kind == HealthProblemKinds.DiskFull && problem.Node == status.NodeId))
+                disk.CapacityBytes -= Math.Max(0, disk.GetFreeBytes("/") - (256 * 1024));
+        }
+    }
+
+    private static Task UntilWritesAreRefusedAsync(ShardForgeTestCluster cluster) => SqlCalls.UntilAsync(async () =>
+    {
+        KeepFull(cluster);
+        return await cluster[0].RunAsync("update kept set note = note || 'x' where id = 1").StateAsync() == "53100";
+    }, "writes are refused");
+
+    private static Task UntilHistoryIsGoneAsync(ShardForgeTestCluster cluster, Timestamp beforeDrop) => SqlCalls.UntilAsync(async () =>
+    {
+        KeepFull(cluster);
+        return await TryRoundAsync(cluster) && cluster[0].Node.Replicas.All(replica => replica.HistoryLimit > beforeDrop);
+    }, "the history limit passes the drop");
+
+    // History is given up only some seconds after the sweep. The last round here is later than that.
+    private static async Task CleanUpUntilWatchesHavePassedAsync(ShardForgeTestCluster cluster)
+    {
+        await SqlCalls.UntilAsync(() => TryRoundAsync(cluster), "a round of the cleanup");
+        long swept = await NowAsync();
+        await SqlCalls.UntilAsync(async () =>
+        {
+            KeepFull(cluster);
+            return await NowAsync() >= swept + HistoryLimits.WatchLagMilliseconds && await TryRoundAsync(cluster);
+        }, "a later round of the cleanup");
+
+        async Task<long> NowAsync() => (await cluster[0].Node.Client.TakeTimestampAsync(CancellationToken.None)).Milliseconds;
+    }
 
     // The rows of the two tables alternate, so that they share memtables and SSTables.
     private static async Task FillAsync(ShardForgeTestCluster cluster)

@@ -8,6 +8,9 @@ namespace ShardForge.Transactions.History;
 /// <summary>The requests that make all shards give up history. Only the leader of the metadata group knows when that is safe.</summary>
 internal static class HistoryLimits
 {
+    // A watch holds no history, and its position is up to a progress interval old, or a few seconds during a failover.
+    public const long WatchLagMilliseconds = 5_000;
+
     /// <summary>Lets the history limit of every shard rise to <paramref name="limit"/>, as far as the holds allow (R28, R54).</summary>
     public static Task RaiseAsync(TransactionContext context, Timestamp now, Timestamp limit, Deadline deadline)
     {
@@ -29,7 +32,10 @@ internal static class HistoryLimits
     }
 
     /// <summary>Erases the keys with a prefix that nobody reads at or after <paramref name="droppedAt"/> (R49).</summary>
-    /// <remarks>While a disk is full, the history window does not delay this. Open snapshots and holds still do.</remarks>
+    /// <remarks>
+    /// While a disk is full, this waits only a few seconds instead of the history window, so that watches which keep up have passed the
+    /// drop. Open snapshots and holds still delay it.
+    /// </remarks>
     /// <returns>False if a shard still keeps history from before that timestamp, or has just split.</returns>
     public static async Task<bool> TryEraseAsync(TransactionContext context, ReadOnlyMemory<byte> prefix, Timestamp droppedAt)
     {
@@ -37,7 +43,7 @@ internal static class HistoryLimits
         {
             using Deadline deadline = context.StartBackground();
             Timestamp now = await context.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
-            if (context.OldestSnapshotInCluster() >= droppedAt)
+            if (now.Milliseconds - droppedAt.Milliseconds >= WatchLagMilliseconds && context.OldestSnapshotInCluster() >= droppedAt)
                 await RaiseAsync(context, now, droppedAt, deadline).ConfigureAwait(false);
         }
 
