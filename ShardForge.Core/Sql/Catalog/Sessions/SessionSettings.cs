@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -249,12 +250,16 @@ internal sealed class SessionSettings
     public static SqlException Unknown(string name) => new(SqlState.UndefinedObject, $"unrecognized configuration parameter \"{name}\"");
 
     /// <summary>The parsed settings that affect evaluation and planning.</summary>
-    public SettingsView View => _view ??= ForSession(_values == s_defaults ? s_defaultView : SettingsView.Create(_values));
+    public SettingsView View => _view ?? CreateView();
 
     /// <summary>
     /// The session's temporary schema, or null. It is first on the search path, so a session that has one shares no plans with others.
     /// </summary>
     public string? TemporarySchema { get; set => (field, _view) = (value, null); }
+
+    // This is kept apart so that View, which every point read uses, is small enough to be inlined.
+    [MethodImpl(MethodImplOptions.NoInlining)]
+    private SettingsView CreateView() => _view = ForSession(_values == s_defaults ? s_defaultView : SettingsView.Create(_values));
 
     private SettingsView ForSession(SettingsView view) => view with
     {

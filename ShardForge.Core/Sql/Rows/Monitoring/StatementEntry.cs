@@ -14,7 +14,7 @@ internal sealed class StatementEntry(StatementTotals totals, NodeUsage usage)
     private const int TimedFirst = 64;
 
     // A timed call stands for at most a sixteenth of the calls so far, within these bounds.
-    private const int UntimedMin = 63, UntimedMax = 1_023, UntimedShare = 16;
+    private const int UntimedMin = 63, UntimedMax = 8_191, UntimedShare = 16;
 
     // The runtime reuses the ids of ended threads, so they are small. The calls of a thread with a higher id are all timed.
     private const int ThreadIdsMax = 1_024;

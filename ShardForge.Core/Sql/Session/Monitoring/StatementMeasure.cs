@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
+using System.Runtime.CompilerServices;
 using ShardForge.Common;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Rows;
@@ -57,8 +58,10 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
     }
 
     /// <summary>Whether the slow log, a metric or a trace needs the duration of every statement.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static bool TimesAll(SqlSession session) =>
-        LogMinDurationOf(session) >= 0 || session.Engine.Client.Context.Instruments.Calls.WantsStatements;
+        session.Settings.View.LogMinDuration >= 0 || session.Engine.Monitor.LogMinDuration >= 0
+        || session.Engine.Client.Context.Instruments.Calls.WantsStatements;
 
     /// <summary>Records a synchronous fast-path call that has just succeeded.</summary>
     public static void Record(
