@@ -12,8 +12,8 @@ internal static class ProblemText
     {
         if (shards is [var only])
             return only == ShardId.Metadata.Value ? "the metadata group" : $"shard {only}";
-        string last = shards.Count > NamedMax ? $"{shards.Count - NamedMax:N0} more" : $"{shards[^1]}";
-        return $"shards {string.Join(", ", shards.Take(Math.Min(NamedMax, shards.Count - 1)))} and {last}";
+        string last = shards.Count > NamedMax ? $"{shards.Count - NamedMax:N0} more" : $"{shards.Max()}";
+        return $"shards {string.Join(", ", shards.Order().Take(Math.Min(NamedMax, shards.Count - 1)))} and {last}";
     }
 
     /// <summary>Starts a sentence about shards, with the verb in the right number: "Shard 3 has", "Shards 1 and 2 have".</summary>
