@@ -124,4 +124,19 @@ public sealed class IndexUseTests
         entries.Add(keys[0], []);
         Assert.That(entries.Sort(), Is.EqualTo(keys[0]));
     }
+
+    [Test]
+    public void Index_entries_from_pages_of_wide_rows_are_packed_together()
+    {
+        EntryBuffer entries = new();
+        for (byte key = 0; key < 200; key++)
+        {
+            EntryBuffer page = new(expectedCount: 8_000);
+            page.Add([key], [key, 1]);
+            entries.Add(page);
+        }
+
+        Assert.That(Enumerable.Range(0, entries.Count).Select(i => (int)entries.ValueAt(i).Span[0]), Is.EqualTo(Enumerable.Range(0, 200)));
+        Assert.That(entries.Bytes, Is.LessThan(100_000));
+    }
 }

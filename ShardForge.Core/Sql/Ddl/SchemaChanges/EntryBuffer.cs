@@ -11,7 +11,7 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// A sortable buffer of keys and values, packed into byte blocks so that millions of entries cost the garbage collector little.
 /// </summary>
 /// <remarks>The entry format and the encoding of positions are those of <see cref="PackedWrites"/>.</remarks>
-/// <param name="expectedCount">The initial capacity, in entries.</param>
+/// <param name="expectedCount">The capacity, in entries, that is allocated as soon as there are more than a few.</param>
 internal sealed class EntryBuffer(int expectedCount = 0)
 {
     private const int HeadBytes = PackedWrites.HeadBytes;
@@ -20,8 +20,10 @@ internal sealed class EntryBuffer(int expectedCount = 0)
     // starts with small blocks, and switches to large ones as it grows.
     private const int SmallBlockBytes = 32 * 1024, SmallBlocksMax = 32, LargeBlockBytes = 128 * 1024;
 
+    private const int FewEntries = 128;
+
     private readonly List<byte[]> _blocks = [];
-    private readonly List<long> _places = new(expectedCount);
+    private readonly List<long> _places = new(Math.Min(expectedCount, FewEntries));
     private int _freeBytes;
 
     public int Count => _places.Count;
@@ -47,6 +49,8 @@ internal sealed class EntryBuffer(int expectedCount = 0)
         BinaryPrimitives.WriteInt32LittleEndian(entry[4..], value.Length);
         key.CopyTo(entry[HeadBytes..]);
         value.CopyTo(entry[(HeadBytes + key.Length)..]);
+        if (_places.Count == FewEntries)
+            _places.EnsureCapacity(expectedCount);
         _places.Add(((long)(_blocks.Count - 1) << 32) + offset);
         _freeBytes -= bytes;
     }
@@ -54,6 +58,14 @@ internal sealed class EntryBuffer(int expectedCount = 0)
     /// <summary>Appends all entries of <paramref name="other"/> and takes ownership of its blocks.</summary>
     public void Add(EntryBuffer other)
     {
+        // A page of wide rows has few entries, and its block is mostly empty. Keeping such blocks would fill the old generation.
+        if (other._blocks.Count <= 1)
+        {
+            for (int i = 0; i < other.Count; i++)
+                Add(other.KeyAt(i).Span, other.ValueAt(i).Span);
+            return;
+        }
+
         foreach (long place in other._places)
             _places.Add(place + ((long)_blocks.Count << 32));
         _blocks.AddRange(other._blocks);

@@ -16,7 +16,7 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 internal sealed class TableCopy(
     DdlContext context, Table old, RowConversion conversion, IReadOnlyList<ForeignKeyValidation> references, bool isBulk) : IDisposable
 {
-    private const int RowsAtOnce = 1_024, SortedBytesMax = 64 * 1024 * 1024, SortedBytesMin = 256 * 1024;
+    private const int RowsAtOnce = 1_024, RowBytesAtOnce = 1024 * 1024, SortedBytesMax = 64 * 1024 * 1024, SortedBytesMin = 256 * 1024;
 
     // The position of an entry, the spare capacity of the list of positions, and the arrays of the radix sort.
     private const int EntryOverheadBytes = 40;
@@ -40,11 +40,10 @@ internal sealed class TableCopy(
         }
         else
         {
-            await foreach (KeyValuePair<byte[], byte[]>[] rows in snapshot.ScanAsync(range, _cancellation).Chunk(RowsAtOnce)
-                .ConfigureAwait(false))
+            await foreach (List<KeyValuePair<byte[], byte[]>> rows in ReadBatchesAsync(snapshot, range).ConfigureAwait(false))
             {
                 await AddAsync(rows, snapshot).ConfigureAwait(false);
-                progress.RowsDone += rows.Length;
+                progress.RowsDone += rows.Count;
             }
         }
 
@@ -110,6 +109,23 @@ internal sealed class TableCopy(
     {
         bool fits = _memory.Resize(_entries.Bytes + ((long)EntryOverheadBytes * _entries.Count)) || _entries.Bytes < SortedBytesMin;
         return !isBulk || (fits && _entries.Bytes < Math.Min(SortedBytesMax, _client.Context.Limits.StatementBytesMax));
+    }
+
+    private async IAsyncEnumerable<List<KeyValuePair<byte[], byte[]>>> ReadBatchesAsync(RowSnapshot snapshot, PlacedRange range)
+    {
+        List<KeyValuePair<byte[], byte[]>> rows = [];
+        long bytes = 0;
+        await foreach (KeyValuePair<byte[], byte[]> row in snapshot.ScanAsync(range, _cancellation).ConfigureAwait(false))
+        {
+            rows.Add(row);
+            if ((bytes += row.Value.Length) < RowBytesAtOnce && rows.Count < RowsAtOnce)
+                continue;
+            yield return rows;
+            (rows, bytes) = ([], 0);
+        }
+
+        if (rows.Count > 0)
+            yield return rows;
     }
 
     private async IAsyncEnumerable<EntryBuffer> ComputePagesAsync(RowSnapshot snapshot, RebuildProgress progress)

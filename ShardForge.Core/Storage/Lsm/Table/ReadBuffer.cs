@@ -152,10 +152,13 @@ internal sealed class ReadBuffer : IDisposable
             return _bytesRead[0] == Bytes ? _buffer.AsSpan(0, Bytes) : default;
         }
 
+        /// <summary>Returns the buffer once the read has ended. Each page of a long scan abandons a window in this way.</summary>
         public void Release()
         {
             if (_reading.IsCompleted)
                 ArrayPool<byte>.Shared.Return(_buffer);
+            else
+                _reading.ConfigureAwait(false).GetAwaiter().UnsafeOnCompleted(() => ArrayPool<byte>.Shared.Return(_buffer));
         }
     }
 }
