@@ -61,7 +61,7 @@ internal sealed class TableCopy(
             RowSnapshot before = upTo with { At = changes.Position };
             IAsyncEnumerable<byte[]> keys = await changes.NextAsync(upTo.At, _cancellation).ConfigureAwait(false);
             RowSnapshot after = upTo with { At = changes.Position };
-            
+
             // All old entries are deleted first, because a unique value may have moved from one row to another.
             await foreach (byte[][] some in (conversion.Indexes.Length == 0 ? keys.Take(0) : keys).Chunk(RowsAtOnce).ConfigureAwait(false))
             {
