@@ -2,28 +2,23 @@ using System.Security.Cryptography;
 
 namespace ShardForge.Tests.ObjectStores;
 
-/// <summary>The servers of all tests: s3rver for S3, Azurite for Azure.</summary>
-/// <remarks>
-/// <c>SHARDFORGE_S3_PORT</c> names another S3 server on 127.0.0.1, such as SeaweedFS. It needs the bucket and the key below.
-/// </remarks>
+/// <summary>The servers of all tests: SeaweedFS for S3, and Azurite for Azure.</summary>
 [SetUpFixture]
 public sealed class Servers
 {
-    public const string Bucket = "backups", S3Key = "S3RVER", S3Secret = "S3RVER", AzureAccount = "tests";
+    public const string Bucket = "backups", S3Key = "tests", S3Secret = "not-a-secret", AzureAccount = "tests";
 
     private const string InstalledIn = "SHARDFORGE_OBJECT_STORES";
 
     public static readonly string AzureKey = Convert.ToBase64String(RandomNumberGenerator.GetBytes(64));
 
-    private static ServerProcess? s_s3, s_azure;
+    private static SeaweedServer? s_s3;
+    private static ServerProcess? s_azure;
     private static DirectoryInfo? s_data;
 
-    internal static Uri S3 =>
-        Environment.GetEnvironmentVariable("SHARDFORGE_S3_PORT") is { } port
-            ? new Uri($"http://127.0.0.1:{ushort.Parse(port)}")
-            : AddressOf(s_s3);
+    internal static Uri S3 => Require(s_s3?.Address);
 
-    internal static Uri Azure => AddressOf(s_azure);
+    internal static Uri Azure => Require(s_azure?.Address);
 
     [OneTimeSetUp]
     public async Task StartAsync()
@@ -39,17 +34,13 @@ public sealed class Servers
         Set("AWS_REGION", "us-east-1");
         if (Environment.GetEnvironmentVariable(InstalledIn) is not { Length: > 0 } folder)
             return;
-        string modules = Path.Combine(folder, "node_modules");
-
-        // s3rver encrypts its continuation tokens with a cipher that needs the legacy OpenSSL provider of Node.js.
-        s_s3 = await ServerProcess.StartAsync("--openssl-legacy-provider", Path.Combine(modules, "s3rver/bin/s3rver.js"),
-            "--silent", "--address", "127.0.0.1", "--port", "0", "--directory", Path.Combine(s_data.FullName, "s3"),
-            "--configure-bucket", Bucket);
+        s_s3 = new SeaweedServer(Path.GetFullPath(Path.Combine(folder, "seaweedfs/bin/weed")), s_data.CreateSubdirectory("s3").FullName);
         Set("AWS_ENDPOINT_URL", S3.ToString());
         Set("AZURITE_ACCOUNTS", $"{AzureAccount}:{AzureKey}");
-        s_azure = await ServerProcess.StartAsync(Path.Combine(modules, "azurite/dist/src/blob/main.js"),
+        s_azure = await ServerProcess.StartAsync(Path.Combine(folder, "node_modules/azurite/dist/src/blob/main.js"),
             "--silent", "--blobHost", "127.0.0.1", "--blobPort", "0", "--location", Path.Combine(s_data.FullName, "azure"),
             "--disableTelemetry", "--skipApiVersionCheck");
+        await s_s3.CreateBucketAsync();
     }
 
     [OneTimeTearDown]
@@ -62,10 +53,10 @@ public sealed class Servers
 
     private static void Set(string name, string value) => Environment.SetEnvironmentVariable(name, value);
 
-    private static Uri AddressOf(ServerProcess? server)
+    private static Uri Require(Uri? address)
     {
-        if (server is null)
+        if (address is null)
             Assert.Ignore($"Install the servers with .ci/object-stores <folder>, and set {InstalledIn}=<folder>.");
-        return server!.Address;
+        return address!;
     }
 }

@@ -87,10 +87,8 @@ public sealed class StoreContractTests(StoreKind kind)
                 Assert.That(await ReadAsync("a", offset, length), Is.EqualTo(expected), $"{length} bytes from {offset}");
             }
 
-            // s3rver promises one byte of an empty object for a range at its beginning, and never sends it.
             Assert.That(await ReadAsync("empty", offset), Is.Empty);
-            if (offset > 0 || kind != StoreKind.S3)
-                Assert.That(await ReadAsync("empty", offset, 5), Is.Empty);
+            Assert.That(await ReadAsync("empty", offset, 5), Is.Empty);
         }
     }
 

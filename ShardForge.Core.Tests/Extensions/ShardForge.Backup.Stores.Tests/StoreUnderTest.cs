@@ -47,7 +47,7 @@ internal sealed class StoreUnderTest : IDisposable
 
         if (kind == StoreKind.S3)
         {
-            Faults network = new(new S3Conditions());
+            Faults network = new(new SocketsHttpHandler());
             AmazonS3Config config = new()
             {
                 ServiceURL = Servers.S3.ToString(),
