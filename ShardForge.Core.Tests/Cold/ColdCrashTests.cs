@@ -44,7 +44,7 @@ public sealed class ColdCrashTests
         await first.FillAsync(Keys);
         await first.CompactAsync();
         if (work != ColdWork.Upload)
-            await AgeAsync(first, time, store);
+            await first.AgeAsync(time, store);
 
         int left = step;
         TaskCompletionSource crashed = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -78,7 +78,7 @@ public sealed class ColdCrashTests
         config = config with { ColdStorage = config.ColdStorage with { Store = store } };
         await using ShardForgeCluster db = await OpenAsync(config, environment);
         await db.CheckAsync(Keys);
-        await AgeAsync(db, time, store);
+        await db.AgeAsync(time, store);
         Assert.That(await store.NamesAsync(), Has.One.Contain("/owner-"), $"step {step}");
         await db.CheckAsync(Keys);
         return hasCrashed;
@@ -104,24 +104,6 @@ public sealed class ColdCrashTests
             await db.CompactAsync();
         }
 
-        await AgeAsync(db, time, store, token);
-    }
-
-    /// <summary>Lets days pass until the node has cold data, and the store has exactly the objects that the node's stubs name.</summary>
-    private static Task AgeAsync(ShardForgeCluster db, SkippingTime time, FlakyStore store, CancellationToken token = default)
-    {
-        long rounds = -2;
-        return HealthWaits.EventuallyAsync(async () =>
-        {
-            token.ThrowIfCancellationRequested();
-            if (db.Node.Cold!.IdleRoundCount < rounds + 2)
-                return false;
-            string[] named = db.NamedObjects(), stored = await store.NamesAsync(".sst");
-            if (rounds >= 0 && named.Length > 0 && named.SequenceEqual(stored))
-                return true;
-            time.Skip(SecondsPerDay);
-            rounds = db.Node.Cold.IdleRoundCount;
-            return false;
-        }, "the store has the named objects and no others");
+        await db.AgeAsync(time, store, token);
     }
 }

@@ -78,6 +78,24 @@ internal static class ColdData
         return TestData.UntilAsync(() => node.Node.Cold!.IdleRoundCount >= rounds + 2, HealthWaits.Patience, "a round is idle");
     }
 
+    /// <summary>Lets days pass until the node has cold data, and the store has exactly the objects that the node's stubs name.</summary>
+    public static Task AgeAsync(this ShardForgeCluster db, SkippingTime time, FlakyStore store, CancellationToken token = default)
+    {
+        long rounds = -2;
+        return HealthWaits.EventuallyAsync(async () =>
+        {
+            token.ThrowIfCancellationRequested();
+            if (db.Node.Cold!.IdleRoundCount < rounds + 2)
+                return false;
+            string[] named = db.NamedObjects(), stored = await store.NamesAsync(".sst");
+            if (rounds >= 0 && named.Length > 0 && named.SequenceEqual(stored))
+                return true;
+            time.Skip(SecondsPerDay);
+            rounds = db.Node.Cold.IdleRoundCount;
+            return false;
+        }, "the store has the named objects and no others");
+    }
+
     /// <summary>The objects that the stubs in a node's data directory name.</summary>
     public static string[] NamedObjects(this ShardForgeCluster node) =>
         [.. StubScan.Of(node.Node.Location.Files, [node.Node.Location.Path], default).Named.Keys.Order(StringComparer.Ordinal)];

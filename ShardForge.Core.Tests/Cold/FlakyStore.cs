@@ -8,7 +8,8 @@ namespace ShardForge.Tests.Cold;
 internal sealed class FlakyStore(IObjectStore? inner = null) : IObjectStore
 {
     private volatile Action<string>? _step;
-    private int _readCount;
+    private volatile Task _answers = Task.CompletedTask;
+    private int _readCount, _unansweredCount;
 
     /// <summary>The objects, without faults.</summary>
     public IObjectStore Inner { get; } = inner ?? new MemoryStore();
@@ -19,6 +20,16 @@ internal sealed class FlakyStore(IObjectStore? inner = null) : IObjectStore
     public Action<string>? Step { get => _step; set => _step = value; }
 
     public int ReadCount => Volatile.Read(ref _readCount);
+
+    public int UnansweredCount => Volatile.Read(ref _unansweredCount);
+
+    /// <summary>Leaves all reads but the probes, which read one byte, unanswered until the result is completed.</summary>
+    public TaskCompletionSource FallSilent()
+    {
+        TaskCompletionSource silence = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        _answers = silence.Task;
+        return silence;
+    }
 
     public void GoDown() => Step = static _ => throw new HttpRequestException("Connection refused");
 
@@ -42,11 +53,18 @@ internal sealed class FlakyStore(IObjectStore? inner = null) : IObjectStore
         Step?.Invoke("done");
     }
 
-    public Task<Stream> OpenReadAsync(string name, long offset = 0, long? length = null, CancellationToken cancellationToken = default)
+    public async Task<Stream> OpenReadAsync(
+        string name, long offset = 0, long? length = null, CancellationToken cancellationToken = default)
     {
         Step?.Invoke("read");
         Interlocked.Increment(ref _readCount);
-        return Inner.OpenReadAsync(name, offset, length, cancellationToken);
+        if (length != 1 && _answers is { IsCompleted: false } answers)
+        {
+            Interlocked.Increment(ref _unansweredCount);
+            await answers.WaitAsync(cancellationToken);
+        }
+
+        return await Inner.OpenReadAsync(name, offset, length, cancellationToken);
     }
 
     public async IAsyncEnumerable<StoredObject> ListAsync(

@@ -19,6 +19,9 @@ internal sealed class BlockedPoolTests
     public Task Writes_succeed_though_the_host_computes_on_every_thread_of_the_pool() =>
         RunAsync("computing", Environment.ProcessorCount + 12);
 
+    [Test]
+    public Task Writes_succeed_though_scans_wait_for_a_silent_object_store() => RunAsync("silent", Environment.ProcessorCount + 30);
+
     // The pool cannot grow in this test.
     [TestCase("select count(*) from t where {0} = ''")]
     [TestCase("create index on t (({0}))")]

@@ -64,7 +64,7 @@ internal sealed class ThreadPoolMonitor : IDisposable
 
     private static void Run()
     {
-        ThreadPool.GetMinThreads(out int usual, out _);
+        int usual = PoolMinimum.Base;
         PoolGrowth growth = new(usual);
         Probe probe = new();
         int minimum = usual;
@@ -87,7 +87,7 @@ internal sealed class ThreadPoolMonitor : IDisposable
                 || Environment.CpuUsage.TotalTime - processorTime >= passed * Environment.ProcessorCount * 0.5);
             int threads = ThreadPool.ThreadCount;
             if (growth.Sample(isStuck, threads, computes))
-                minimum = ChangeMinimum(minimum, growth.MinimumThreads);
+                minimum = PoolMinimum.ChangeBase(minimum, growth.MinimumThreads);
             if (growth.IsWorthTelling)
                 Tell(threads);
             if (probe.IsWaiting || ThreadPool.PendingWorkItemCount > 0)
@@ -110,18 +110,9 @@ internal sealed class ThreadPoolMonitor : IDisposable
                 return false;
             s_thread = null;
             SpareDescriptors.Release();
-            ChangeMinimum(minimum, usual);
+            PoolMinimum.ChangeBase(minimum, usual);
             return true;
         }
-    }
-
-    /// <summary>Changes the minimum number of worker threads, unless the host has changed it since this class last did.</summary>
-    /// <returns>The value that this class last set.</returns>
-    private static int ChangeMinimum(int from, int to)
-    {
-        ThreadPool.GetMinThreads(out int now, out int completionPorts);
-        ThreadPool.GetMaxThreads(out int most, out _);
-        return now == from && ThreadPool.SetMinThreads(Math.Min(to, most), completionPorts) ? Math.Min(to, most) : from;
     }
 
     private static void Tell(int threads)

@@ -208,6 +208,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
                 string.Create(CultureInfo.InvariantCulture, $"verify-{replica.Replica}-{Guid.NewGuid():N}"));
             IFileSystem files = replica.Options.FileSystem;
             EngineHandle engine = replica.Handle;
+            Exception? known = engine.Damage;
             try
             {
                 await replica.Engine.CheckpointAsync(copy, cancellationToken).ConfigureAwait(false);
@@ -225,6 +226,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
                 };
                 if (!checkedFiles.IsIntact)
                     engine.NoteReadError(new CorruptionException(found.Damage[^1].Path, found.Damage[^1].Offset, "the file is invalid."));
+                else if (known is not null)
+                    await node.Repair.Scrubber.ClearAsync(engine, known, cancellationToken).ConfigureAwait(false);
             }
             catch (Exception error) when (error is ConfigurationException or ObjectDisposedException or NotSupportedException
                 or ObjectStoreUnavailableException)

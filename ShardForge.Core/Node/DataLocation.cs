@@ -35,7 +35,7 @@ internal sealed class DataLocation
 
     /// <exception cref="ConfigurationException">The directory is unusable or belongs to another node. Nothing was changed.</exception>
     /// <exception cref="CorruptionException">The directory is corrupt. Nothing was changed.</exception>
-    public static DataLocation Inspect(ShardForgeConfig config, NodeEnvironment environment)
+    public static DataLocation Inspect(ShardForgeConfig config, NodeEnvironment environment, SeededRandom random)
     {
         string path = FullPath(config);
         IFileSystem files = environment.FileSystem ?? (config.DataDirectory is null ? new InMemoryFileSystem()
@@ -61,7 +61,7 @@ internal sealed class DataLocation
                 System.IO.Path.Combine(path, "node"), 0, "it is missing, but the directory belongs to a node of a formed cluster.");
         identity?.Check(path, config.NodeId, config.ClusterName, config.StorageEngine.Name);
         (config.StorageEngine as IAddOnEngineFactory)?.Load();
-        DiskPlan plan = new(config, files, path, identity);
+        DiskPlan plan = new(config, files, path, identity, random);
         foreach (Disk disk in plan.Disks.Where(static disk => disk.Missing is null))
             StoredFormats.Check(files, disk.Path, config.StorageEngine);
         return new DataLocation(files, path, plan) { IsFormed = isFormed };

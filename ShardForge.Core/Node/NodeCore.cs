@@ -126,7 +126,7 @@ internal sealed class NodeCore
     public async Task StartAsync(Func<Timestamp?> oldestOpenSnapshot, CancellationToken cancellationToken)
     {
         // Validate the directory, bind the port, and only then lock the directory, so that a refused start leaves nothing behind.
-        Location = DataLocation.Inspect(Config, _environment);
+        Location = DataLocation.Inspect(Config, _environment, Random);
         if (!Location.IsFormed)
             Config.ValidateForming();
         ColdStore = await ColdStart.CheckAsync(Config, Location, cancellationToken).ConfigureAwait(false);
@@ -213,7 +213,7 @@ internal sealed class NodeCore
     }
 
     private ColdTier? CreateColdTier() => ColdStore is null ? null : new(
-        new ColdObjects(new ColdStore(ColdStore), Stopping),
+        new ColdObjects(new ColdStore(ColdStore), Stopping) { ReadTimeout = _environment.ColdReadTimeout ?? ColdObjects.Timeout },
         new ColdCache(Location.Files, Path.Combine(Directory.TemporaryDirectory, "cold-cache"), Config.ColdStorage!.CacheBytes,
             () => Directory.HasRoom && Directory.HasRoomFor(ColdCacheRoomBytes)),
         Config.TimeProvider);
@@ -232,7 +232,7 @@ internal sealed class NodeCore
             Logger = Loggers.CreateLogger("ShardForge.Log"),
             Instruments = Instruments,
         };
-        Disks = new NodeDisks(this, await DiskSetup.RunAsync(Config, Location, options, Logger).ConfigureAwait(false),
+        Disks = new NodeDisks(this, await DiskSetup.RunAsync(Config, Location, options, Random, Logger).ConfigureAwait(false),
             options.DiskReserveBytes);
         LogPlace? place = Disks.LogDisk is { IsHome: false } disk ? new(disk.LogDirectory, () => disk.HasRoom, disk.ReportFull) : null;
         Directory = await DataDirectory.OpenAsync(

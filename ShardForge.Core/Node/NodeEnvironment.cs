@@ -36,6 +36,9 @@ internal sealed record NodeEnvironment
     /// <summary>The pause between the background rounds of cold storage.</summary>
     public TimeSpan ColdRound { get; init; } = TimeSpan.FromSeconds(1);
 
+    /// <summary>The time limit of a read from the cold store, or null for the default.</summary>
+    public TimeSpan? ColdReadTimeout { get; init; }
+
     /// <summary>The size of a log segment in bytes, or null for the default.</summary>
     public int? LogSegmentBytes { get; init; }
 

@@ -6,6 +6,7 @@ using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Group;
 using ShardForge.Node.Disks;
+using ShardForge.Node.Repair;
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
@@ -76,6 +77,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         }
 
         Disk disk = core.Disks.Locate(log, isNew);
+        OutvotedReplica.CheckBeforeOpen(core, descriptor.Shard, disk.DirectoryOf(log.Replica), log.Generation);
         NewChild? child = children.Take(log.Replica);
         ShardReplicaOptions options = settings.Of(log.Replica, log.Generation, descriptor, record.Settings, children) with
         {

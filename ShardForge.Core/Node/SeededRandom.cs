@@ -1,5 +1,7 @@
 using System.Buffers.Binary;
+using System.IO.Hashing;
 using System.Security.Cryptography;
+using System.Text;
 
 namespace ShardForge.Node;
 
@@ -46,6 +48,9 @@ internal sealed class SeededRandom
         FillUnique(bytes);
         return new Guid(bytes);
     }
+
+    /// <summary>Returns an id that differs from those of other scopes, even if a test repeats its seed after a restart.</summary>
+    public Guid NextGuid(string scope) => new(XxHash128.Hash([.. NextGuid().ToByteArray(), .. Encoding.UTF8.GetBytes(scope)]));
 
     private void FillUnique(Span<byte> bytes)
     {

@@ -91,6 +91,11 @@ internal sealed class ReplicaCore
     /// <summary>The split that was proposed here and whose outcome is not known yet, if any.</summary>
     public SplitCommand? SplitLocked => _split;
 
+    /// <summary>
+    /// Whether this replica may serve a read at a timestamp without leading (R13). One that differs from another replica may not (R66).
+    /// </summary>
+    public bool HasClosed(Timestamp readAt) => Applied.HasClosed(readAt) && Engine.Handle.Divergence is null;
+
     /// <summary>Attaches the Raft group. Call this once, before the group delivers entries.</summary>
     public void Attach(IRaftGroup group)
     {

@@ -14,6 +14,7 @@ using ShardForge.Replication.Staging;
 using ShardForge.Replication.Upkeep;
 using ShardForge.Replication.Writes;
 using ShardForge.Storage;
+using ShardForge.Storage.Lsm.Cold;
 
 namespace ShardForge.Replication;
 
@@ -241,6 +242,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _stopping.Dispose();
     }
 
+    /// <summary>Stops the replica with a fault. From then on it refuses all requests.</summary>
+    public void Stop(Exception fault) => _proposals.Stop(fault);
+
     // ---- requests
 
     public ValueTask<ShardResponse> ExecuteAsync(ShardCall call, CancellationToken cancellationToken)
@@ -300,11 +304,28 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     /// <inheritdoc/>
     public ValueTask<ShardResponse?> ReadClosedAsync(ShardCall read, CancellationToken cancellationToken) =>
-        _closedReads.ReadAsync(read, cancellationToken);
+        !HasColdStorage ? _closedReads.ReadAsync(read, cancellationToken)
+            : ColdWaits.RunAsync((Reads: _closedReads, Call: read, Token: cancellationToken),
+                static it => it.Reads.ReadAsync(it.Call, it.Token), static response => response is null, cancellationToken);
 
     public void NoteClosed(ShardResponse promise) => _closedReads.Note(promise);
 
-    private ValueTask<ShardResponse> ExecuteOnceAsync(ShardCall call, CancellationToken cancellationToken) => call.Request switch
+    private bool HasColdStorage => Options.Resources?.Cold is not null;
+
+    private ValueTask<ShardResponse> ExecuteOnceAsync(ShardCall call, CancellationToken cancellationToken)
+    {
+        if (!HasColdStorage)
+            return DispatchAsync(call, cancellationToken);
+
+        // A feed's catch-up scan starts over after any error, so it gets no first run that may fail.
+        Func<(ShardReplica Replica, ShardCall Call, CancellationToken Token), ValueTask<ShardResponse>> run =
+            static it => it.Replica.DispatchAsync(it.Call, it.Token);
+        return call.Request is ChangesRequest ? ColdWaits.RunOnPoolAsync((this, call, cancellationToken), run, cancellationToken)
+            : ColdWaits.RunAsync(
+                (this, call, cancellationToken), run, static response => response.Status == ShardStatus.Faulted, cancellationToken);
+    }
+
+    private ValueTask<ShardResponse> DispatchAsync(ShardCall call, CancellationToken cancellationToken) => call.Request switch
     {
         GetRequest get => _pointReads.GetAsync(get, call.Epoch, cancellationToken),
         ReadRequest { Staged: not null } own => _stagedReads.AnswerAsync(own, call.Epoch, cancellationToken),

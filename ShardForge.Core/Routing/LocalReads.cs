@@ -3,6 +3,7 @@ using ShardForge.Mvcc;
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
+using ShardForge.Storage.Lsm.Cold;
 
 namespace ShardForge.Routing;
 
@@ -91,6 +92,7 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         if (maps.Current is not { } map)
             return false;
         List<RangeReader> readers = [];
+        using ColdWaits.Scope scope = ColdWaits.Refuse();
         try
         {
             foreach (ShardRoute route in map.FindAll(range.SlotsBy(map.PartitionRule)))

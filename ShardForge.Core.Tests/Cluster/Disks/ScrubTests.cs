@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using ShardForge.Common;
 using ShardForge.Node;
 using ShardForge.Storage;
@@ -64,6 +65,18 @@ public sealed class ScrubTests
         await node.ScrubAsync();
         Assert.That(node.GetStatus().Problems, Is.Empty);
         await node.CheckFilledAsync();
+    }
+
+    [Test]
+    public async Task A_short_pass_does_not_exceed_the_rate()
+    {
+        const int BytesPerSecond = 200_000;
+        await using ShardForgeCluster node = await OpenAsync(new FaultyFileSystem(), s_config);
+        long begun = Stopwatch.GetTimestamp();
+        await node.Node.Repair.Scrubber.RunPassAsync(BytesPerSecond, CancellationToken.None);
+
+        // A replica counts for 64 KiB, and a pause of less than 20 ms is left out. A slow machine only makes the pass longer.
+        Assert.That(Stopwatch.GetElapsedTime(begun).TotalSeconds, Is.GreaterThan((65_536.0 / BytesPerSecond) - 0.05));
     }
 
     [Test]

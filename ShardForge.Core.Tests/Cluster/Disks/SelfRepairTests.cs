@@ -204,6 +204,7 @@ public sealed class SelfRepairTests
         await UntilAsync(() => cluster[0].Node.Repair.Mover.RebuiltCount > 0, Patience, "the replica is rebuilt");
         await CheckEqualAsync(cluster, 0);
 
+        BlockCopies(cluster.FilesOf(1));
         byte[] own = Enumerable.Range(0, 100).Select(static i => Bytes($"stray {i}")).First(key => corrupt.AppliedShape.Contains(key));
         byte[] version = new byte[MvccKey.BytesMax(own.Length)];
         await cluster[1].Replica(1).Engine.PutAsync(version.AsMemory(0, MvccKey.WriteVersion(version, own, limit)), new byte[] { 0, 7 });
@@ -211,6 +212,65 @@ public sealed class SelfRepairTests
         await EventuallyAsync(async () => !(found = await cluster[0].Admin.VerifyAsync()).IsIntact, "the difference is found");
         Assert.That(found.Damage.Single().Reason, Does.StartWith("The replica of shard 1 on node node-2 differs from those on"));
         Assert.That((await cluster[2].UntilProblemAsync(HealthProblemKinds.ReplicaDiffers)).Node, Is.EqualTo("node-2"));
+    }
+
+    [Test]
+    public async Task R66_A_replica_that_is_outvoted_serves_no_reads_even_after_a_restart_and_is_rebuilt([Values(0, 1)] int odd)
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { ShardCount = 1 });
+        await AddStrayKeyAsync(cluster, odd);
+        BlockCopies(cluster.FilesOf(odd));
+        await EventuallyAsync(async () => !(await cluster[2].Admin.VerifyAsync()).IsIntact, "the difference is found");
+        await CheckStrayKeyIsAbsentAsync();
+
+        await cluster.StopAsync(odd);
+        await cluster.RestartAsync(odd);
+        await CheckStrayKeyIsAbsentAsync();
+        await cluster[odd].UntilProblemAsync(HealthProblemKinds.ReplicaDiffers);
+
+        cluster.FilesOf(odd).BeforeOperation = null;
+        await UntilAsync(() => cluster[odd].Node.Repair.Mover.RebuiltCount > 0, Patience, "the replica is rebuilt");
+        await CheckEqualAsync(cluster, odd);
+        await CheckStrayKeyIsAbsentAsync();
+        await cluster[odd].UntilHealthyAsync();
+
+        async Task CheckStrayKeyIsAbsentAsync()
+        {
+            await UntilServedAsync(async () => Assert.That(await cluster[odd].GetAsync("k stray"), Is.Null));
+            await cluster[odd].CheckFilledAsync();
+        }
+    }
+
+    [Test]
+    public async Task R66_Two_replicas_that_differ_are_both_kept_until_a_third_decides()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { ShardCount = 1 });
+        await AddStrayKeyAsync(cluster, 1);
+        await cluster.StopAsync(2);
+        await EventuallyAsync(async () => (await cluster[0].Admin.VerifyAsync()).Damage.Count == 2, "both are named");
+        await UntilServedAsync(() => cluster[1].PutAsync("new", "1").AsTask());
+        foreach (ShardReplica replica in (ShardReplica[])[cluster[0].Replica(1), cluster[1].Replica(1)])
+            Assert.That(replica is { Fault: null, Handle.Divergence: not null });
+
+        await cluster.RestartAsync(2);
+        await EventuallyAsync(async () =>
+        {
+            await cluster[0].Admin.VerifyAsync();
+            return cluster[1].Node.Repair.Mover.RebuiltCount > 0;
+        }, "the outvoted replica is rebuilt");
+        await CheckEqualAsync(cluster, 0);
+        Assert.That(cluster[0].Node.Repair.Mover.RebuiltCount, Is.Zero);
+    }
+
+    /// <summary>Fills a cluster of one shard, and gives one replica a key that the others lack.</summary>
+    private static async Task AddStrayKeyAsync(ShardForgeTestCluster cluster, int node)
+    {
+        await cluster[0].FillAsync();
+        await CheckEqualAsync(cluster, 0);
+        byte[] key = Bytes("k stray"), version = new byte[MvccKey.BytesMax(key.Length)];
+        Timestamp now = await cluster[0].Node.Timestamps.NextAsync(CancellationToken.None);
+        await cluster[node].Replica(1).Engine.PutAsync(version.AsMemory(0, MvccKey.WriteVersion(version, key, now)), new byte[] { 0, 7 });
+        await cluster[node].Replica(1).FlushAsync(CancellationToken.None);
     }
 
     private static ShardForgeConfig WithDisks(ShardForgeConfig config, int count) => config with

@@ -18,6 +18,10 @@ try
         return await ComputingSession.RunLoopsAsync(args);
     if (args[0] == "statement")
         return await ComputingSession.RunStatementAsync(args);
+    if (args[0] == "cold")
+        return await ColdSession.RunAsync(args);
+    if (args[0] == "silent")
+        return await SilentStoreSession.RunAsync(args);
     if (args[0] == "descriptors")
         return await DescriptorSession.RunAsync(args);
 

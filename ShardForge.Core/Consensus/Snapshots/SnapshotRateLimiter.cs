@@ -18,6 +18,9 @@ internal sealed class SnapshotRateLimiter(long? bytesPerSecond)
     private readonly Lock _gate = new();
     private long _freeAt, _rate = bytesPerSecond ?? Unlimited;
 
+    /// <summary>Creates a limiter for one job, which must not count the time before its start as an idle period.</summary>
+    public static SnapshotRateLimiter WithoutFirstBurst(long? bytesPerSecond) => new(bytesPerSecond) { _freeAt = Stopwatch.GetTimestamp() };
+
     /// <summary>Changes the limit for future chunks. Null removes it.</summary>
     public void SetRate(long? bytesPerSecond) => Volatile.Write(ref _rate, bytesPerSecond ?? Unlimited);
 

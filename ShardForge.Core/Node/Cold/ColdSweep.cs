@@ -33,13 +33,16 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
     /// <summary>Whether the last sweep found a replica that is not open, and so left the unnamed objects alone.</summary>
     public bool IsPostponed { get; private set; }
 
+    /// <summary>Returns a random name for an object, which no earlier run of the node has used.</summary>
+    public string NewName() => $"{core.Random.NextGuid($"run {core.Directory.Identity.OpenCount}"):N}";
+
     /// <summary>Writes the ledger and this run's marker, unless that is done. Call this before an upload.</summary>
     public async Task ClaimAsync()
     {
         if (_marker is not null)
             return;
         ColdLedger ledger = await LoadAsync().ConfigureAwait(false);
-        string marker = $"{_markerPrefix}{Guid.NewGuid():N}";
+        string marker = _markerPrefix + NewName();
         ledger.Markers.Add(marker);
         await BlockAsync(ledger.Save).ConfigureAwait(false);
         await CallAsync(async token =>

@@ -6,6 +6,7 @@ using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Node.Monitoring;
 using ShardForge.Replication;
+using ShardForge.Replication.Apply;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
 using ShardForge.Storage.Lsm;
@@ -79,7 +80,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
         if (_sweep?.Lost is [var first, ..] lost)
         {
             yield return Problem($"The cold storage of node {node} has lost {lost.Count:N0} of its objects, such as {first.Name}.",
-                "Put the objects back. Otherwise restart the node with an empty directory, or restore a backup if it has the only copy.");
+                "Their replicas are rebuilt from other nodes. If the node has the only copy, put the objects back or restore a backup.");
         }
 
         if (_sweep?.ForeignMarker is { } marker)
@@ -191,6 +192,29 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
         await sweep.RunAsync().ConfigureAwait(false);
         (_sweptAt, _sweepEnd, _sweepTime) = (now, Stopwatch.GetTimestamp(), Stopwatch.GetElapsedTime(begun));
         _sweepsWanted = Math.Max(0, _sweepsWanted - 1);
+        if (sweep.Lost.Count > 0)
+            await ReportLostAsync(sweep.Lost).ConfigureAwait(false);
+    }
+
+    /// <summary>Has the replicas whose objects are lost rebuilt, without waiting for a read to miss one.</summary>
+    private async Task ReportLostAsync(IReadOnlyList<ColdStub> lost)
+    {
+        foreach (ShardReplica replica in replicas.Shards.Where(static it => it is { Handle.Damage: null, Status.Members.Count: > 1 }))
+        {
+            EngineHandle engine = replica.Handle;
+            string directory = replica.GetGenerationDirectory(engine.Generation) + Path.DirectorySeparatorChar;
+            if (lost.FirstOrDefault(each => each.Path.StartsWith(directory, StringComparison.Ordinal)) is not { } stub)
+                continue;
+            try
+            {
+                // A listing alone may be out of date.
+                await objects.CheckAsync(stub, core.Stopping).ConfigureAwait(false);
+            }
+            catch (CorruptionException error)
+            {
+                engine.NoteReadError(error);
+            }
+        }
     }
 
     private async Task<bool> MoveOneAsync(ShardReplica replica, ColdSweep sweep, string prefix)
@@ -209,7 +233,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
                 throw new IOException($"The disk has no room for the cold data of shard {replica.Shard.Value}.");
             if (!_options.BringBack)
                 await sweep.ClaimAsync().ConfigureAwait(false);
-            string name = $"{prefix}{Guid.NewGuid():N}{ColdStore.TableSuffix}";
+            string name = $"{prefix}{sweep.NewName()}{ColdStore.TableSuffix}";
             bool isMoved = await core.Tasks.RunAsync(
                 _options.BringBack ? "cold download" : "cold upload", ProblemText.Size(table.Bytes), replica.Shard.Value,
                 _ => _options.BringBack ? tables.BringBackAsync(table, core.Stopping)

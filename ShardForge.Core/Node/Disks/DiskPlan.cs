@@ -29,12 +29,13 @@ internal sealed class DiskPlan
 
     private readonly IFileSystem _files;
     private readonly NodeIdentity? _identity;
+    private readonly SeededRandom _random;
     private readonly List<Disk> _disks = [];
 
     /// <exception cref="ConfigurationException">A directory is wrong or missing.</exception>
-    public DiskPlan(ShardForgeConfig config, IFileSystem files, string dataDirectory, NodeIdentity? identity)
+    public DiskPlan(ShardForgeConfig config, IFileSystem files, string dataDirectory, NodeIdentity? identity, SeededRandom random)
     {
-        (_files, _identity, Stored) = (files, identity, DiskMap.Read(files, dataDirectory, identity));
+        (_files, _identity, _random, Stored) = (files, identity, random, DiskMap.Read(files, dataDirectory, identity));
         StringComparer comparer = StringComparer.FromComparison(s_case);
         string home = Path.TrimEndingDirectorySeparator(dataDirectory), log = config.LogDirectory is { } given ? Full(Log, given) : home;
         string[] listed = [.. config.ShardDirectories.Select(static path => Full(Shards, path))];
@@ -108,7 +109,7 @@ internal sealed class DiskPlan
         }
 
         // An identity that the node does not remember is left by a crash while the disk was added, or by a disk that was given up.
-        Disk added = new(_files, found?.DiskId ?? Guid.NewGuid(), path, isListed);
+        Disk added = new(_files, found?.DiskId ?? _random.NextGuid($"run {_identity?.OpenCount} {path}"), path, isListed);
         if (_files.FileExists(Path.Combine(path, "node")) || s_ownNames.Select(name => Path.Combine(path, name))
             .Any(own => _files.FileExists(own) || _files.ListFiles(own).Count + _files.ListDirectories(own).Count > 0))
             throw Refused(setting, $"names {path}, which is new to this node and already has files under a node's names. Empty it first");

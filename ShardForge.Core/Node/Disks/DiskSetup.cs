@@ -20,7 +20,8 @@ namespace ShardForge.Node.Disks;
 internal static class DiskSetup
 {
     /// <returns>The plan, whose present disks are locked.</returns>
-    public static async Task<DiskPlan> RunAsync(ShardForgeConfig config, DataLocation location, NodeLogOptions logOptions, ILogger logger)
+    public static async Task<DiskPlan> RunAsync(
+        ShardForgeConfig config, DataLocation location, NodeLogOptions logOptions, SeededRandom random, ILogger logger)
     {
         IFileSystem files = location.Files;
         if (location.Plan.Disks.Count == 1 && ReferenceEquals(location.Plan.Stored, DiskMap.HomeOnly))
@@ -29,7 +30,7 @@ internal static class DiskSetup
         // The node takes this lock again when it opens the directory. Until then, the locks of the other disks keep a second opener out.
         using IDisposable held = DataDirectory.TakeLock(files, location.Path, nameof(config.DataDirectory));
         NodeIdentity? identity = NodeIdentity.Read(files, location.Path);
-        DiskPlan plan = new(config, files, location.Path, identity);
+        DiskPlan plan = new(config, files, location.Path, identity, random);
         try
         {
             foreach (Disk disk in plan.Disks.Where(static disk => disk is { IsHome: false, Missing: null }))

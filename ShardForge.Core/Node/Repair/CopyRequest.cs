@@ -9,10 +9,11 @@ namespace ShardForge.Node.Repair;
 /// kind        target    index                     answer
 /// BeginCopy   shard     the lowest that will do   session | state record bytes | configuration bytes | approximate size
 /// BeginHash   shard     the one to hash at        session
+/// BeginLocalHash        as BeginHash
 /// Reach       session                             flag: the replica's state at that index is held
 /// Next        session                             of a copy: bytes of a storage batch, which is empty at the end
 ///                                                 of a hash: bytes read | bytes of the hash, which is empty until the end
-/// Judge, End  session                             empty
+/// Judge, Outvote, End   session                   empty
 /// </code>
 /// An empty answer is a refusal. A node of an older build has no handler, and counts as refusing. The only version is 1.
 /// </remarks>
@@ -44,4 +45,10 @@ internal enum CopyRequestKind : byte
     /// <summary>Tells a replica how it differs from the others, or that it does not.</summary>
     Judge = 5,
     End = 6,
+
+    /// <summary>Tells a replica that a majority of the shard's replicas agrees on another hash.</summary>
+    Outvote = 7,
+
+    /// <summary>Like <see cref="BeginHash"/>, but a replica that would have to download cold SSTables refuses.</summary>
+    BeginLocalHash = 8,
 }

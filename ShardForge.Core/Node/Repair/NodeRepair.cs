@@ -9,7 +9,7 @@ namespace ShardForge.Node.Repair;
 /// <remarks><code>
 /// DiskWatch ── a disk is missing or failing ──┐
 /// Scrubber, or any read ── a corrupt file ────┴─► ReplicaMover ─► ReplicaCopier ─► ReplicaReadService on another node
-/// Scrubber ─► ReplicaComparison ─► ReplicaReadService on every replica's node
+/// Scrubber ─► ReplicaComparison ─► ReplicaReadService on every replica's node ─► OutvotedReplica ─► ReplicaMover
 /// </code></remarks>
 internal sealed class NodeRepair(
     NodeCore core, OpenReplicas replicas, ReplicaFaults faults, HostingSignal signal, DiskWatch watch, ReplicaReadService service,
@@ -72,6 +72,13 @@ internal sealed class NodeRepair(
                 yield return problem with { Shards = [replica.Shard.Value] };
         }
 
+        foreach (ReopenSchedule.Stop stop in faults.Stopped.Where(static stop => stop.Fault is ReplicaDiffersException))
+        {
+            HealthProblem problem = HealthProblem.Degraded(HealthProblemKinds.ReplicaDiffers, node, stop.Fault.Message,
+                "The replica has stopped, and is replaced with a copy from another node. Check the node's memory, or report a bug.");
+            yield return problem with { Shards = [stop.Shard.Value] };
+        }
+
         if (Scrubber.LogDamage is { } damage)
         {
             yield return HealthProblem.Degraded(HealthProblemKinds.LogCorrupt, node,
@@ -91,7 +98,7 @@ internal sealed class NodeRepair(
         }
 
         return engine.Divergence is not { } verdict ? null : HealthProblem.Degraded(HealthProblemKinds.ReplicaDiffers, core.NodeId, verdict,
-            $"Report this as a bug. To have the replica rebuilt, stop the node, move {replica.Options.Directory} away, and start it.");
+            "No majority has agreed on a hash. Bring up all replicas of the shard, and run `shardforge verify`. Report this as a bug.");
     }
 
     private Task WatchAsync()

@@ -10,6 +10,7 @@ namespace ShardForge.Node.Repair;
 ///                if a busy replica had already passed the index, everything starts again with a later one
 /// 3. Next        each replica hashes the held state, a part at a time, while it goes on applying entries
 /// 4. Judge       a replica differs unless a majority of those that answered has its hash
+///    Outvote     if a majority of all members has another hash, the replica also stops, and is rebuilt
 /// </code>
 /// Replicas that are down, far behind, corrupt or of an older build are left out.
 /// </remarks>
@@ -17,18 +18,21 @@ internal sealed class ReplicaComparison(NodeCore core, OpenReplicas replicas, Re
 {
     /// <summary>Compares the replicas of a shard of which this node has one.</summary>
     /// <param name="shard">The shard.</param>
-    /// <param name="bytesPerSecond">The rate at which each replica reads, or null for no limit.</param>
+    /// <param name="bytesPerSecond">The rate at which each replica reads in a background comparison, which leaves out the replicas with
+    /// cold SSTables. Null compares all replicas at full speed.</param>
     /// <param name="cancellationToken">Cancels the comparison.</param>
     /// <returns>A sentence for each replica that differs, by node, or null if fewer than two replicas could be compared.</returns>
     public async Task<Dictionary<string, string>?> RunAsync(ShardId shard, long? bytesPerSecond, CancellationToken cancellationToken)
     {
+        CopyRequestKind begin = bytesPerSecond is null ? CopyRequestKind.BeginHash : CopyRequestKind.BeginLocalHash;
         for (int lead = 16; lead <= ReplicaReadService.LeadMax; lead *= 8)
         {
             if (replicas.FindGroup(shard) is not { Status: { Members.Count: > 1 } status } group)
                 return null;
             LogIndex index = new(group.CommitIndex.Value + lead);
-            Participant?[] asked = await Task.WhenAll(
-                status.Members.Select(member => BeginAsync(member, shard, index, cancellationToken))).ConfigureAwait(false);
+            CopyRequest request = new(begin, shard.Value, index);
+            Participant?[] asked = await Task.WhenAll(status.Members.Select(member => BeginAsync(member, request, cancellationToken)))
+                .ConfigureAwait(false);
             Participant[] all = [.. asked.OfType<Participant>()];
             try
             {
@@ -40,8 +44,8 @@ internal sealed class ReplicaComparison(NodeCore core, OpenReplicas replicas, Re
                 if (Array.Exists(reached, static answer => answer is [0]))
                     continue;
                 await Task.WhenAll(all.Select(each => HashAsync(each, bytesPerSecond, cancellationToken))).ConfigureAwait(false);
-                return await JudgeAsync([.. all.Where(static each => each.Hash is not null)], shard, index, cancellationToken)
-                    .ConfigureAwait(false);
+                Participant[] hashed = [.. all.Where(static each => each.Hash is not null)];
+                return await JudgeAsync(hashed, status.Members.Count, shard, index, cancellationToken).ConfigureAwait(false);
             }
             finally
             {
@@ -52,10 +56,10 @@ internal sealed class ReplicaComparison(NodeCore core, OpenReplicas replicas, Re
         return null;
     }
 
-    private async Task<Participant?> BeginAsync(RaftMember member, ShardId shard, LogIndex index, CancellationToken cancellationToken) =>
+    private async Task<Participant?> BeginAsync(RaftMember member, CopyRequest request, CancellationToken cancellationToken) =>
         core.IsReachable(member.NodeId)
-        && await service.AskAsync(member.NodeId, new(CopyRequestKind.BeginHash, shard.Value, index), cancellationToken)
-            .ConfigureAwait(false) is { } answer ? new Participant(member, new MetadataReader(answer).Int64()) : null;
+        && await service.AskAsync(member.NodeId, request, cancellationToken).ConfigureAwait(false) is { } answer
+            ? new Participant(member, new MetadataReader(answer).Int64()) : null;
 
     private Task<byte[]?> AskAsync(Participant replica, CopyRequestKind kind, CancellationToken cancellationToken) =>
         service.AskAsync(replica.NodeId, new CopyRequest(kind, replica.Session), cancellationToken);
@@ -79,11 +83,12 @@ internal sealed class ReplicaComparison(NodeCore core, OpenReplicas replicas, Re
     }
 
     private async Task<Dictionary<string, string>?> JudgeAsync(
-        Participant[] all, ShardId shard, LogIndex index, CancellationToken cancellationToken)
+        Participant[] all, int members, ShardId shard, LogIndex index, CancellationToken cancellationToken)
     {
         if (all.Length < 2)
             return null;
         Dictionary<string, string> verdicts = new(StringComparer.Ordinal);
+        string? agreed = Array.Find(all, one => 2 * all.Count(other => other.Hash == one.Hash) > members)?.Hash;
         foreach (Participant replica in all)
         {
             string[] others = [.. all.Where(other => other.Hash != replica.Hash).Select(static other => other.NodeId)];
@@ -93,7 +98,8 @@ internal sealed class ReplicaComparison(NodeCore core, OpenReplicas replicas, Re
                     + $"{(others.Length == 1 ? "that" : "those")} on {string.Join(" and ", others)} at log index {index.Value}.";
             }
 
-            CopyRequest verdict = new(CopyRequestKind.Judge, replica.Session, index, verdicts.GetValueOrDefault(replica.NodeId));
+            CopyRequestKind kind = agreed is null || agreed == replica.Hash ? CopyRequestKind.Judge : CopyRequestKind.Outvote;
+            CopyRequest verdict = new(kind, replica.Session, index, verdicts.GetValueOrDefault(replica.NodeId));
             await service.AskAsync(replica.NodeId, verdict, cancellationToken).ConfigureAwait(false);
         }
 

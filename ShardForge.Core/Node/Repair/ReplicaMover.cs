@@ -10,7 +10,7 @@ namespace ShardForge.Node.Repair;
 /// <summary>Decides which replica needs new files next, and from where, and has <see cref="ReplicaCopier"/> make them.</summary>
 /// <remarks><code>
 /// in this order                            copied from                           meanwhile the replica
-/// stopped by corruption or by its disk     another node                          is closed: it neither votes nor acknowledges
+/// stopped: corrupt, outvoted, disk lost    another node                          is closed: it neither votes nor acknowledges
 /// open, with a corrupt file                another node                          follows, and leads only if no other can
 /// on a disk that fails or is not listed    its own files, or else another node   serves
 /// on a disk with much less room            its own files, or else another node   serves

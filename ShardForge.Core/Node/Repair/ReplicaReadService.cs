@@ -73,7 +73,7 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
     {
         // Reading the engine must not hold up the link's thread.
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-        bool isNew = request.Kind is CopyRequestKind.BeginCopy or CopyRequestKind.BeginHash;
+        bool isNew = request.Kind is CopyRequestKind.BeginCopy or CopyRequestKind.BeginHash or CopyRequestKind.BeginLocalHash;
         long id = isNew ? Interlocked.Increment(ref _lastSession) : request.Target;
         if ((isNew ? Begin(request) : _sessions.TryRemove(id, out Session? found) ? found : null) is not { } session)
             return null;
@@ -83,11 +83,11 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
             answer = request.Kind switch
             {
                 CopyRequestKind.BeginCopy => DescribeCopy(id, session, request.Index),
-                CopyRequestKind.BeginHash => new MetadataWriter().Number(id).ToArray(),
+                CopyRequestKind.BeginHash or CopyRequestKind.BeginLocalHash => new MetadataWriter().Number(id).ToArray(),
                 CopyRequestKind.Reach => await ReachAsync(session, cancellationToken).ConfigureAwait(false),
                 CopyRequestKind.Next when session.Hash is { } hash => Hash(session, hash),
                 CopyRequestKind.Next => await CopyAsync(session, cancellationToken).ConfigureAwait(false),
-                CopyRequestKind.Judge => Judge(session, request.Verdict),
+                CopyRequestKind.Judge or CopyRequestKind.Outvote => Judge(session, request),
                 _ => null,
             };
             return answer;
@@ -108,7 +108,9 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
         if (_sessions.Count >= SessionsMax || replicas.FindShard(shard) is not { Fault: null, Handle.Damage: null } replica
             || replicas.FindGroup(shard) is not { } group || group.LocalReplica != replica.Replica)
             return null;
-        if (request.Kind == CopyRequestKind.BeginHash)
+        if (request.Kind == CopyRequestKind.BeginLocalHash && replica.EngineStatistics is { ColdBytes: > 0 })
+            return null;
+        if (request.Kind != CopyRequestKind.BeginCopy)
             return new Session(replica, group, replica.ReadAt(request.Index), pin: null);
         if (replica.Handle.Divergence is not null)
             return null;
@@ -174,13 +176,19 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
         return new MetadataWriter().Number(bytes).Bytes(bytes == 0 ? hash.Result : []).ToArray();
     }
 
-    private byte[]? Judge(Session session, string? verdict)
+    private byte[]? Judge(Session session, CopyRequest request)
     {
         if (session.Hash is null)
             return null;
-        session.Reader.Engine.Divergence = verdict;
-        if (verdict is not null)
-            core.Logger.LogDiffers(core.NodeId, session.Replica.Shard, verdict);
+        EngineHandle hashed = session.Reader.Engine;
+        hashed.Divergence = request.Verdict;
+        if (request.Verdict is not { } verdict)
+            return null;
+        core.Logger.LogDiffers(core.NodeId, session.Replica.Shard, verdict);
+
+        // A snapshot may have replaced the state that was hashed.
+        if (request.Kind == CopyRequestKind.Outvote && !hashed.IsClosing)
+            OutvotedReplica.Stop(session.Replica, hashed.Generation, verdict);
         return null;
     }
 

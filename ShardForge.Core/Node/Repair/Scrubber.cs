@@ -7,6 +7,9 @@ using ShardForge.Node.Disks;
 using ShardForge.Replication;
 using ShardForge.Replication.Apply;
 using ShardForge.Storage;
+using ShardForge.Storage.Lsm;
+using ShardForge.Storage.Memory;
+using ShardForge.Storage.Sqlite;
 
 namespace ShardForge.Node.Repair;
 
@@ -58,14 +61,13 @@ internal sealed class Scrubber(NodeCore core, OpenReplicas replicas, DiskWatch w
             {
                 core.Stopping.ThrowIfCancellationRequested();
                 await RunPassAsync(core.Config.ScrubBytesPerSecond, core.Stopping).ConfigureAwait(false);
-                if (Stopwatch.GetElapsedTime(comparedAt) > compareAfter)
-                {
-                    // Hashing a shard with cold SSTables would make each of its replicas download all of them.
-                    foreach (ShardReplica led in replicas.Shards.Where(
-                        static replica => replica.IsServing && replica.EngineStatistics is not { ColdBytes: > 0 }))
-                        await comparison.RunAsync(led.Shard, core.Config.ScrubBytesPerSecond, core.Stopping).ConfigureAwait(false);
+                bool isDue = Stopwatch.GetElapsedTime(comparedAt) > compareAfter;
+
+                // A difference that no majority has decided is compared again after every pass.
+                foreach (ShardReplica each in replicas.Shards.Where(it => (isDue && it.IsServing) || it.Handle.Divergence is not null))
+                    await comparison.RunAsync(each.Shard, core.Config.ScrubBytesPerSecond, core.Stopping).ConfigureAwait(false);
+                if (isDue)
                     (comparedAt, compareAfter) = (Stopwatch.GetTimestamp(), s_comparisonInterval);
-                }
             }
             catch (Exception error)
             {
@@ -87,7 +89,7 @@ internal sealed class Scrubber(NodeCore core, OpenReplicas replicas, DiskWatch w
             await threads.RunAsync($"scrub {core.NodeId}", () =>
             {
                 foreach (ShardReplica replica in replicas.Shards)
-                    Try(() => ScrubReplica(replica.Handle, pace, cancellationToken));
+                    Try(() => ScrubReplica(replica.Handle, pace, verified: null, cancellationToken));
                 Try(() => ScrubLog(pace));
                 Try(ScrubNodeFiles);
             }).ConfigureAwait(false);
@@ -120,13 +122,33 @@ internal sealed class Scrubber(NodeCore core, OpenReplicas replicas, DiskWatch w
         }
     }
 
-    private void ScrubReplica(EngineHandle engine, Pace pace, CancellationToken cancellationToken)
+    /// <summary>Scrubs a replica whose checkpoint was verified without an error. Together the two checks cover any damage.</summary>
+    /// <param name="engine">The replica's engine.</param>
+    /// <param name="damage">The damage that was known before the verification began.</param>
+    /// <param name="cancellationToken">Cancels the scrub.</param>
+    public async Task ClearAsync(EngineHandle engine, Exception damage, CancellationToken cancellationToken)
     {
-        Exception? before = engine.Damage;
+        Pace pace = new(bytesPerSecond: null, cancellationToken);
+        StorageThreads threads = new();
+        await using (threads.ConfigureAwait(false))
+        {
+            await threads.RunAsync($"scrub {core.NodeId}", () => ScrubReplica(engine, pace, damage, cancellationToken))
+                .ConfigureAwait(false);
+        }
+    }
+
+    // A scrub reads no cold object, and another engine's scrub may leave out files such as its manifest.
+    private static bool IsCoveredByScrub(IStorageEngine engine) =>
+        engine is MemoryEngine or SqliteEngine || (engine is LsmEngine && engine.GetStatistics().ColdBytes == 0);
+
+    private void ScrubReplica(EngineHandle engine, Pace pace, Exception? verified, CancellationToken cancellationToken)
+    {
         if (!engine.TryEnter())
             return;
         try
         {
+            Exception? covered = verified ?? (engine.Damage is { } known && IsCoveredByScrub(engine.Engine) ? known : null);
+
             // An I/O error counts as damage only if it repeats, so the scrub is repeated until that is decided.
             for (bool isDecided = false; !isDecided;)
             {
@@ -134,7 +156,7 @@ internal sealed class Scrubber(NodeCore core, OpenReplicas replicas, DiskWatch w
                 {
                     pace.Wait(ReplicaBytes, engine);
                     engine.Engine.Scrub(bytes => Count(bytes, pace, engine), cancellationToken);
-                    engine.NoteIntact(before);
+                    engine.NoteIntact(covered);
                     return;
                 }
                 catch (Exception error) when (EngineHandle.MayBeDamage(error))
@@ -198,7 +220,7 @@ internal sealed class Scrubber(NodeCore core, OpenReplicas replicas, DiskWatch w
 
     private sealed class Pace(long? bytesPerSecond, CancellationToken cancellationToken)
     {
-        private readonly SnapshotRateLimiter _rate = new(bytesPerSecond);
+        private readonly SnapshotRateLimiter _rate = SnapshotRateLimiter.WithoutFirstBurst(bytesPerSecond);
 
         // Sleeps in short steps, because closing the engine or the node waits for this thread.
         public void Wait(long bytes, EngineHandle? engine)

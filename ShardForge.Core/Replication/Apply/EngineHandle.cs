@@ -47,11 +47,12 @@ internal sealed class EngineHandle(IStorageEngine engine, long generation, Actio
             damaged?.Invoke(error);
     }
 
-    /// <summary>Records that all files were read without an error, which refutes the damage that was known before.</summary>
-    public void NoteIntact(Exception? before)
+    /// <summary>Records that a check has found no error.</summary>
+    /// <param name="covered">The damage that was known before the check and that the check would have found, or null.</param>
+    public void NoteIntact(Exception? covered)
     {
         Volatile.Write(ref _readErrors, 0);
-        Interlocked.CompareExchange(ref _damage, null, before);
+        Interlocked.CompareExchange(ref _damage, null, covered);
     }
 
     /// <summary>Registers a reader. Returns false if the engine is being closed; otherwise call <see cref="Exit"/> afterwards.</summary>

@@ -89,5 +89,6 @@ internal sealed class FollowerReads(ReplicaCore core, PointReads points, ScanRea
         }
     }
 
-    private bool MayRead(Timestamp readAt) => readAt <= Core.Applied.Closed && readAt >= Core.Applied.HistoryLimit;
+    private bool MayRead(Timestamp readAt) =>
+        readAt <= Core.Applied.Closed && readAt >= Core.Applied.HistoryLimit && Core.Engine.Handle.Divergence is null;
 }

@@ -91,7 +91,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         ShardShape shape = Core.Shape;
         bool isRead = FindLeaderOfSettled(shape, key, epoch, readAt) is { } leader
             ? TryRead(key, readAt, out version) && IsStillRight(leader, shape, readAt)
-            : Core.Applied.HasClosed(readAt) && TryReadApplied(key, epoch, readAt, out version);
+            : Core.HasClosed(readAt) && TryReadApplied(key, epoch, readAt, out version);
         value = version.Value;
         return isRead;
     }
@@ -145,7 +145,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     {
         ShardShape shape = Core.Shape;
         LeaderState? leader = FindLeader(readAt);
-        if ((leader is null && !Core.Applied.HasClosed(readAt)) || !TryEnterEngine(out EngineHandle? engine))
+        if ((leader is null && !Core.HasClosed(readAt)) || !TryEnterEngine(out EngineHandle? engine))
             return;
         bool isRight = false;
         try

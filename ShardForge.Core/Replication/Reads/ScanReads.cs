@@ -70,7 +70,7 @@ internal sealed class ScanReads(
     {
         reader = null;
         ShardShape shape = Core.Shape;
-        bool isClosed = Core.Applied.HasClosed(readAt) && Core.Fault is null;
+        bool isClosed = Core.HasClosed(readAt) && Core.Fault is null;
         if (epoch != shape.Epoch || !(isClosed || (Core.Leader is { } leader && IsSettled(leader, range.Keys, readAt))))
             return false;
         if (!TryEnterEngine(out EngineHandle? engine))

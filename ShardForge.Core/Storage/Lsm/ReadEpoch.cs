@@ -72,6 +72,18 @@ internal readonly unsafe ref struct ReadEpoch
             ThreadPool.UnsafeQueueUserWorkItem(s_collector, preferLocal: false);
     }
 
+    /// <summary>
+    /// Leaves the thread's epoch, if it is in one, for a long wait. Everything that the thread's scopes use afterwards must be held by a
+    /// reference.
+    /// </summary>
+    public static Paused Pause()
+    {
+        if (s_threadSlot == null || s_threadSlot->Epoch == 0)
+            return default;
+        new ReadEpoch(s_threadSlot).Dispose();
+        return new Paused(resumes: true);
+    }
+
     /// <summary>Advances the epoch, and returns the stamp for everything that was unlinked before the call.</summary>
     public static long Stamp() => Interlocked.Increment(ref s_epoch);
 
@@ -143,6 +155,16 @@ internal readonly unsafe ref struct ReadEpoch
 
             s_threadOwner = new SlotOwner(number);
             return s_threadSlot = (Slot*)s_slots[number];
+        }
+    }
+
+    /// <summary>Enters the current epoch again when it is disposed.</summary>
+    internal readonly ref struct Paused(bool resumes)
+    {
+        public void Dispose()
+        {
+            if (resumes)
+                Volatile.Write(ref s_threadSlot->Epoch, Volatile.Read(ref s_epoch));
         }
     }
 

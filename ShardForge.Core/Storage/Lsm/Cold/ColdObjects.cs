@@ -42,6 +42,8 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
     /// <summary>The time limit of a request, other than an upload.</summary>
     public static TimeSpan Timeout { get; } = TimeSpan.FromSeconds(10);
 
+    public TimeSpan ReadTimeout { get; init; } = Timeout;
+
     public IColdStore Store => store;
 
     /// <summary>Why the store counts as down, or null if it does not.</summary>
@@ -59,7 +61,7 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         limit.CancelAfter(timeout);
         CancellationToken token = limit.Token;
-        Task<T> running = Task.Run(() => call(token), token);
+        Task<T> running = Task.Run(() => Start(call, token), token);
         try
         {
             return await running.WaitAsync(token).ConfigureAwait(false);
@@ -119,6 +121,21 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
         }
     }
 
+    // A store may block before it returns its task, as a folder on a network share that hangs does.
+    private static Task<T> Start<T>(Func<CancellationToken, Task<T>> call, CancellationToken cancellationToken)
+    {
+        bool isReplaced = PoolMinimum.TryAddThread();
+        try
+        {
+            return call(cancellationToken);
+        }
+        finally
+        {
+            if (isReplaced)
+                PoolMinimum.RemoveThread();
+        }
+    }
+
     private static string DescribeEmpty(string prefix) => $"It has none of the objects below {prefix}.";
 
     private async Task<byte[]> ReadAsync(ColdStub stub, long offset, int bytes, CancellationToken cancellationToken)
@@ -136,7 +153,7 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
             (byte[]? Bytes, bool IsEmpty) answer;
             try
             {
-                answer = await CallAsync(token => AskAsync(stub.Name, prefix, offset, bytes, token), Timeout, either.Token)
+                answer = await CallAsync(token => AskAsync(stub.Name, prefix, offset, bytes, token), ReadTimeout, either.Token)
                     .ConfigureAwait(false);
             }
             catch (Exception error) when (!cancellationToken.IsCancellationRequested)

@@ -56,8 +56,11 @@ internal sealed class ColdTier(ColdObjects? objects, ColdCache cache, TimeProvid
         for (int bytes; !target.IsEmpty; target = target[bytes..], offset += bytes)
         {
             (int chunk, int at, bytes) = Split(offset, target.Length);
-            if (!cache.TryRead((stub.Name, chunk), at, target[..bytes], mayBlock: true))
-                bytes = Copy(FetchAsync(stub, chunk, at + (long)target.Length).GetAwaiter().GetResult(), at, target);
+            if (cache.TryRead((stub.Name, chunk), at, target[..bytes], mayBlock: true))
+                continue;
+            Task<byte[]> fetch = FetchAsync(stub, chunk, at + (long)target.Length);
+            ColdWaits.Wait(fetch);
+            bytes = Copy(fetch.GetAwaiter().GetResult(), at, target);
         }
     }
 

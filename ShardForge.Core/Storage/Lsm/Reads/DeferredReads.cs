@@ -73,6 +73,15 @@ internal sealed class DeferredReads
         return _mode == Mode.CollectsMisses ? Loads ??= new BlockLoads() : null;
     }
 
+    /// <summary>Records a miss of an iterator if this thread runs a fast path, and returns whether it does.</summary>
+    public static bool TryGiveUp()
+    {
+        if (s_ofThread is not { _mode: Mode.CountsMisses } reads)
+            return false;
+        reads.MissCount++;
+        return true;
+    }
+
     private static bool TryRun<TState, TResult>(
         IStorageEngine engine, TState state, Func<TState, TResult> read, ref BlockLoads? loads, [MaybeNullWhen(false)] out TResult result)
     {

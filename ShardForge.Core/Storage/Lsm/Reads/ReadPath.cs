@@ -13,13 +13,15 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
     private readonly LsmCounters _counters = environment.Counters;
     private readonly SnapshotList _snapshots = environment.Snapshots;
     private readonly ScanCursorPool _cursors = new();
+    private readonly bool _hasColdStorage = environment.Shared.Cold is not null;
 
     public bool TryGet(ReadOnlySpan<byte> key, IBufferWriter<byte> value, IStorageSnapshot? snapshot)
     {
         ArgumentNullException.ThrowIfNull(value);
         StorageArguments.CheckKey(key);
+        using HeldState held = HoldIfCold();
         using ReadEpoch epoch = ReadEpoch.Enter();
-        ReadState state = contents.CurrentState();
+        ReadState state = held.State ?? contents.CurrentState();
         _counters.CountRead();
         return state.TryGet(key, SequenceOf(snapshot), value);
     }
@@ -29,8 +31,9 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
     {
         ArgumentNullException.ThrowIfNull(value);
         StorageArguments.CheckVersion(key, suffixBytes, suffix);
+        using HeldState held = HoldIfCold();
         using ReadEpoch epoch = ReadEpoch.Enter();
-        ReadState state = contents.CurrentState();
+        ReadState state = held.State ?? contents.CurrentState();
         if (_counters.CountRead() % ReadPressure.ReadsBetweenLooks == 0)
             compactions.NoteReads();
         ulong sequence = SequenceOf(snapshot);
@@ -47,8 +50,9 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
     /// <summary>See <see cref="IMultiVersionGet"/>.</summary>
     public void GetVersions(ByteList keys, int suffixBytes, ByteList values, Span<int> found)
     {
+        using HeldState held = HoldIfCold();
         using ReadEpoch epoch = ReadEpoch.Enter();
-        ReadState state = contents.CurrentState();
+        ReadState state = held.State ?? contents.CurrentState();
         _counters.CountReads(keys.Count);
         if (suffixBytes > 0 && suffixBytes == contents.SuffixBytes)
             state.GetVersions(keys, SequenceOf(snapshot: null), values, found);
@@ -107,6 +111,9 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
         return _snapshots.Add(() => Volatile.Read(ref contents.VisibleSequence));
     }
 
+    // A read that blocks on a cold SSTable leaves its epoch meanwhile, so it needs a reference.
+    private HeldState HoldIfCold() => new(_hasColdStorage && DeferredReads.Current is null ? contents.AcquireState() : null);
+
     private bool TryGetVersionByMerge(
         ReadOnlySpan<byte> key, int suffixBytes, IStorageSnapshot? snapshot, Span<byte> suffix, IBufferWriter<byte> value)
     {
@@ -130,5 +137,12 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
             throw new ArgumentException("The snapshot belongs to another engine.", nameof(snapshot));
         ObjectDisposedException.ThrowIf(own.IsDisposed, typeof(IStorageSnapshot));
         return own.Sequence;
+    }
+
+    private readonly ref struct HeldState(ReadState? state)
+    {
+        public ReadState? State => state;
+
+        public void Dispose() => state?.Release();
     }
 }

@@ -131,6 +131,7 @@ internal sealed class ReadBuffer : IDisposable
         private readonly byte[] _buffer;
         private readonly int[] _bytesRead = [-1];
         private readonly Task _reading;
+        private readonly bool _isCold;
 
         public Window(TableStore store, IFile file, long offset, int bytes)
         {
@@ -138,7 +139,8 @@ internal sealed class ReadBuffer : IDisposable
             _buffer = ArrayPool<byte>.Shared.Rent(bytes);
             store.CountQueuedReads(1);
             FileRead[] read = [new(file, offset, _buffer.AsMemory(0, bytes))];
-            _reading = file is ColdFile ? ReaderThreads.ReadAsync(read, _bytesRead) : store.FileSystem.ReadAsync(read, _bytesRead);
+            _isCold = file is ColdFile;
+            _reading = file is ColdFile cold ? FetchAsync(cold, read[0]) : store.FileSystem.ReadAsync(read, _bytesRead);
         }
 
         public int Bytes { get; }
@@ -148,6 +150,8 @@ internal sealed class ReadBuffer : IDisposable
         /// </summary>
         public ReadOnlySpan<byte> Wait()
         {
+            if (_isCold)
+                ColdWaits.Wait(_reading);
             _reading.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing).GetAwaiter().GetResult();
             return _bytesRead[0] == Bytes ? _buffer.AsSpan(0, Bytes) : default;
         }
@@ -159,6 +163,15 @@ internal sealed class ReadBuffer : IDisposable
                 ArrayPool<byte>.Shared.Return(_buffer);
             else
                 _reading.ConfigureAwait(false).GetAwaiter().UnsafeOnCompleted(() => ArrayPool<byte>.Shared.Return(_buffer));
+        }
+
+        // The reader threads serve the disks of the whole process, so none of them may wait for an object store.
+        private async Task FetchAsync(ColdFile file, FileRead read)
+        {
+            Task<int> fetch = file.ReadAsync(read.Buffer, read.Offset);
+            await ((Task)fetch).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (fetch.IsCompletedSuccessfully)
+                _bytesRead[0] = await fetch.ConfigureAwait(false);
         }
     }
 }

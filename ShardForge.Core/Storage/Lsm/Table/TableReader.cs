@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using ShardForge.Common;
+using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Lsm.Manifest;
 using ShardForge.Storage.Lsm.Reads;
 
@@ -341,7 +342,33 @@ internal sealed unsafe class TableReader : IDisposable
     private CachedBlock* Read(int number, bool fillCache, ReadBuffer buffer, out bool isLoose)
     {
         _counters.CountMiss();
-        return Admit(number, buffer.Read(_file, _tableId, _index!.Handle(number), _dataEndOffset, Owner?.Store), fillCache, out isLoose);
+        IFile file = _file;
+        BlockHandle handle = _index!.Handle(number);
+        StoredBlock stored = file is ColdFile ? ReadCold(handle, buffer)
+            : buffer.Read(file, _tableId, handle, _dataEndOffset, Owner?.Store);
+        return Admit(number, stored, fillCache, out isLoose);
+    }
+
+    /// <summary>
+    /// Reads a block outside the epoch, because a slow object store would keep every engine of the process from freeing memory. Whoever
+    /// blocks on a cold SSTable holds its version, and no unpinned block.
+    /// </summary>
+    private StoredBlock ReadCold(BlockHandle handle, ReadBuffer buffer)
+    {
+        using ReadEpoch.Paused paused = ReadEpoch.Pause();
+        while (true)
+        {
+            IFile file = _file;
+            try
+            {
+                return buffer.Read(file, _tableId, handle, _dataEndOffset, Owner?.Store);
+            }
+            catch (Exception) when (file != _file)
+            {
+                // The SSTable has moved, and its old file was closed under the read.
+                buffer.Forget();
+            }
+        }
     }
 
     private CachedBlock* Admit(int number, StoredBlock stored, bool fillCache, out bool isLoose)
