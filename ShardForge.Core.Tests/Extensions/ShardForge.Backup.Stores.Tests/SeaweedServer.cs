@@ -13,6 +13,7 @@ namespace ShardForge.Tests.ObjectStores;
 internal sealed class SeaweedServer : IDisposable
 {
     private const int LinesKept = 30;
+    private const string AdminKey = "admin";
 
     private static readonly string[] s_services = ["master", "volume", "filer", "s3"];
 
@@ -23,10 +24,13 @@ internal sealed class SeaweedServer : IDisposable
     /// <summary>Starts the server. It is ready after <see cref="CreateBucketAsync"/>.</summary>
     public SeaweedServer(string program, string directory)
     {
+        // An administrator's write would create a missing bucket, which S3 does not do. So the tests have an identity of their own.
         File.WriteAllText(Path.Combine(directory, "s3.json"), $$"""
-            { "identities": [{
-                "name": "tests", "actions": ["Admin", "Read", "Write", "List"],
-                "credentials": [{ "accessKey": "{{Servers.S3Key}}", "secretKey": "{{Servers.S3Secret}}" }] }] }
+            { "identities": [
+                { "name": "admin", "actions": ["Admin"],
+                  "credentials": [{ "accessKey": "{{AdminKey}}", "secretKey": "{{Servers.S3Secret}}" }] },
+                { "name": "tests", "actions": ["Read", "Write", "List"],
+                  "credentials": [{ "accessKey": "{{Servers.S3Key}}", "secretKey": "{{Servers.S3Secret}}" }] }] }
             """);
         ProcessStartInfo start = new(program,
         [
@@ -56,7 +60,7 @@ internal sealed class SeaweedServer : IDisposable
     {
         AmazonS3Config config =
             new() { ServiceURL = Address.ToString(), AuthenticationRegion = "us-east-1", ForcePathStyle = true, MaxErrorRetry = 0 };
-        using AmazonS3Client client = new(new BasicAWSCredentials(Servers.S3Key, Servers.S3Secret), config);
+        using AmazonS3Client client = new(new BasicAWSCredentials(AdminKey, Servers.S3Secret), config);
         for (long begun = Stopwatch.GetTimestamp(); ; await Task.Delay(200))
         {
             try
