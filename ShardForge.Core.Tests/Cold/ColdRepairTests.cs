@@ -46,7 +46,7 @@ public sealed class ColdRepairTests
             },
         });
         await TestData.UntilServedAsync(() => cluster[0].FillAsync(Keys));
-        long applied = cluster[0].Replica(1).AppliedIndex.Value;
+        long applied = Enumerable.Range(0, 3).Max(node => cluster[node].Replica(1).AppliedIndex.Value);
         await TestData.UntilAsync(() => cluster[2].Replica(1).AppliedIndex.Value >= applied, HealthWaits.Patience, "it has the keys");
         await cluster[2].CoolAsync();
         await HealthWaits.EventuallyAsync(

@@ -220,7 +220,11 @@ public sealed class SelfRepairTests
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { ShardCount = 1 });
         await AddStrayKeyAsync(cluster, odd);
         BlockCopies(cluster.FilesOf(odd));
-        await EventuallyAsync(async () => !(await cluster[2].Admin.VerifyAsync()).IsIntact, "the difference is found");
+        await EventuallyAsync(async () =>
+        {
+            await cluster[2].Admin.VerifyAsync();
+            return cluster[odd].Node.FindGroup(new ShardId(1)) is null;
+        }, "the replica is closed");
         await CheckStrayKeyIsAbsentAsync();
 
         await cluster.StopAsync(odd);

@@ -6,6 +6,7 @@ using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Upkeep;
 using ShardForge.Storage;
+using ShardForge.Storage.Lsm.Cold;
 
 namespace ShardForge.Replication.Reads;
 
@@ -46,7 +47,9 @@ internal sealed class ScanReads(
             ScanPage page = new(request, takesTurns: true);
             while (true)
             {
-                ShardResponse response = ReadOn(shape, request, page);
+                ShardResponse response;
+                using (ColdWaits.Watch(cancellationToken))
+                    response = ReadOn(shape, request, page);
                 if (!page.IsPaused || response.Status != ShardStatus.Ok)
                     return response;
                 await ThreadPoolYield.Wait();

@@ -27,6 +27,9 @@ internal static class ColdWaits
     /// <summary>Begins a scope in which this thread does not wait.</summary>
     public static Scope Refuse() => new(refuses: true, CancellationToken.None);
 
+    /// <summary>Begins a scope in which a token ends this thread's waits.</summary>
+    public static TokenScope Watch(CancellationToken cancellationToken) => new(cancellationToken);
+
     /// <summary>Starts a request on this thread without waiting for the store. If it fails for that, repeats it on the pool.</summary>
     /// <param name="state">The argument of <paramref name="run"/>.</param>
     /// <param name="run">Runs the request.</param>
@@ -109,6 +112,16 @@ internal static class ColdWaits
             (_outer, s_rule) = (s_rule, new Rule(refuses, HasRefused: false, cancellationToken));
 
         public void Dispose() => s_rule = _outer;
+    }
+
+    /// <summary>The scope of a token, which leaves the rest of the thread's rule alone.</summary>
+    internal readonly ref struct TokenScope
+    {
+        private readonly CancellationToken _outer;
+
+        public TokenScope(CancellationToken cancellationToken) => (_outer, s_rule.Token) = (s_rule.Token, cancellationToken);
+
+        public void Dispose() => s_rule.Token = _outer;
     }
 
     private record struct Rule(bool Refuses, bool HasRefused, CancellationToken Token);
