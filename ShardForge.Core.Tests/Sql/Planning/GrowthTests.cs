@@ -42,6 +42,8 @@ public sealed class GrowthTests
     [TestCase("select * from t where a = 0‖ union all select * from t where a > # and a < # + 20‖", 50)]
     [TestCase("select count(*) from (values (0, 0)‖, (#, #.5)‖) v", 500)]
     [TestCase("select count(*) from t where a < 9‖ and c > -#‖", 200)]
+    [TestCase("select case ‖when a = (select -#) then (select #) ‖end from t where a = 1", 50)]
+    [TestCase("select count(*) from t where a = 1 and (a = 0‖ or c = (select -#)‖)", 50)]
     [TestCase("select 0‖, sum(c + #)‖ from t where a = 1", 150)]
     [TestCase("begin‖; savepoint s#; insert into t values (-#, 0, 0)‖; rollback", 100)]
     [TestCase("create temp table w# (id int primary key‖, c# int‖); insert into w# (id‖, c#‖) values (1‖, #‖);"
@@ -55,6 +57,18 @@ public sealed class GrowthTests
         Assert.That(large, Is.LessThan(2 * Factor * small));
     }
 
+    // The subqueries of the branches after the one that is taken would divide by zero.
+    [TestCase("select case ‖when a = (select #) then (select # / (# = a)::int) ‖end from t where a in (1, 17, 30) order by 1", "1 17 30")]
+    [TestCase("select case ‖when a = (select # / (# <= a)::int) then a ‖end from t where a in (1, 17, 30) order by 1", "1 17 30")]
+    [TestCase("select coalesce(null‖, (select a where # / (# <= a)::int = a)‖) from t where a in (2, 17, 31) order by 1", "2 17 ")]
+    [TestCase("select count(*) from t where a <= 40 and (false‖ or a = (select # / (# <= a)::int)‖)", "30")]
+    [TestCase("select case ‖when a = (select #) then (select # % 2) ‖end k, count(*) from t where a <= 40"
+        + " group by rollup (1) order by 1, 2", "0|15 1|15 |10 |40")]
+    [TestCase("with recursive r (n) as (select 29 union all select case ‖when n = (select # / (# <= n)::int) then n - 12 ‖end"
+        + " from r where n > 9) select * from r", "29 17 5")]
+    public async Task Subqueries_in_many_branches_run_only_when_their_branch_is_reached(string pattern, string rows) =>
+        Assert.That(await _node.RunAsync(GeneratedSql.Expand(pattern, 30)), Is.EqualTo(rows));
+
     private static async Task<long> MeasureAsync(ShardForgeConnection connection, string pattern, int size)
     {
         string text = GeneratedSql.Expand(pattern, size);
@@ -62,34 +76,5 @@ public sealed class GrowthTests
         AllocationMeter meter = new();
         Assert.That(await meter.RunAsync(() => SqlAnswers.AnswerAsync(connection, text, values)), Does.Not.Match("^(ERROR|BUG)"));
         return meter.Bytes;
-    }
-
-    /// <summary>Counts what one asynchronous flow allocates, on whichever threads it runs, and nothing that other tests allocate.</summary>
-    private sealed class AllocationMeter
-    {
-        private static readonly AsyncLocal<AllocationMeter?> s_current = new(OnSwitch);
-
-        [ThreadStatic]
-        private static long s_before;
-
-        private long _bytes;
-
-        public long Bytes => Interlocked.Read(ref _bytes);
-
-        public async Task<string> RunAsync(Func<Task<string>> work)
-        {
-            s_current.Value = this;
-            string result = await work().ConfigureAwait(false);
-            s_current.Value = null;
-            return result;
-        }
-
-        private static void OnSwitch(AsyncLocalValueChangedArgs<AllocationMeter?> change)
-        {
-            long now = GC.GetAllocatedBytesForCurrentThread();
-            if (change.PreviousValue is { } meter)
-                Interlocked.Add(ref meter._bytes, now - s_before);
-            s_before = now;
-        }
     }
 }

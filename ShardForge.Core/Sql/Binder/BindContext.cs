@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Syntax;
@@ -218,6 +219,9 @@ internal abstract class BindContext
 
     /// <summary>Plans a subquery that yields one row, and returns the values of its columns.</summary>
     public abstract BoundExpression[] BindRowSubquery(Query query, Scope scope);
+
+    /// <summary>Plans a query that returns one row without columns.</summary>
+    public abstract IBoundQuery PlanSingleRow();
 
     /// <summary>Binds a call of a user-defined function or procedure, or returns null if a built-in function is meant.</summary>
     public abstract BoundExpression? TryBindRoutine(FunctionCall call, Scope scope);

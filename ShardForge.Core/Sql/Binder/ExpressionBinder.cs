@@ -241,10 +241,9 @@ internal sealed class ExpressionBinder
     }
 
     /// <summary>Replaces each parameter of the pseudo-type "any" with the type of the actual argument.</summary>
-    public static ResolvedFunction WithActualTypes(ResolvedFunction resolved, BoundExpression[] arguments) => resolved with
-    {
-        Arguments = [.. resolved.Arguments.Select((type, i) => type == SqlTypes.Any ? arguments[i].Type : type)],
-    };
+    public static ResolvedFunction WithActualTypes(ResolvedFunction resolved, BoundExpression[] arguments) =>
+        !resolved.Arguments.Contains(SqlTypes.Any) ? resolved
+        : resolved with { Arguments = [.. resolved.Arguments.Select((type, i) => type == SqlTypes.Any ? arguments[i].Type : type)] };
 
     /// <summary>
     /// Expands a row comparison such as <c>(a, b) = (1, 2)</c> into field comparisons, so that an index can be used for each field.
@@ -281,7 +280,7 @@ internal sealed class ExpressionBinder
 
     private BoundExpression BindLogic(bool isAnd, IReadOnlyList<Expression> operands, Scope scope) =>
         TypeBinder.Fold(new LogicValue(isAnd, isAnd ? [.. operands.Select(operand => BindCondition(operand, scope, "AND"))]
-            : new BranchGuards(scope).BindInTurn(operands, operand => BindCondition(operand, scope, "OR"),
+            : new BranchGuards(_plan, scope).BindInTurn(operands, operand => BindCondition(operand, scope, "OR"),
                 static value => new BooleanTestValue(value, expected: true, isNegated: true))));
 
     private BoundExpression BindDistinct(DistinctTest test, Scope scope)
@@ -411,7 +410,7 @@ internal sealed class ExpressionBinder
 
     private BoundExpression BindCase(CaseExpression @case, BoundExpression? operand, Scope scope)
     {
-        BranchGuards guards = new(scope);
+        BranchGuards guards = new(_plan, scope);
         BoundExpression[] conditions = new BoundExpression[@case.Branches.Count];
         BoundExpression[] values = new BoundExpression[conditions.Length];
         foreach ((int index, CaseBranch branch) in @case.Branches.Index())
@@ -439,7 +438,7 @@ internal sealed class ExpressionBinder
     private BoundExpression BindCoalesce(CoalesceExpression coalesce, Scope scope)
     {
         BoundExpression[] values =
-            ToCommonType("COALESCE", new BranchGuards(scope).BindInTurn(coalesce.Arguments, argument => Bind(argument, scope),
+            ToCommonType("COALESCE", new BranchGuards(_plan, scope).BindInTurn(coalesce.Arguments, argument => Bind(argument, scope),
             static value => new NullTestValue(value, isNegated: false)), coalesce.Position);
         return TypeBinder.Fold(new CoalesceValue(values[0].Type, CommonModifier(values), values));
     }

@@ -6,8 +6,34 @@ namespace ShardForge.Sql.Binder;
 /// <summary>Finds and replaces the slot references in expressions.</summary>
 internal static class SlotFinder
 {
-    public static IEnumerable<SlotValue> Leaves(BoundExpression expression) =>
-        expression is SlotValue slot ? [slot] : expression.Operands.SelectMany(Leaves);
+    /// <summary>Returns the slot references from left to right.</summary>
+    public static IEnumerable<SlotValue> Leaves(BoundExpression expression)
+    {
+        if (expression is SlotValue only)
+        {
+            yield return only;
+            yield break;
+        }
+
+        Stack<(IReadOnlyList<BoundExpression> Operands, int Next)>? outer = null;
+        (IReadOnlyList<BoundExpression> operands, int next) = (expression.Operands, 0);
+        while (next < operands.Count || outer?.Count > 0)
+        {
+            if (next == operands.Count)
+            {
+                (operands, next) = outer!.Pop();
+            }
+            else if (operands[next++] is SlotValue slot)
+            {
+                yield return slot;
+            }
+            else if (operands[next - 1].Operands is { Count: > 0 } inner)
+            {
+                (outer ??= new()).Push((operands, next));
+                (operands, next) = (inner, 0);
+            }
+        }
+    }
 
     public static IEnumerable<int> All(IEnumerable<BoundExpression> expressions) =>
         expressions.SelectMany(Leaves).Select(static leaf => leaf.Slot);

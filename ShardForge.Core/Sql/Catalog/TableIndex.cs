@@ -71,7 +71,7 @@ internal sealed record TableIndex
     public bool IsHidden => Name.StartsWith('(');
 
     /// <summary>Whether the index is unique, not partial and on plain columns, so that a foreign key can reference it.</summary>
-    public bool IsKey => IsUnique && !Expressions.Any();
+    public bool IsKey => IsUnique && Condition is null && Columns.All(static column => column.Expression is null);
 
     /// <summary>The texts of the key expressions and of the predicate.</summary>
     public IEnumerable<string> Expressions => Columns.Select(static column => column.Expression).Append(Condition).OfType<string>();

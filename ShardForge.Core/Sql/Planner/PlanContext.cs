@@ -1,8 +1,10 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Syntax.Tree;
@@ -86,6 +88,8 @@ internal sealed class PlanContext : BindContext
         Subqueries.TryBind(expression, scope, Expressions);
 
     public override BoundExpression[] BindRowSubquery(Query query, Scope scope) => Subqueries.BindRow(query, scope);
+
+    public override IBoundQuery PlanSingleRow() => new QueryPlan(new SingleRowNode().Expect(1, 0), [], IsCorrelated: false);
 
     public override BoundExpression? TryBindRoutine(FunctionCall call, Scope scope) => new RoutineBinder(this).TryBind(call, scope) switch
     {

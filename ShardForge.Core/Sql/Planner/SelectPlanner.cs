@@ -88,7 +88,8 @@ internal sealed class SelectPlanner(PlanContext plan)
             scope.Groups = groups ??= new GroupList();
             List<OutputColumn> first = columns;
             SetReturningCallList functions = scope.SetFunctions!;
-            scope.Subqueries.RemoveAll(query => !groups.Values.Any(group => SlotFinder.Any(group, slot => slot == query.Slot)));
+            HashSet<int> needed = [.. new SubquerySet(scope.Subqueries).NeededBy(groups.Values).Select(static query => query.Slot)];
+            scope.Subqueries.RemoveAll(query => !needed.Contains(query.Slot));
             Begin();
             scope.SetFunctions = functions;
             columns = BindItems(select.Items, scope, keepsLiterals);

@@ -20,27 +20,25 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
 {
     public static bool CanRun(Statement statement) => statement is Prepare or DeclareCursor or LockTable;
 
-    public async ValueTask<StatementResult> RunAsync(Statement statement, CancellationToken cancellationToken)
+    public async ValueTask<StatementResult> RunAsync(ParsedStatement parsed, CancellationToken cancellationToken)
     {
-        switch (statement)
+        switch (parsed.Statement)
         {
             case Prepare prepare:
-                session.Prepared.Add(prepare, TextOf(prepare), catalog, evaluation);
+                session.Prepared.Add(prepare, parsed.Text, catalog, evaluation);
                 return SessionStatements.Done("PREPARE");
             case DeclareCursor declare:
-                await DeclareAsync(declare, cancellationToken).ConfigureAwait(false);
+                await DeclareAsync(declare, parsed.Text, cancellationToken).ConfigureAwait(false);
                 return SessionStatements.Done("DECLARE CURSOR");
             default:
-                await LockAsync((LockTable)statement, cancellationToken).ConfigureAwait(false);
+                await LockAsync((LockTable)parsed.Statement, cancellationToken).ConfigureAwait(false);
                 return SessionStatements.Done("LOCK TABLE");
         }
     }
 
-    private string TextOf(Statement statement) => script.Text.Statements.First(each => ReferenceEquals(each.Statement, statement)).Text;
-
     // ---- cursors
 
-    private async ValueTask DeclareAsync(DeclareCursor declare, CancellationToken cancellationToken)
+    private async ValueTask DeclareAsync(DeclareCursor declare, string text, CancellationToken cancellationToken)
     {
         session.Cursors.CheckNew(declare);
         await session.Cursors.DisposeEndedAsync().ConfigureAwait(false);
@@ -75,7 +73,7 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             Relations = Array.ConvertAll(plan.TableLocks, static each => each.Id),
             Name = declare.Name,
             IsHeld = declare.IsHeld,
-            Source = TextOf(declare),
+            Source = text,
             DeclaredAt = evaluation.StatementStart,
             Transaction = session.Transaction.Store,
         };

@@ -360,8 +360,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
         if (CatalogStatements.CanRun(statement))
         {
-            return await new CatalogStatements(this, script, store, catalog, evaluation).RunAsync(statement, cancellationToken)
-                .ConfigureAwait(false);
+            return await new CatalogStatements(this, script, store, catalog, evaluation)
+                .RunAsync(script.Text.Statements[index], cancellationToken).ConfigureAwait(false);
         }
 
         if (Transaction.IsReadOnly && statement is not (Query or SetConstraints)

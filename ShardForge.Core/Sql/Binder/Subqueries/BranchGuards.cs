@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Binder.Subqueries;
 
@@ -8,9 +9,16 @@ namespace ShardForge.Sql.Binder.Subqueries;
 /// Guards function calls in the branches of CASE, COALESCE and OR. A call that is a plan step runs before the expression that uses it, so
 /// without a guard it would run even if its branch is not taken, and a recursive function would never end.
 /// </summary>
-internal sealed class BranchGuards(Scope scope)
+/// <remarks>
+/// A branch is guarded by the failure of all earlier conditions, which would make n branches cost n squared. So once there are several, a
+/// step of its own stores their conjunction in a slot, and later guards start from that slot.
+/// </remarks>
+internal sealed class BranchGuards(BindContext plan, Scope scope)
 {
+    private const int RepeatedConditionsMax = 8;
+
     private readonly List<BoundExpression> _passed = [];
+    private int _stableCount;       // The conditions at the start of the list that are known not to be volatile.
 
     /// <summary>Binds a branch that is evaluated only if no earlier branch was taken and <paramref name="condition"/> is true.</summary>
     public BoundExpression Bind(Func<BoundExpression> bind, BoundExpression? condition = null)
@@ -21,18 +29,33 @@ internal sealed class BranchGuards(Scope scope)
             return bound;
 
         // Steps in the arguments of a window function get no guard, because other rows need their values.
-        LogicValue guard = new(isAnd: true, condition is null ? [.. _passed] : [.. _passed, condition]);
-        foreach (Subquery step in new SubquerySet(scope.Subqueries[first..]).NeededBy([bound]))
+        List<Subquery> steps = new SubquerySet(scope.Subqueries[first..]).NeededBy([bound]);
+        while (_stableCount < _passed.Count && !VolatilityCheck.IsVolatile(_passed[_stableCount]))
+            _stableCount++;
+
+        // A volatile guard might give a different answer when the expression itself is evaluated. An unused sequence value does no harm.
+        if (_stableCount < _passed.Count || (condition is not null && VolatilityCheck.IsVolatile(condition)))
         {
-            // A volatile guard might give a different answer when the expression itself is evaluated. An unused sequence value does no
-            // harm.
-            if (!VolatilityCheck.IsVolatile(guard))
-                scope.Subqueries[scope.Subqueries.IndexOf(step)] = step with { Guards = [guard, .. step.Guards] };
-            else if (step.Query.RunsStatementsOrWaits)
-                throw SqlException.NotSupported("A function that runs statements or waits, under a volatile condition,");
+            return !steps.Exists(static step => step.Query.RunsStatementsOrWaits) ? bound
+                : throw SqlException.NotSupported("A function that runs statements or waits, under a volatile condition,");
         }
 
+        if (_passed.Count > RepeatedConditionsMax && steps.Count > 0)
+            StorePassed(first);
+        LogicValue guard = new(isAnd: true, condition is null ? [.. _passed] : [.. _passed, condition]);
+        foreach (Subquery step in steps)
+            scope.Subqueries[scope.Subqueries.IndexOf(step, first)] = step with { Guards = [guard, .. step.Guards] };
         return bound;
+    }
+
+    private void StorePassed(int position)
+    {
+        SlotValue passed = new(SqlTypes.Boolean, TypeModifier.None, plan.Layout.Allocate());
+        scope.Subqueries.Insert(position,
+            new Subquery(SubqueryKind.Exists, plan.PlanSingleRow(), passed.Slot) { Guards = [new LogicValue(isAnd: true, [.. _passed])] });
+        _passed.Clear();
+        _passed.Add(new BooleanTestValue(passed, expected: true, isNegated: false));
+        _stableCount = 1;
     }
 
     /// <summary>Records that later branches are reached only if <paramref name="passed"/> is true.</summary>

@@ -38,7 +38,8 @@ internal sealed record Subquery(SubqueryKind Kind, IBoundQuery Query, int Slot)
     public IReadOnlyList<BoundExpression>? Arguments { get; init; }
 
     /// <summary>
-    /// The conditions of the enclosing CASE, COALESCE or OR branches. The subquery runs only for rows that satisfy all of them.
+    /// The conditions of the enclosing CASE, COALESCE or OR branches. The subquery runs only for rows that satisfy all of them, and is
+    /// NULL for the others.
     /// </summary>
     public IReadOnlyList<BoundExpression> Guards { get; init; } = [];
 

@@ -49,8 +49,8 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
     {
         foreach (Subquery query in queries)
         {
-            if (FilterNode.Holds(query.Guards, row, run))
-                row[query.Slot] = await EvaluateAsync(query, known: null, row, run).ConfigureAwait(false);
+            row[query.Slot] = FilterNode.Holds(query.Guards, row, run)
+                ? await EvaluateAsync(query, known: null, row, run).ConfigureAwait(false) : SqlValue.Null;
         }
     }
 
@@ -73,8 +73,8 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
                         known = Array.ConvertAll(Places, places => places is null ? null : new SubqueryCache(places, queries.Count));
                     for (int i = 0; i < queries.Count; i++)
                     {
-                        if (FilterNode.Holds(queries[i].Guards, row, run))
-                            row[queries[i].Slot] = await EvaluateAsync(queries[i], known?[i], row, run).ConfigureAwait(false);
+                        row[queries[i].Slot] = FilterNode.Holds(queries[i].Guards, row, run)
+                            ? await EvaluateAsync(queries[i], known?[i], row, run).ConfigureAwait(false) : SqlValue.Null;
                     }
 
                     if (_isRowByRow)

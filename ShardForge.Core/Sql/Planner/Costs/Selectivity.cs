@@ -23,6 +23,8 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
     // The two bounds of a range are written close together. Searching further back would make a long conjunction quadratic.
     private const int UnpairedBoundsMax = 16;
 
+    private const int SampledAlternativesMax = 200;
+
     private Dictionary<BoundExpression, double>? _applied;
 
     /// <summary>Notes that a weaker form of a condition is applied earlier, so that the rows it removes are not counted twice.</summary>
@@ -70,7 +72,7 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
     {
         ConstantValue constant => constant.Value.Boolean ? 1 : 0,
         LogicValue { IsAnd: true } => Of(condition.Operands),
-        LogicValue => 1 - condition.Operands.Aggregate(1.0, (none, operand) => none * (1 - Of(operand))),
+        LogicValue => OfAny(condition.Operands),
         NotValue => 1 - Of(condition.Operands[0]),
         NullTestValue test => Math.Abs((test.IsNegated ? 1 : 0) - (Describe(test.Operands[0])?.Statistics?.NullFraction ?? Pattern)),
         ArrayComparisonValue { IsMembership: true, Operands: [var column, var array] } => OfEquality(column, array)
@@ -87,6 +89,16 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
             _ => Pattern,
         },
     }, Least, 1);
+
+    // A long list, as of IN, is estimated from an even sample of its alternatives.
+    private double OfAny(IReadOnlyList<BoundExpression> alternatives)
+    {
+        int count = Math.Min(alternatives.Count, SampledAlternativesMax);
+        double none = 1;
+        for (long i = 0; i < count; i++)
+            none *= 1 - Of(alternatives[(int)(i * alternatives.Count / count)]);
+        return 1 - (count < alternatives.Count ? Math.Pow(none, (double)alternatives.Count / count) : none);
+    }
 
     private Comparison? AsComparison(BoundExpression condition) => Comparison.Of(condition, slot => items.Any(item => item.Owns(slot)));
 

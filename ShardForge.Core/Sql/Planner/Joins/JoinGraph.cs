@@ -15,6 +15,7 @@ namespace ShardForge.Sql.Planner.Joins;
 internal sealed class JoinGraph
 {
     private readonly Dictionary<int, JoinRelation> _owners = [];
+    private readonly Dictionary<int, int> _filters = [];        // from the slot of a subquery to the first step that runs it
     private readonly PlanContext _plan;
     private readonly IReadOnlyList<Subquery> _computed;
 
@@ -133,9 +134,11 @@ internal sealed class JoinGraph
             return true;
         }
 
-        JoinRelation? filter = Relations.Find(relation => relation.Item is null && relation.Queries.Intersect(queries).Any());
-        if (filter is null)
-            Relations.Add(filter = new JoinRelation(Relations.Count, item: null));
+        int at = queries.Min(query => _filters.GetValueOrDefault(query.Slot, Relations.Count));
+        if (at == Relations.Count)
+            Relations.Add(new JoinRelation(at, item: null));
+        queries.ForEach(query => _filters[query.Slot] = at);
+        JoinRelation filter = Relations[at];
         filter.On.Add(condition);
         filter.Required |= isVolatile ? all : default;
         Link(filter);

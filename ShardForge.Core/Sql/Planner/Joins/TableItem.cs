@@ -61,7 +61,7 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
             return null;
         double rows = CountRows(plan);
         ColumnStatistics? statistics = plan.Estimates.Of(Table).Find(column);
-        double distinct = Table.Indexes.Any(index => index is { IsKey: true, Columns: [var only] } && only.ColumnId == column.Id) ? rows
+        double distinct = Table.Indexes.Any(index => index.Columns is [var only] && only.ColumnId == column.Id && index.IsKey) ? rows
             : statistics is { Distinct: not 0 } ? statistics.CountDistinct(rows) : ColumnEstimate.DistinctDefault;
         return new ColumnEstimate(Math.Clamp(distinct, 1, rows), rows, statistics);
     }
