@@ -33,6 +33,8 @@ if (args is ["sql", .. string[] sqlArgs])
     return await (OwnProgram.IsProfileChosen ? SqlBenchmark.RunAsync(sqlArgs) : OwnProgram.RunWithProfileAsync(args));
 if (args is ["bulk", .. string[] bulkArgs])
     return await BulkBenchmark.RunAsync(bulkArgs);
+if (args is ["schema", .. string[] schemaArgs])
+    return await SchemaBenchmark.RunAsync(schemaArgs);
 if (args is ["pgbench", .. string[] pgbenchArgs])
     return await PgbenchBenchmark.RunAsync(pgbenchArgs);
 if (args is [NodeProcesses.Argument])
