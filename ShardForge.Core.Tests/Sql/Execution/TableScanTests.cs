@@ -24,7 +24,9 @@ public sealed class TableScanTests
         Table table = SystemTables.Version with { Schema = "public", Name = "t" };
         string key = $"\"{table.Columns[0].Name}\"";
         string query = $"select {key} from t where {filter.Replace("@", key, StringComparison.Ordinal)}";
-        StatementPlan plan = StatementPlan.Create(SqlParser.Parse(query)[0].Statement, new CatalogImage(Guid.Empty, 0, [], [table], [], []),
+        CatalogContents empty = CatalogContents.Empty;
+        CatalogImage catalog = new(Guid.Empty, 0, (empty with { Tables = empty.Tables.Add(table.Id, table) }).Relink(empty, [table.Id]));
+        StatementPlan plan = StatementPlan.Create(SqlParser.Parse(query)[0].Statement, catalog,
             EvaluationContext.Default, new ParameterTable([], names: null));
         KeysAlone store = new([.. Enumerable.Range(0, Rows).Select(i => table.Storage.KeyOf([SqlValue.From((long)i), default, default]))]);
         StatementRun run = new()

@@ -23,10 +23,6 @@ namespace ShardForge.Admin.Restoring;
 /// </remarks>
 internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
 {
-    // The system tables that make up a CatalogImage. The others describe work in progress in the source cluster.
-    private static readonly PlacedRange[] s_image =
-        [SystemTables.Everything, SecurityTables.Everything, SystemTables.RangeOf(ObjectTables.All[0].Id, ObjectTables.All[^1].Id)];
-
     private static readonly PlacedRange s_states = SystemTables.RangeOf(SystemTables.SequenceValues.Id, SystemTables.SequenceValues.Id);
 
     private SortedDictionary<byte[], byte[]> _rows = [];
@@ -41,7 +37,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
 
     public bool IsDefinition(ReadOnlySpan<byte> key)
     {
-        foreach (PlacedRange range in s_image)
+        foreach (PlacedRange range in CatalogRows.Ranges)
         {
             if (range.Keys.Contains(key))
                 return true;
@@ -122,7 +118,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         RequireEmpty(target);
         if (_source.Version == Guid.Empty)
             return;
-        foreach (PlacedRange range in s_image)
+        foreach (PlacedRange range in CatalogRows.Ranges)
         {
             foreach ((byte[] key, _) in await store.ScanAsync(range, new ScanOptions(), cancellationToken).ToListAsync(cancellationToken)
                 .ConfigureAwait(false))

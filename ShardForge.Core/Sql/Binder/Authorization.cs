@@ -8,7 +8,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Binder;
 
-/// <summary>Privilege checks. Plans are cached per role and catalog version, so the checks run once per plan.</summary>
+/// <summary>Privilege checks. Plans are cached per role and dropped when privileges change, so the checks run once per plan.</summary>
 /// <remarks>A failed check throws 42501. The checks for DDL are in <c>DdlPrivileges</c>.</remarks>
 internal static class Authorization
 {
@@ -85,9 +85,22 @@ internal static class Authorization
     /// </summary>
     public static void Check(BindContext plan, Routine routine, bool isStored)
     {
-        if (!isStored && plan.View is null)
+        if (!isStored && plan is { View: null, Parameters.Variables: not { IsOfStoredBody: true } })
             CheckSchema(plan.Evaluation, routine.Schema, Privileges.Usage);
         Check(plan.Evaluation, NamedObject.Of(routine), Privileges.Execute);
+    }
+
+    /// <summary>
+    /// Checks USAGE on the schema that qualifies a name in the user's own text, before the name is looked up. The search path has only
+    /// schemas that the user may use, so an unqualified name needs no check.
+    /// </summary>
+    public static void CheckQualifier(BindContext plan, string? schema)
+    {
+        if (schema is not (null or SystemRelation.PgCatalog or SystemRelation.InformationSchema) && !SchemaNames.IsTemporary(schema)
+            && plan is { View: null, Parameters.Variables: not { IsOfStoredBody: true } })
+        {
+            CheckSchema(plan.Evaluation, schema, Privileges.Usage);
+        }
     }
 
     /// <summary>Checks that the user has at least one of the privileges.</summary>
@@ -205,8 +218,7 @@ internal static class Authorization
             || UserOf(evaluation) is not { } user
             || !evaluation.Server!.Objects.TryGetRelation(schema, name, out RelationEntry? table))
             return error;
-        ConstraintEntry? key = evaluation.Server!.Objects.Constraints.FirstOrDefault(each =>
-            each.Kind != 'c' && each.Relation.Oid == table.Oid && each.Name == error.ConstraintName);
+        ConstraintEntry? key = table.Constraints.FirstOrDefault(each => each.Kind != 'c' && each.Name == error.ConstraintName);
         IEnumerable<ColumnEntry> shown = key is null ? table.Columns
             : key.Referenced is { } parent && error.Message.StartsWith("update or delete", StringComparison.Ordinal)
                 ? parent.Columns.Where(column => key.ReferencedColumns.Contains(column.Number))

@@ -52,7 +52,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
             && SqlTypes.TryGet(call.Name.Name, out SqlType? type) && !type.IsPseudo)
         {
             // A type name called with one argument, as in date(x), is a cast.
-            return plan.Types.Cast(arguments[0], new TypeReference(call.Position, call.Name, [], 0));
+            return plan.Types.Cast(arguments[0], new TypeReference(call.Position, call.Name, [], 0) { IsStored = call.IsStored });
         }
 
         BoundExpression value = expressions.Call(

@@ -26,6 +26,8 @@ internal sealed class TypeBinder(BindContext plan)
     public SqlType? Find(TypeReference reference)
     {
         ObjectName name = reference.Name;
+        if (!reference.IsStored)
+            Authorization.CheckQualifier(plan, reference.IsOfColumn ? name.Catalog : name.Schema);
         if (reference.IsOfColumn)
             return GetColumn(name).Type;
         if (plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is not { } type)

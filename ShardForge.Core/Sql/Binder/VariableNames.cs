@@ -9,6 +9,9 @@ internal sealed class VariableNames() : Dictionary<string, int>(StringComparer.O
     /// <summary>The routine's name, which may qualify a parameter name.</summary>
     public string? Qualifier { get; init; }
 
+    /// <summary>Whether the body's names were resolved when the routine was created, as in BEGIN ATOMIC and RETURN.</summary>
+    public bool IsOfStoredBody { get; init; }
+
     /// <summary>
     /// Whether a name that is both a column and a variable is an error, as in PL/pgSQL. In a SQL function the column wins.
     /// </summary>

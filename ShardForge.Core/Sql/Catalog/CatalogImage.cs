@@ -1,100 +1,93 @@
 using System.Collections.Concurrent;
+using System.Collections.Immutable;
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Types;
+using ShardForge.Storage;
 
 namespace ShardForge.Sql.Catalog;
 
+/// <summary>The definitions of one catalog version, in persistent collections that share unchanged parts with other versions.</summary>
+internal sealed record CatalogContents
+{
+    /// <summary>The contents of a new database. The public schema has the stored OID 0.</summary>
+    public static CatalogContents Empty { get; } = new();
+
+    /// <summary>The stored rows from which everything else was built.</summary>
+    public SortedMap Rows { get; init; } = SortedMap.Empty;
+
+    public ImmutableSortedDictionary<string, long> Schemas { get; init; } =
+        ImmutableSortedDictionary.Create<string, long>(StringComparer.Ordinal).Add(CatalogImage.PublicSchema, 0);
+
+    public ImmutableSortedDictionary<long, Table> Tables { get; init; } = ImmutableSortedDictionary<long, Table>.Empty;
+
+    public ImmutableSortedDictionary<long, View> Views { get; init; } = ImmutableSortedDictionary<long, View>.Empty;
+
+    public ImmutableSortedDictionary<long, Sequence> Sequences { get; init; } = ImmutableSortedDictionary<long, Sequence>.Empty;
+
+    public SecurityImage Security { get; init; } = SecurityImage.Empty;
+
+    public ObjectImage Defined { get; init; } = ObjectImage.Empty;
+
+    public CatalogLinks Links { get; init; } = CatalogLinks.Empty;
+
+    /// <summary>Returns these contents with links that reflect how the objects with the given ids differ from an earlier version.</summary>
+    public CatalogContents Relink(CatalogContents earlier, IEnumerable<long> ids) =>
+        this with { Links = earlier.Links.With(ids.Select(id => (id, earlier.DefinitionsOf(id), DefinitionsOf(id)))) };
+
+    // A materialized view is a table and a view with the same id.
+    private object?[] DefinitionsOf(long id) =>
+        [Tables.GetValueOrDefault(id), Views.GetValueOrDefault(id), Sequences.GetValueOrDefault(id), Defined.Find(Oids.Of(id))];
+}
+
 /// <summary>
 /// One version of the catalog in memory: all schemas, tables, views, sequences, types and roles. Immutable, and shared by all sessions of a
-/// node.
+/// node. A version costs only what has changed, and computes everything else on first use.
 /// </summary>
-internal sealed class CatalogImage
+/// <remarks>Each lookup tells <see cref="CatalogDependencies"/> what it has asked for, before it consults any cache.</remarks>
+internal sealed class CatalogImage(Guid version, long nextId, CatalogContents contents)
 {
     public const string PublicSchema = "public";
 
     /// <summary>The public schema exists by default without a row. A row with this OID records that it was dropped.</summary>
     public const long DroppedOid = -1;
 
-    private readonly Dictionary<(string Schema, string Name), Table> _tables = [];
-    private readonly Dictionary<(string Schema, string Name), Sequence> _sequences = [];
-    private readonly Dictionary<(string Schema, string Name), View> _views = [];
-    private readonly Dictionary<long, Sequence> _sequencesById = [];
-    private readonly Dictionary<long, Table> _tablesById = [];
-    private readonly Dictionary<long, List<Reference>> _references = [];
-    private readonly Dictionary<(string Schema, string Name), Table> _indexOwners = [];
-    private readonly Dictionary<string, long> _schemas = new(StringComparer.Ordinal) { [PublicSchema] = 0 };
-    private CatalogObjects? _objects;
-    private Tuple<Guid, CatalogImage>? _withLaterPrivileges;
+    private readonly CatalogContents _contents = contents;
+    private readonly ConcurrentDictionary<long, Table> _tables = new();
+    private readonly ConcurrentDictionary<long, Reference[]> _references = new();
     private readonly ConcurrentDictionary<object, object> _derived = new();
     private readonly ConcurrentDictionary<long, object> _derivedOfTables = new();
+    private Tuple<Guid, CatalogImage>? _withLaterPrivileges;
 
-    /// <summary>Builds the catalog. <paramref name="schemas"/> maps schema names to OIDs.</summary>
-    public CatalogImage(Guid version, long nextId, IEnumerable<KeyValuePair<string, long>> schemas, IEnumerable<Table> tables,
-        IEnumerable<Sequence> sequences, IEnumerable<View> views)
-    {
-        Version = version;
-        NextId = nextId;
-        foreach ((string name, long oid) in schemas)
-            _schemas[name] = oid;
-        if (_schemas[PublicSchema] == DroppedOid)
-            _schemas.Remove(PublicSchema);
-        foreach (Table table in tables)
-        {
-            _tables.Add((table.Schema, table.Name), table);
-            _tablesById.Add(table.Id, table);
-            table.Catalog ??= this;
-            foreach (TableIndex index in table.Indexes)
-            {
-                if (!index.IsHidden)
-                    _indexOwners[(table.Schema, index.Name)] = table;
-            }
+    /// <summary>The catalog of a cluster that has never run DDL.</summary>
+    public static CatalogImage Empty { get; } = new(Guid.Empty, Oids.FirstUserId, CatalogContents.Empty);
 
-            foreach (ForeignKey key in table.ForeignKeys)
-            {
-                if (!_references.TryGetValue(key.ReferencedTable, out List<Reference>? references))
-                    _references.Add(key.ReferencedTable, references = []);
-                references.Add(new Reference(table, key));
-            }
-        }
+    /// <summary>
+    /// A unique value that every change generates anew. Two catalogs with the same version are identical, whether committed or not.
+    /// </summary>
+    public Guid Version { get; } = version;
 
-        foreach (Sequence sequence in sequences)
-        {
-            _sequences.Add((sequence.Schema, sequence.Name), sequence);
-            _sequencesById.Add(sequence.Id, sequence);
-        }
+    /// <summary>The position of this version in the log of changes, or 0 if it was not logged.</summary>
+    public long Number { get; init; }
 
-        foreach (View view in views)
-            _views.Add((view.Schema, view.Name), view);
-    }
+    /// <summary>The id for the next new object.</summary>
+    public long NextId { get; } = nextId;
 
-    public SecurityImage Security { get; init; } = SecurityImage.Empty;
+    public CatalogContents Contents => CatalogDependencies.NoteAll(_contents);
 
-    public ObjectImage Defined { get; init; } = ObjectImage.Empty;
+    public CatalogLinks Links => Contents.Links;
+
+    public SecurityImage Security => _contents.Security;
+
+    public ObjectImage Defined => _contents.Defined;
+
+    public CatalogTypes Types => field ?? LazyInitializer.EnsureInitialized(ref field, () => new CatalogTypes(this));
+
+    /// <summary>The catalog's objects by OID, for <c>pg_catalog</c> and the system information functions.</summary>
+    public CatalogObjects Objects => field ?? LazyInitializer.EnsureInitialized(ref field, () => new CatalogObjects(this));
 
     /// <summary>The catalog that <see cref="WithPrivilegesOf"/> derived this catalog from, or null if this is a stored version.</summary>
     public CatalogImage? Snapshot { get; private init; }
-
-    /// <summary>Returns this catalog's definitions combined with the roles, owners and privileges of a later catalog.</summary>
-    /// <remarks>An object that has been dropped since can still be read at the snapshot, and keeps the privileges that it had.</remarks>
-    public CatalogImage WithPrivilegesOf(CatalogImage later)
-    {
-        if (_withLaterPrivileges is { } known && known.Item1 == later.Version)
-            return known.Item2;
-        HashSet<uint> dropped = [.. OidsOf(this).Except(OidsOf(later))];
-        Dictionary<string, long> schemas = new(_schemas);
-        schemas.TryAdd(PublicSchema, DroppedOid);
-        CatalogImage merged = new(Version, NextId, schemas, Tables, Sequences, Views)
-        {
-            Security = later.Security.WithObjectsOf(Security, dropped),
-            Defined = Defined,
-            Snapshot = this,
-        };
-        _withLaterPrivileges = new(later.Version, merged);
-        return merged;
-
-        static IEnumerable<uint> OidsOf(CatalogImage catalog) => NamedObject.AllOf(catalog).Select(static item => item.Oid);
-    }
 
     /// <summary>
     /// The indexes that were built after the reader's snapshot. Writes maintain them, but they lack entries for that snapshot, so reads
@@ -102,84 +95,185 @@ internal sealed class CatalogImage
     /// </summary>
     public IReadOnlySet<TableIndex>? UnreadableIndexes { get; private init; }
 
-    public CatalogImage Without(IReadOnlySet<TableIndex> unreadable)
+    public IEnumerable<string> Schemas => Contents.Schemas.Keys.OrderBy(static name => name != PublicSchema);
+
+    public IReadOnlyCollection<Table> Tables => CatalogDependencies.NoteAll(field ??= [.. Contents.Tables.Keys.Select(GetTable)]);
+
+    public IEnumerable<View> Views => Contents.Views.Values;
+
+    public IEnumerable<Sequence> Sequences => Contents.Sequences.Values;
+
+    /// <summary>Returns this catalog's definitions combined with the roles, owners and privileges of a later catalog.</summary>
+    /// <remarks>An object that has been dropped since can still be read at the snapshot, and keeps the privileges that it had.</remarks>
+    public CatalogImage WithPrivilegesOf(CatalogImage later)
     {
-        Dictionary<string, long> schemas = new(_schemas);
-        schemas.TryAdd(PublicSchema, DroppedOid);
-        return new(Version, NextId, schemas, Tables, Sequences, Views)
-        {
-            Security = Security,
-            Defined = Defined,
-            UnreadableIndexes = unreadable,
-        };
+        if (_withLaterPrivileges is { } known && known.Item1 == later.Version)
+            return known.Item2;
+        SecurityImage security = later.Security.WithObjectsOf(Security, OidsOf(this).Except(OidsOf(later)));
+        CatalogImage merged = new(Version, NextId, _contents with { Security = security }) { Snapshot = this };
+        _withLaterPrivileges = new(later.Version, merged);
+        return merged;
+
+        static IEnumerable<uint> OidsOf(CatalogImage catalog) => NamedObject.AllOf(catalog).Select(static item => item.Oid);
     }
 
-    public Table? FindTable(long id) => _tablesById.GetValueOrDefault(id);
+    public CatalogImage Without(IReadOnlySet<TableIndex> unreadable) => new(Version, NextId, _contents) { UnreadableIndexes = unreadable };
 
-    public CatalogTypes Types => field ??= new CatalogTypes(this);
+    // ---- by id
 
-    /// <summary>The catalog's objects by OID, for <c>pg_catalog</c> and the system information functions.</summary>
-    public CatalogObjects Objects => _objects ??= new CatalogObjects(this);
+    /// <remarks>Each version returns its own copy, because the table's expressions are bound in that version.</remarks>
+    public Table? FindTable(long id)
+    {
+        if (!_tables.TryGetValue(id, out Table? table) && _contents.Tables.TryGetValue(id, out Table? shared))
+            table = _tables.GetOrAdd(id, shared with { Catalog = this });
+        if (CatalogDependencies.AreRecorded)
+            NoteTable(id, table);
+        return table;
+    }
 
-    /// <summary>The catalog of a cluster that has never run DDL.</summary>
-    public static CatalogImage Empty { get; } = new(Guid.Empty, Oids.FirstUserId, [], [], [], []);
+    // The copy keeps its bound index expressions, so a later plan does not repeat the lookups that they needed.
+    private static void NoteTable(long id, Table? table)
+    {
+        CatalogDependencies.Note(CatalogLookupKind.Object, id);
+        if (table?.Indexes.Any(static index => index.Expressions.Any()) != true)
+            return;
+        CatalogDependencies.Note(CatalogLookupKind.Routines);
+        CatalogDependencies.Note(CatalogLookupKind.Privileges, Oids.Of(id));
+    }
 
-    /// <summary>
-    /// A unique value that every change generates anew. Two catalogs with the same version are identical, whether committed or not.
-    /// </summary>
-    public Guid Version { get; }
+    public Table GetTable(long id) => FindTable(id) ?? throw new KeyNotFoundException($"The catalog has no table with id {id}.");
 
-    /// <summary>The id for the next new object.</summary>
-    public long NextId { get; }
+    /// <summary>Returns this version's copy of a table if its definition is the same here, and otherwise the table itself.</summary>
+    public Table GetOwnCopy(Table table) => FindTable(table.Id) is { } own
+        && ReferenceEquals(own.Columns, table.Columns) && ReferenceEquals(own.Indexes, table.Indexes) ? own : table;
 
-    public IReadOnlyCollection<string> Schemas => _schemas.Keys;
-
-    public IReadOnlyCollection<Table> Tables => _tables.Values;
-
-    public IReadOnlyCollection<View> Views => _views.Values;
-
-    public IReadOnlyCollection<Sequence> Sequences => _sequences.Values;
-
-    public bool HasSchema(string name) => _schemas.ContainsKey(name);
-
-    /// <summary>Returns a schema's stored OID, which is 0 for the built-in public schema.</summary>
-    public long GetSchemaOid(string name) => _schemas[name];
-
-    public bool TryGetTable(string schema, string name, [NotNullWhen(true)] out Table? table) =>
-        _tables.TryGetValue((schema, name), out table);
-
-    public bool TryGetView(string schema, string name, [NotNullWhen(true)] out View? view) =>
-        _views.TryGetValue((schema, name), out view) && !view.IsMaterialized;
+    /// <summary>Finds a view or a materialized view.</summary>
+    public View? FindView(long id) => Find(_contents.Views, id);
 
     /// <summary>The materialized view whose rows a table holds, if any.</summary>
-    public View? FindMaterialized(long table) =>
-        _tablesById.TryGetValue(table, out Table? found) ? _views.GetValueOrDefault((found.Schema, found.Name)) : null;
+    public View? FindMaterialized(long table) => FindView(table) is { IsMaterialized: true } view ? view : null;
 
-    public Table GetTable(long id) => _tablesById[id];
+    public Sequence? FindSequence(long id) => Find(_contents.Sequences, id);
 
-    /// <summary>Returns the foreign keys that reference a table, including the table's own.</summary>
-    public IReadOnlyList<Reference> ReferencesTo(long table) => _references.GetValueOrDefault(table) ?? [];
+    public Sequence GetSequence(long id) =>
+        FindSequence(id) ?? throw new KeyNotFoundException($"The catalog has no sequence with id {id}.");
+
+    private static T? Find<T>(ImmutableSortedDictionary<long, T> objects, long id)
+        where T : class
+    {
+        CatalogDependencies.Note(CatalogLookupKind.Object, id);
+        return objects.GetValueOrDefault(id);
+    }
+
+    // ---- by name
+
+    public bool HasSchema(string name) => FindSchemaOid(name) is not null;
+
+    /// <summary>Returns a schema's stored OID, which is 0 for the built-in public schema.</summary>
+    public long GetSchemaOid(string name) => FindSchemaOid(name) ?? throw new KeyNotFoundException($"The catalog has no schema {name}.");
+
+    private long? FindSchemaOid(string name)
+    {
+        CatalogDependencies.Note(CatalogLookupKind.Schema, name: name);
+        return _contents.Schemas.TryGetValue(name, out long oid) ? oid : null;
+    }
+
+    public bool TryGetTable(string schema, string name, [NotNullWhen(true)] out Table? table) =>
+        (table = Named(schema, name, FindTable).FirstOrDefault(each => each.Name == name && each.Schema == schema)) is not null;
+
+    public bool TryGetView(string schema, string name, [NotNullWhen(true)] out View? view) =>
+        (view = Named(schema, name, FindView).FirstOrDefault(each => each.Name == name && each.Schema == schema && !each.IsMaterialized))
+            is not null;
 
     public bool TryGetSequence(string schema, string name, [NotNullWhen(true)] out Sequence? sequence) =>
-        _sequences.TryGetValue((schema, name), out sequence);
-
-    public Sequence GetSequence(long id) => _sequencesById[id];
+        (sequence = Named(schema, name, FindSequence).FirstOrDefault(each => each.Name == name && each.Schema == schema)) is not null;
 
     public bool TryGetIndexOwner(string schema, string index, [NotNullWhen(true)] out Table? table) =>
-        _indexOwners.TryGetValue((schema, index), out table);
+        (table = Named(schema, index, FindTable).LastOrDefault(
+            each => each.Schema == schema && each.Indexes.Any(own => own.Name == index && !own.IsHidden))) is not null;
 
     /// <summary>
     /// Returns whether a relation name is in use. A schema's tables, views, indexes, sequences and composite types share one namespace.
     /// </summary>
-    public bool IsTaken(string schema, string name) =>
-        _tables.ContainsKey((schema, name)) || _sequences.ContainsKey((schema, name)) || _indexOwners.ContainsKey((schema, name))
-        || _views.ContainsKey((schema, name)) || Defined.Types.Find(schema, name)?.Fields is not null;
+    public bool IsTaken(string schema, string name) => TryGetTable(schema, name, out _) || TryGetSequence(schema, name, out _)
+        || TryGetIndexOwner(schema, name, out _) || TryGetView(schema, name, out _) || Defined.Types.Find(schema, name)?.Fields is not null;
+
+    private IEnumerable<T> Named<T>(string schema, string name, Func<long, T?> find)
+        where T : class
+    {
+        CatalogDependencies.Note(CatalogLookupKind.Name, id: 0, schema, name);
+        return _contents.Links.Named(schema, name).Select(find).OfType<T>();
+    }
+
+    // ---- by what they refer to
+
+    /// <summary>Returns the foreign keys that reference a table, including the table's own.</summary>
+    public IReadOnlyList<Reference> ReferencesTo(long table) => CatalogDependencies.NoteAll(_references.GetOrAdd(table,
+        static (id, catalog) => [.. catalog.Links.ChildrenOf(id).Select(catalog.GetTable).SelectMany(
+            child => child.ForeignKeys.Where(key => key.ReferencedTable == id).Select(key => new Reference(child, key)))], this));
+
+    public bool IsReferenced(long table)
+    {
+        CatalogDependencies.Note(CatalogLookupKind.Referenced, table);
+        return _contents.Links.ChildrenOf(table).Any();
+    }
+
+    /// <summary>Returns the views and materialized views that read a relation.</summary>
+    public IEnumerable<View> ViewsOn(long relation) => UsersOf(relation, FindView).Where(view => view.Sources.Contains(relation));
+
+    /// <summary>Returns the sequences that are OWNED BY a column of a table.</summary>
+    public IEnumerable<Sequence> SequencesOf(long table) => UsersOf(table, FindSequence);
+
+    /// <summary>Returns the objects of one kind among <see cref="CatalogLinks.UsersOf"/>.</summary>
+    public IEnumerable<T> UsersOf<T>(long id, Func<long, T?> find)
+        where T : class => Links.UsersOf(id).Select(find).OfType<T>();
+
+    public IEnumerable<Table> TablesIn(string schema) =>
+        Links.In(schema).Select(FindTable).OfType<Table>().Where(each => each.Schema == schema);
+
+    public IEnumerable<View> ViewsIn(string schema) =>
+        Links.In(schema).Select(FindView).OfType<View>().Where(each => each.Schema == schema);
+
+    public IEnumerable<Sequence> SequencesIn(string schema) =>
+        Links.In(schema).Select(FindSequence).OfType<Sequence>().Where(each => each.Schema == schema);
+
+    // ---- what later stages compute
 
     /// <summary>Returns what a later stage computes from this version of the catalog, and computes it only once for each key.</summary>
     public object GetDerived<TState>(object key, Func<object, TState, object> compute, TState state) =>
-        _derived.GetOrAdd(key, compute, state);
+        CatalogDependencies.NoteAll(_derived.GetOrAdd(key, compute, state));
 
     /// <summary>Does the same for a table's id, without boxing it.</summary>
     public object GetDerivedOfTable<TState>(long id, Func<long, TState, object> compute, TState state) =>
-        _derivedOfTables.GetOrAdd(id, compute, state);
+        CatalogDependencies.NoteAll(_derivedOfTables.GetOrAdd(id, compute, state));
+
+    // ---- comparing versions
+
+    /// <summary>Whether both are plain versions with the same roles and extensions, on which every plan is taken to depend.</summary>
+    public bool HasBasisOf(CatalogImage other) => this is { Snapshot: null, UnreadableIndexes: null }
+        && other is { Snapshot: null, UnreadableIndexes: null } && Security.HasRolesOf(other.Security)
+        && ReferenceEquals(Defined.Extensions, other.Defined.Extensions);
+
+    /// <summary>Whether a lookup has the same result in another version. Versions share the instances of unchanged definitions.</summary>
+    public bool AnswersAlike(CatalogImage other, CatalogLookup lookup) =>
+        AnswerTo(lookup).SequenceEqual(other.AnswerTo(lookup), ReferenceEqualityComparer.Instance) && lookup.Kind switch
+        {
+            CatalogLookupKind.Privileges => Security.OwnerOf((uint)lookup.Id) == other.Security.OwnerOf((uint)lookup.Id),
+            CatalogLookupKind.Schema => FindSchemaOid(lookup.Name) == other.FindSchemaOid(lookup.Name),
+            CatalogLookupKind.Referenced => IsReferenced(lookup.Id) == other.IsReferenced(lookup.Id),
+            _ => true,
+        };
+
+    private IEnumerable<object?> AnswerTo(CatalogLookup lookup) => lookup.Kind switch
+    {
+        CatalogLookupKind.Object => _contents.Links.WithPart(Oids.Of(lookup.Id)).Append(lookup.Id).SelectMany(DefinitionsOf),
+        CatalogLookupKind.Name => _contents.Links.Named(lookup.Schema, lookup.Name).SelectMany(DefinitionsOf),
+        CatalogLookupKind.Privileges => [Security.ColumnGrantsOn((uint)lookup.Id)],
+        CatalogLookupKind.Overloads => [Defined.OverloadsOf(lookup.Name)],
+        CatalogLookupKind.Routines => [Defined.Routines, Defined.Generation],
+        _ => [],
+    };
+
+    private object?[] DefinitionsOf(long id) =>
+        [_contents.Tables.GetValueOrDefault(id), FindView(id), FindSequence(id), Defined.Types.Find(Oids.Of(id))];
 }

@@ -1,115 +1,12 @@
 using System.Collections.Concurrent;
+using System.Collections.Immutable;
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Catalog.Security;
-using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog;
 
-internal sealed record SchemaEntry(uint Oid, string Name)
-{
-    /// <summary>The oid of the schema's owner.</summary>
-    public uint Role { get; init; } = Security.Role.Administrator.Oid;
-
-    /// <summary>The ACL as text (see <see cref="AccessList"/>), or null for the default.</summary>
-    public IReadOnlyList<string>? Access { get; init; }
-}
-
-/// <summary>A row of <c>pg_class</c>. <paramref name="Kind"/> is the <c>relkind</c> letter.</summary>
-internal sealed record RelationEntry(uint Oid, string Name, SchemaEntry Schema, char Kind)
-{
-    /// <summary>The table's definition. For an index, it is the indexed table.</summary>
-    public Table? Table { get; init; }
-
-    public TableIndex? Index { get; init; }
-
-    /// <summary>The entry of an index's table.</summary>
-    public RelationEntry? Owner { get; init; }
-
-    public Sequence? Sequence { get; init; }
-
-    public View? View { get; init; }
-
-    /// <summary>The oid of the relation's owner.</summary>
-    public uint Role { get; init; } = Security.Role.Administrator.Oid;
-
-    /// <summary>The ACL as text (see <see cref="AccessList"/>), or null for the default.</summary>
-    public IReadOnlyList<string>? Access { get; init; }
-
-    /// <summary>Whether the table has foreign keys or is referenced by any.</summary>
-    public bool HasReferences { get; set; }
-
-    /// <summary>Whether the sequence belongs to an identity column.</summary>
-    public bool IsIdentity { get; set; }
-
-    /// <summary>The columns, without hidden ones.</summary>
-    public IReadOnlyList<ColumnEntry> Columns
-    {
-        get => LazyColumns?.Value ?? field;
-        set;
-    } = [];
-
-    /// <summary>The columns of an index. The types of its expressions may depend on other relations, so they are found later.</summary>
-    public Lazy<IReadOnlyList<ColumnEntry>>? LazyColumns { private get; set; }
-
-    public ColumnEntry GetColumn(string name) => Columns.FirstOrDefault(column => column.Name == name)
-        ?? throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" of relation \"{Name}\" does not exist");
-
-    /// <returns>The column with that id, or null if it is hidden or was dropped.</returns>
-    public ColumnEntry? FindColumn(int id) => Columns.FirstOrDefault(column => column.Column!.Id == id);
-}
-
-/// <summary>
-/// A row of <c>pg_attribute</c>. <paramref name="Number"/> starts at 1, and <paramref name="Column"/> is null unless the relation is a user
-/// table.
-/// </summary>
-internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Name, SqlType Type, int Modifier, bool IsNotNull,
-    Column? Column = null) : IRelationPart
-{
-    /// <summary>
-    /// The id by which privileges, comments and views refer to the column. It does not change when other columns are dropped.
-    /// </summary>
-    public int Id => Column?.Id ?? Number;
-
-    /// <summary>The type modifier. A column of a domain type has none of its own.</summary>
-    public int Modifier { get; } = Type.Parent is null ? Modifier : TypeModifier.None;
-
-    /// <summary>The default expression, or null if there is none. A sequence default is written as <c>nextval(</c>oid<c>)</c>.</summary>
-    public string? Default { get; init; }
-
-    /// <summary>The expression in <c>pg_attrdef</c>: the default, or the expression of a generated column.</summary>
-    public string? Expression => Column?.Generated ?? Default;
-
-    public uint ExpressionOid => (Relation.Oid * 2_048) + (uint)Number;
-
-    /// <summary>The sequence of an identity or serial column.</summary>
-    public RelationEntry? Sequence { get; init; }
-}
-
-/// <summary>
-/// A row of <c>pg_constraint</c>. <paramref name="Kind"/> is the <c>contype</c> letter, and <paramref name="Numbers"/> are the 1-based
-/// numbers of its columns.
-/// </summary>
-internal sealed record ConstraintEntry(uint Oid, string Name, RelationEntry Relation, char Kind, Lazy<IReadOnlyList<int>> Numbers)
-    : IRelationPart
-{
-    public IReadOnlyList<int> Columns => Numbers.Value;
-
-    public RelationEntry? Index { get; init; }
-
-    public TableCheckConstraint? Check { get; init; }
-
-    public ForeignKey? ForeignKey { get; init; }
-
-    public ConstraintTiming Timing => ForeignKey?.Timing ?? Index?.Index!.Timing ?? ConstraintTiming.Immediate;
-
-    /// <summary>The table that a foreign key references. <see cref="Index"/> is then an index of that table.</summary>
-    public RelationEntry? Referenced { get; init; }
-
-    public IReadOnlyList<int> ReferencedColumns { get; init; } = [];
-}
-
-/// <summary>All objects with an oid in one catalog version. It is built on first use, and is immutable to its readers.</summary>
+/// <summary>All objects with an oid in one catalog version. Each entry is built on first use, and is immutable to its readers.</summary>
 /// <remarks>
 /// Oids below 16,384 are PostgreSQL's built-in ones. The oid of a user object is its catalog id, shifted above that range.
 /// </remarks>
@@ -119,68 +16,92 @@ internal sealed class CatalogObjects
 
     private static readonly SchemaEntry s_pgCatalog = new(11, SystemRelation.PgCatalog);
     private static readonly SchemaEntry s_information = new(13_000, SystemRelation.InformationSchema);
-    private static readonly IReadOnlyList<RelationEntry> s_systemRelations = [.. SystemRelation.All.Select(ToEntry)];
+    private static readonly SchemaEntry[] s_systemSchemas = [s_pgCatalog, s_information, new SchemaEntry(99, "pg_toast")];
+    private static readonly Dictionary<uint, RelationEntry> s_system =
+        SystemRelation.All.Select(ToEntry).ToDictionary(static each => each.Oid);
 
     private readonly CatalogImage _image;
-    private readonly Dictionary<string, SchemaEntry> _schemas = new(StringComparer.Ordinal);
-    private readonly Dictionary<uint, RelationEntry> _relationsByOid = [];
-    private readonly Dictionary<(string Schema, string Name), RelationEntry> _relationsByName = [];
-    private readonly Dictionary<long, RelationEntry> _sequences = [];
-    private readonly Dictionary<(long Table, int Column), RelationEntry> _owned = [];
-    private readonly List<ConstraintEntry> _constraints = [];
+    private readonly ConcurrentDictionary<string, SchemaEntry> _schemas;
+    private readonly ConcurrentDictionary<long, RelationEntry> _entries;
 
-    public CatalogObjects(CatalogImage image)
-    {
-        _image = image;
-        foreach (SchemaEntry schema in (SchemaEntry[])[s_pgCatalog, s_information, new SchemaEntry(99, "pg_toast")])
-            _schemas.Add(schema.Name, schema);
-        foreach (string name in image.Schemas)
-            _schemas.Add(name, CreateSchema(name));
-        foreach (RelationEntry relation in s_systemRelations)
-            Add(relation);
-        foreach (Sequence sequence in image.Sequences)
-            _owned[(sequence.OwnerTable, sequence.OwnerColumn)] = _sequences[sequence.Id] = AddSequence(sequence);
-        Dictionary<long, RelationEntry> tables = image.Tables.ToDictionary(static table => table.Id, AddTable);
-        foreach (Table table in image.Tables)
-        {
-            foreach (ForeignKey key in table.ForeignKeys)
-                _constraints.Add(ToConstraint(key, tables[table.Id], tables[key.ReferencedTable]));
-        }
+    // The oids of the objects that the lists are limited to, in ascending order, or null.
+    private readonly uint[]? _scope;
 
-        foreach (View view in image.Views.Where(static view => !view.IsMaterialized))
-            AddView(view);
-        foreach (UserType type in image.Defined.Types.Definitions.Where(static type => type.Kind == UserTypeKind.Composite))
-            AddWithColumns(new RelationEntry(type.Oid, type.Name, _schemas[type.Schema], 'c'), type.Parts);
-    }
+    public CatalogObjects(CatalogImage image) => (_image, _schemas, _entries) = (image, new(StringComparer.Ordinal), new());
 
-    public IReadOnlyCollection<SchemaEntry> Schemas => _schemas.Values;
+    private CatalogObjects(CatalogObjects whole, uint[] scope) =>
+        (_image, _schemas, _entries, _scope) = (whole._image, whole._schemas, whole._entries, scope);
 
-    public IReadOnlyCollection<RelationEntry> Relations => _relationsByOid.Values;
+    public IReadOnlyCollection<SchemaEntry> Schemas =>
+        CatalogDependencies.NoteAll(field ??= [.. s_systemSchemas, .. _image.Schemas.Select(name => FindSchema(name)!)]);
 
-    public IReadOnlyCollection<RelationEntry> Sequences => _sequences.Values;
+    public IReadOnlyCollection<RelationEntry> Relations => CatalogDependencies.NoteAll(field ??=
+    [
+        .. _scope?.Select(s_system.GetValueOrDefault).OfType<RelationEntry>() ?? s_system.Values, .. Sequences,
+        .. Listed(_image.Contents.Tables).SelectMany(static table => table.Indexes.Prepend(table)),
+        .. Listed(_image.Contents.Views).Where(static view => view.Kind == 'v'),
+        .. Types.Where(static type => type.Kind == UserTypeKind.Composite).Select(type => FindEntry(type.Id)!),
+    ]);
+
+    public IEnumerable<RelationEntry> Sequences => Listed(_image.Contents.Sequences);
 
     /// <summary>The columns of all user tables.</summary>
-    public IEnumerable<ColumnEntry> UserColumns =>
-        Relations.Where(static relation => relation is { Table: not null, Index: null }).SelectMany(static relation => relation.Columns);
+    public IEnumerable<ColumnEntry> UserColumns => Listed(_image.Contents.Tables).SelectMany(static relation => relation.Columns);
 
-    public IReadOnlyList<ConstraintEntry> Constraints => _constraints;
+    public IEnumerable<ConstraintEntry> Constraints =>
+        Listed(_image.Contents.Tables).SelectMany(static table => table.Constraints).OrderBy(static each => each.Kind == 'f');
+
+    /// <summary>The types, routines and extensions.</summary>
+    public IEnumerable<SchemaObject> Defined => _scope?.Select(_image.Defined.Find).OfType<SchemaObject>() ?? _image.Defined.All;
+
+    public IEnumerable<UserType> Types => _scope is null ? _image.Defined.Types.Definitions : Defined.OfType<UserType>();
+
+    public IEnumerable<KeyValuePair<CommentKey, string>> Comments =>
+        _scope?.SelectMany(_image.Defined.CommentsOn) ?? _image.Defined.Comments;
+
+    /// <summary>Returns a view that lists only these objects and their parts, besides all schemas. Lookups find everything.</summary>
+    public CatalogObjects LimitTo(IEnumerable<uint> oids) => new(this, [.. oids.Distinct().Order()]);
+
+    private IEnumerable<RelationEntry> Listed<T>(ImmutableSortedDictionary<long, T> objects) =>
+        (_scope?.Select(Oids.IdOf).Where(objects.ContainsKey) ?? objects.Keys).Select(id => FindEntry(id)!);
 
     /// <summary>Whether a schema or relation has the oid.</summary>
-    public bool Exists(uint oid) => _relationsByOid.ContainsKey(oid) || _schemas.Values.Any(schema => schema.Oid == oid);
+    public bool Exists(uint oid) => TryGetRelation(oid, out _) || Schemas.Any(schema => schema.Oid == oid);
 
     public static bool IsSystem(SchemaEntry schema) => schema == s_pgCatalog || schema == s_information;
 
-    public bool TryGetRelation(uint oid, [NotNullWhen(true)] out RelationEntry? relation) =>
-        _relationsByOid.TryGetValue(oid, out relation);
+    public bool TryGetRelation(uint oid, [NotNullWhen(true)] out RelationEntry? relation)
+    {
+        if (oid < Oids.FirstUserOid)
+            return s_system.TryGetValue(oid, out relation);
 
-    public bool TryGetRelation(string schema, string name, [NotNullWhen(true)] out RelationEntry? relation) =>
-        _relationsByName.TryGetValue((schema, name), out relation);
+        // An entry has nothing that a plan reads besides the definition and the privileges, which the security image records.
+        CatalogDependencies.Note(CatalogLookupKind.Object, Oids.IdOf(oid));
+        using CatalogDependencies.Scope unrecorded = CatalogDependencies.Record(dependencies: null);
+        relation = FindEntry(Oids.IdOf(oid)) ?? FindOwner(oid)?.Indexes.FirstOrDefault(index => index.Oid == oid);
+        return relation is not null;
+    }
 
-    public RelationEntry GetRelation(long id) => _relationsByOid[Oids.Of(id)];
+    public bool TryGetRelation(string schema, string name, [NotNullWhen(true)] out RelationEntry? relation)
+    {
+        long? id = _image.Defined.Types.Find(schema, name)?.Definition is { Kind: UserTypeKind.Composite } type ? type.Id
+            : _image.TryGetView(schema, name, out View? view) ? view.Id
+            : _image.TryGetTable(schema, name, out Table? table) ? table.Id
+            : _image.TryGetIndexOwner(schema, name, out table) ? table.Indexes.First(index => index.Name == name).Oid
+            : _image.TryGetSequence(schema, name, out Sequence? sequence) ? sequence.Id : null;
+        relation = null;
+        return id is { } found ? TryGetRelation(Oids.Of(found), out relation)
+            : SystemRelation.TryGet(schema, name, out SystemRelation? system) && TryGetRelation(system.Oid, out relation);
+    }
 
-    public ConstraintEntry? FindConstraint(uint oid) => _constraints.Find(constraint => constraint.Oid == oid);
+    public RelationEntry GetRelation(long id) =>
+        TryGetRelation(Oids.Of(id), out RelationEntry? relation) ? relation : throw new KeyNotFoundException($"No relation has id {id}.");
 
-    public SchemaEntry? FindSchema(string name) => _schemas.GetValueOrDefault(name);
+    public ConstraintEntry? FindConstraint(uint oid) => FindOwner(oid)?.Constraints.FirstOrDefault(constraint => constraint.Oid == oid);
+
+    public SchemaEntry? FindSchema(string name) => _image.HasSchema(name)
+        ? _schemas.GetOrAdd(name, static (name, objects) => objects.CreateSchema(name), this)
+        : Array.Find(s_systemSchemas, schema => schema.Name == name);
 
     public RelationEntry? FindRelation(IReadOnlyList<string> parts, EvaluationContext context)
     {
@@ -200,11 +121,21 @@ internal sealed class CatalogObjects
     private static IEnumerable<string> PathOf(EvaluationContext context) => context.SearchPath.Contains(SystemRelation.PgCatalog)
         ? context.SearchPath : context.SearchPath.Prepend(SystemRelation.PgCatalog);
 
-    private void Add(RelationEntry relation)
+    private RelationEntry? FindOwner(uint part) => _image.Links.WithPart(part).Select(FindEntry).FirstOrDefault();
+
+    private RelationEntry? FindEntry(long id)
     {
-        _relationsByOid[relation.Oid] = relation;
-        _relationsByName[(relation.Schema.Name, relation.Name)] = relation;
+        if (_entries.TryGetValue(id, out RelationEntry? entry))
+            return entry;
+        entry = _image.FindTable(id) is { } table ? CreateTable(table)
+            : _image.FindView(id) is { } view ? CreateView(view)
+            : _image.FindSequence(id) is { } sequence ? CreateSequence(sequence)
+            : _image.Defined.Types.Find(Oids.Of(id))?.Definition is { Kind: UserTypeKind.Composite } type
+                ? WithColumns(new RelationEntry(type.Oid, type.Name, GetSchema(type.Schema), 'c'), type.Parts) : null;
+        return entry is null ? null : _entries.GetOrAdd(id, entry);
     }
+
+    private SchemaEntry GetSchema(string name) => FindSchema(name) ?? throw new KeyNotFoundException($"The catalog has no schema {name}.");
 
     private SchemaEntry CreateSchema(string name)
     {
@@ -221,21 +152,21 @@ internal sealed class CatalogObjects
         Access = AccessList.Write(_image.Security.GrantsOn(entry.Oid), _image.Security),
     };
 
-    private void AddView(View view) =>
-        AddWithColumns(new RelationEntry(Oids.Of(view.Id), view.Name, _schemas[view.Schema], 'v') { View = view },
+    private RelationEntry CreateView(View view) =>
+        WithColumns(new RelationEntry(Oids.Of(view.Id), view.Name, GetSchema(view.Schema), 'v') { View = view },
         view.Columns.Select(static column => new TypePart(column.Name, column.TypeOid, column.Modifier)));
 
     /// <summary>
-    /// Adds a view or composite type. A column of a table's row type is listed as <c>record</c>, because row types are built from these
-    /// entries.
+    /// Completes a view or composite type. A column of a table's row type is listed as <c>record</c>, because row types are built from
+    /// these entries.
     /// </summary>
-    private void AddWithColumns(RelationEntry relation, IEnumerable<TypePart> columns)
+    private RelationEntry WithColumns(RelationEntry relation, IEnumerable<TypePart> columns)
     {
         RelationEntry entry = WithPrivileges(relation);
         entry.Columns =
             [.. columns.Select((column, i) =>
             new ColumnEntry(entry, i + 1, column.Name, TypeOf(column.Type), column.Modifier, IsNotNull: false))];
-        Add(entry);
+        return entry;
 
         SqlType TypeOf(uint oid) =>
             _image.Defined.Types.Find(oid) ?? ((oid & UserTypes.ArrayBit) == 0 ? SqlTypes.Record : SqlTypes.Record.Array);
@@ -250,69 +181,71 @@ internal sealed class CatalogObjects
         return entry;
     }
 
-    private ConstraintEntry ToConstraint(ForeignKey key, RelationEntry table, RelationEntry referenced)
+    private static ConstraintEntry ToConstraint(ForeignKey key, RelationEntry table, RelationEntry referenced)
     {
-        (table.HasReferences, referenced.HasReferences) = (true, true);
         IReadOnlyList<int> columns = [.. key.Columns.Select(id => table.FindColumn(id)!.Number)];
         return new ConstraintEntry(Oids.Of(key.Oid), key.Name, table, 'f', new Lazy<IReadOnlyList<int>>(columns))
         {
             ForeignKey = key,
             Referenced = referenced,
             ReferencedColumns = [.. key.ReferencedColumns.Select(id => referenced.FindColumn(id)!.Number)],
-            Index = _relationsByOid.GetValueOrDefault(Oids.Of(key.FindTarget(referenced.Table!).Oid)),
+            Index = referenced.Indexes.FirstOrDefault(index => index.Index!.Id == key.FindTarget(referenced.Table!).Id),
         };
     }
 
-    private RelationEntry AddTable(Table table)
+    private RelationEntry CreateTable(Table table)
     {
         View? view = _image.FindMaterialized(table.Id);
-        RelationEntry entry = WithPrivileges(new RelationEntry(Oids.Of(table.Oid), table.Name, _schemas[table.Schema], view is null
+        RelationEntry entry = WithPrivileges(new RelationEntry(Oids.Of(table.Oid), table.Name, GetSchema(table.Schema), view is null
             ? 'r' : 'm')
-        { Table = table, View = view });
+        { Table = table, View = view, HasReferences = table.ForeignKeys.Count > 0 || _image.IsReferenced(table.Id) });
+        Sequence[] owned = [.. _image.SequencesOf(table.Id)];
         entry.Columns = [.. table.Columns.Where(static column => !column.IsHidden).Select((column, i) =>
             new ColumnEntry(entry, i + 1, column.Name, column.DeclaredType, column.Modifier, column.IsNotNull, column)
             {
                 Default = DefaultOf(column),
-                Sequence = _owned.GetValueOrDefault((table.Id, column.Id)),
+                Sequence = Array.FindLast(owned, each => each.OwnerColumn == column.Id) is { } sequence ? FindEntry(sequence.Id) : null,
             })];
-        Add(entry);
-        foreach (ColumnEntry column in entry.Columns.Where(
-            static column => column is { Sequence: not null, Column.Identity: not IdentityKind.None }))
-            column.Sequence!.IsIdentity = true;
-        foreach (TableIndex index in table.Indexes)
+        entry.Indexes = [.. table.Indexes.Where(static index => !index.IsHidden).Select(index => CreateIndex(entry, table, index))];
+        entry.LazyConstraints = new(() => [.. ConstraintsOf(entry, table)], LazyThreadSafetyMode.PublicationOnly);
+        return entry;
+    }
+
+    private static RelationEntry CreateIndex(RelationEntry owner, Table table, TableIndex index)
+    {
+        RelationEntry entry = new(Oids.Of(index.Oid), index.Name, owner.Schema, 'i')
         {
-            if (index.IsHidden)
-                continue;
-            RelationEntry indexEntry = new(Oids.Of(index.Oid), index.Name, entry.Schema, 'i')
-            {
-                Table = table,
-                Index = index,
-                Owner = entry,
-                Role = entry.Role,
-            };
-            ColumnEntry?[] columns =
-                [.. index.Columns.Select(static part => part.ColumnId).Concat(index.Included).Select(entry.FindColumn)];
-            indexEntry.LazyColumns = new(() => [.. index.ColumnNamesIn(table).Select((name, i) => new ColumnEntry(indexEntry, i + 1, name,
-                columns[i]?.Type ?? TypeOfKey(table, index.Columns[i]), columns[i]?.Modifier ?? TypeModifier.None,
-                IsNotNull: false))], LazyThreadSafetyMode.PublicationOnly);
-            Add(indexEntry);
-            if (index.IsPrimary || index.IsConstraint)
-            {
-                _constraints.Add(new ConstraintEntry(indexEntry.Oid, index.Name, entry, index.IsPrimary ? 'p' : 'u',
-                    new Lazy<IReadOnlyList<int>>([.. columns.Take(index.Columns.Count).Select(static column => column!.Number)]))
-                { Index = indexEntry });
-            }
+            Table = table,
+            Index = index,
+            Owner = owner,
+            Role = owner.Role,
+        };
+        ColumnEntry?[] columns = [.. index.Columns.Select(static part => part.ColumnId).Concat(index.Included).Select(owner.FindColumn)];
+        entry.LazyColumns = new(() => [.. index.ColumnNamesIn(table).Select((name, i) => new ColumnEntry(entry, i + 1, name,
+            columns[i]?.Type ?? TypeOfKey(table, index.Columns[i]), columns[i]?.Modifier ?? TypeModifier.None,
+            IsNotNull: false))], LazyThreadSafetyMode.PublicationOnly);
+        return entry;
+    }
+
+    private IEnumerable<ConstraintEntry> ConstraintsOf(RelationEntry entry, Table table)
+    {
+        foreach (RelationEntry index in entry.Indexes.Where(static each => each.Index!.IsPrimary || each.Index.IsConstraint))
+        {
+            yield return new ConstraintEntry(index.Oid, index.Name, entry, index.Index!.IsPrimary ? 'p' : 'u',
+                new Lazy<IReadOnlyList<int>>([.. index.Index.Columns.Select(part => entry.FindColumn(part.ColumnId)!.Number)]))
+            { Index = index };
         }
 
         foreach (TableCheckConstraint check in table.Checks)
         {
-            _constraints.Add(new ConstraintEntry(Oids.Of(check.Oid), check.Name, entry, 'c', new Lazy<IReadOnlyList<int>>(
+            yield return new ConstraintEntry(Oids.Of(check.Oid), check.Name, entry, 'c', new Lazy<IReadOnlyList<int>>(
                 () => [.. Enumerable.Range(1, table.Columns.Count)
                     .Where(number => ExpressionColumns.Mentions(check.Condition, table.Columns[number - 1].Name))]))
-            { Check = check });
+            { Check = check };
         }
 
-        return entry;
+        foreach (ForeignKey key in table.ForeignKeys)
+            yield return ToConstraint(key, entry, GetRelation(key.ReferencedTable));
     }
 
     private string? DefaultOf(Column column)
@@ -320,21 +253,22 @@ internal sealed class CatalogObjects
         if (column.Default is { } text)
             return text.StartsWith('\'') || text.StartsWith("E'", StringComparison.Ordinal)
                 ? $"({text})::{column.Type.NameIn(EvaluationContext.Default with { SearchPath = [] })}" : text;
-        return column is { SequenceId: { } id, Identity: IdentityKind.None } && _sequences.TryGetValue(id, out RelationEntry? sequence)
-            ? $"nextval({sequence.Oid})" : null;
+        return column is { SequenceId: { } id, Identity: IdentityKind.None } && _image.FindSequence(id) is not null
+            ? $"nextval({Oids.Of(id)})" : null;
     }
 
-    private RelationEntry AddSequence(Sequence sequence)
+    private RelationEntry CreateSequence(Sequence sequence)
     {
         RelationEntry entry = WithPrivileges(
-            new RelationEntry(Oids.Of(sequence.Id), sequence.Name, _schemas[sequence.Schema], 'S') { Sequence = sequence });
+            new RelationEntry(Oids.Of(sequence.Id), sequence.Name, GetSchema(sequence.Schema), 'S') { Sequence = sequence });
+        entry.IsIdentity = _image.FindTable(sequence.OwnerTable)?.Columns
+            .Any(column => column.Id == sequence.OwnerColumn && column.Identity != IdentityKind.None) == true;
         entry.Columns =
         [
             new ColumnEntry(entry, 1, "last_value", SqlTypes.Int8, TypeModifier.None, IsNotNull: true),
             new ColumnEntry(entry, 2, "log_cnt", SqlTypes.Int8, TypeModifier.None, IsNotNull: true),
             new ColumnEntry(entry, 3, "is_called", SqlTypes.Boolean, TypeModifier.None, IsNotNull: true),
         ];
-        Add(entry);
         return entry;
     }
 

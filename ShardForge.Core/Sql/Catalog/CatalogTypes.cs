@@ -13,9 +13,9 @@ internal sealed class CatalogTypes(CatalogImage catalog)
 
     private readonly ConcurrentDictionary<uint, SqlType> _rows = new();
 
-    /// <summary>All user-defined types and row types, without their array types.</summary>
-    public IEnumerable<SqlType> UserDefined => catalog.Defined.Types.Definitions.Select(type => Get(type.Oid))
-        .Concat(catalog.Objects.Relations.Select(FindRow).OfType<SqlType>());
+    /// <summary>Returns the user-defined types and row types of the listed objects, without their array types.</summary>
+    public IEnumerable<SqlType> DefinedBy(CatalogObjects objects) =>
+        objects.Types.Select(type => Get(type.Oid)).Concat(objects.Relations.Select(FindRow).OfType<SqlType>());
 
     /// <summary>Returns the OID of the type definition or relation that an array type or row type is derived from.</summary>
     public static uint SourceOf(uint type) => type & ~(RowBit | UserTypes.ArrayBit);
@@ -45,7 +45,7 @@ internal sealed class CatalogTypes(CatalogImage catalog)
         : relation.Kind is 'r' or 'v' or 'm' && !CatalogObjects.IsSystem(relation.Schema) ? relation.Oid | RowBit : 0;
 
     private SqlType? FindRow(RelationEntry relation) => (RowOidOf(relation) & RowBit) != 0
-        ? _rows.GetOrAdd(relation.Oid,
+        ? CatalogDependencies.NoteAll(_rows).GetOrAdd(relation.Oid,
             static (oid, relation) => UserTypes.CreateComposite(relation.Schema.Name, relation.Name, oid | RowBit,
             [.. relation.Columns.Select(static column => new TypeField(column.Name, column.Type, column.Modifier))]), relation)
         : null;

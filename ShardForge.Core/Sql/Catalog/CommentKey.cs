@@ -1,4 +1,4 @@
-using ShardForge.Sql.Types;
+using System.Collections.Immutable;
 
 namespace ShardForge.Sql.Catalog;
 
@@ -10,13 +10,17 @@ namespace ShardForge.Sql.Catalog;
 /// </remarks>
 internal sealed record CommentKey(string Class, uint Oid, int Column = 0)
 {
+    /// <summary>No comments, in the order in which those of one object are listed.</summary>
+    public static ImmutableSortedDictionary<CommentKey, string> None { get; } = ImmutableSortedDictionary.Create<CommentKey, string>(
+        Comparer<CommentKey>.Create(static (left, right) =>
+            string.CompareOrdinal(left.Class, right.Class) is not 0 and int order ? order : left.Column.CompareTo(right.Column)));
+
     /// <returns>The column number, 0 for a whole object, or null if the index, column or constraint was dropped.</returns>
     public int? NumberIn(CatalogImage catalog) => Class switch
     {
         "pg_class" => !catalog.Objects.TryGetRelation(Oid, out RelationEntry? relation) ? null
             : Column == 0 ? 0 : relation.Columns.FirstOrDefault(column => column.Id == Column)?.Number,
-        "pg_constraint" when catalog.Objects.FindConstraint(Oid) is null
-            && !catalog.Defined.Types.Definitions.Any(type => type.Checks.Any(check => Oids.Of(check.Id) == Oid)) => null,
+        "pg_constraint" when !catalog.Links.WithPart(Oid).Any() => null,
         _ => 0,
     };
 }

@@ -58,10 +58,21 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
 
     /// <summary>Returns all schemas and the user-defined objects in them, except indexes.</summary>
     public static IEnumerable<NamedObject> AllOf(CatalogImage catalog) =>
+        [.. catalog.Schemas.Select(name => Of(catalog.Objects.FindSchema(name)!)), .. InSchemas(catalog.Objects)];
+
+    /// <summary>Returns the user-defined objects in a schema, except indexes.</summary>
+    public static IEnumerable<NamedObject> AllIn(CatalogImage catalog, string schema) =>
+        InSchemas(catalog.Objects.LimitTo(catalog.Links.In(schema).Select(Oids.Of))).Where(each => each.Schema == schema);
+
+    /// <summary>Returns the listed objects that are user-defined and in a schema, except indexes.</summary>
+    public static IEnumerable<NamedObject> InSchemas(CatalogObjects objects) =>
     [
-        .. catalog.Schemas.Select(name => Of(catalog.Objects.FindSchema(name)!)),
-        .. catalog.Objects.Relations.Where(static each => each.Kind is not ('i' or 'c') && !CatalogObjects.IsSystem(each.Schema))
-            .Select(Of),
-        .. catalog.Defined.All.Select(Of),
+        .. objects.Relations.Where(static each => each.Kind is not ('i' or 'c') && !CatalogObjects.IsSystem(each.Schema)).Select(Of),
+        .. objects.Defined.Select(Of),
     ];
+
+    /// <summary>Finds one of the objects that <see cref="InSchemas"/> lists.</summary>
+    public static NamedObject? Find(CatalogImage catalog, uint oid) => catalog.Defined.Find(oid) is { } defined ? Of(defined)
+        : oid >= Oids.FirstUserOid && catalog.Objects.TryGetRelation(oid, out RelationEntry? relation) && relation.Kind != 'i'
+            ? Of(relation) : null;
 }

@@ -1,3 +1,4 @@
+using System.Collections.Immutable;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
@@ -13,24 +14,54 @@ internal sealed class UserTypes
     /// <summary>The maximum nesting depth of types, because values are read and written by recursion over their type.</summary>
     private const int DepthMax = 64;
 
-    private readonly Dictionary<uint, UserType> _definitions;
-    private readonly Dictionary<uint, (SqlType Type, int Depth)> _built = [];
-    private readonly Dictionary<(string Schema, string Name), SqlType> _byName = [];
+    private readonly ImmutableSortedDictionary<uint, UserType> _definitions = ImmutableSortedDictionary<uint, UserType>.Empty;
+    private readonly ImmutableDictionary<(string Schema, string Name), SqlType> _byName =
+        ImmutableDictionary<(string, string), SqlType>.Empty;
+    private ImmutableDictionary<uint, (SqlType Type, int Depth)> _built = ImmutableDictionary<uint, (SqlType, int)>.Empty;
 
     /// <exception cref="SqlException">54001: types are nested too deeply.</exception>
     public UserTypes(IEnumerable<UserType> definitions)
+        : this(old: null, definitions.ToDictionary(static type => type.Oid, static UserType? (type) => type))
     {
-        _definitions = definitions.ToDictionary(static type => type.Oid);
-        foreach (UserType definition in _definitions.Values)
-            _byName[(definition.Schema, definition.Name)] = Find(definition.Oid)!;
     }
 
-    public IReadOnlyCollection<UserType> Definitions => _definitions.Values;
+    private UserTypes(UserTypes? old, IReadOnlyDictionary<uint, UserType?> changes)
+    {
+        if (old is not null)
+            (_definitions, _byName, _built) = (old._definitions, old._byName, old._built);
+        HashSet<uint> replaced = [.. changes.Keys.Where(_definitions.ContainsKey)];
+        for (int count = 0; count < replaced.Count;)
+        {
+            count = replaced.Count;
+            replaced.UnionWith([.. Definitions.Where(type => type.Parts.Any(part => replaced.Contains(part.Type & ~ArrayBit)))
+                .Select(static type => type.Oid)]);
+        }
+
+        Replaced = replaced;
+        _byName = _byName.RemoveRange(replaced.Select(oid => (_definitions[oid].Schema, _definitions[oid].Name)));
+        _built = _built.RemoveRange(replaced);
+        _definitions = _definitions.RemoveRange(changes.Keys)
+            .AddRange(changes.Values.OfType<UserType>().Select(static type => KeyValuePair.Create(type.Oid, type)));
+        foreach (uint oid in replaced.Union(changes.Keys).Where(_definitions.ContainsKey))
+            _byName = _byName.SetItem((_definitions[oid].Schema, _definitions[oid].Name), Find(oid)!);
+    }
+
+    public IEnumerable<UserType> Definitions => CatalogDependencies.NoteAll(_definitions.Values);
+
+    /// <summary>The types of the previous version that were changed or dropped, or that contain such a type.</summary>
+    public IReadOnlySet<uint> Replaced { get; }
 
     /// <summary>The types as they would be after a definition was added or replaced.</summary>
-    public UserTypes With(UserType changed) => new(Definitions.Where(other => other.Id != changed.Id).Append(changed));
+    public UserTypes With(UserType changed) => With(new Dictionary<uint, UserType?> { [changed.Oid] = changed });
 
-    public SqlType? Find(string schema, string name) => _byName.GetValueOrDefault((schema, name));
+    /// <summary>Returns the next version, which shares the unaffected types. Null stands for a dropped type.</summary>
+    public UserTypes With(IReadOnlyDictionary<uint, UserType?> changes) => new(this, changes);
+
+    public SqlType? Find(string schema, string name)
+    {
+        CatalogDependencies.Note(CatalogLookupKind.Name, id: 0, schema, name);
+        return _byName.GetValueOrDefault((schema, name));
+    }
 
     /// <summary>Finds a user-defined or built-in type by OID. Row types of relations are not included.</summary>
     public SqlType? Find(uint oid)
@@ -39,11 +70,12 @@ internal sealed class UserTypes
             return builtIn;
         if ((oid & ArrayBit) != 0)
             return _definitions.ContainsKey(oid & ~ArrayBit) ? Find(oid & ~ArrayBit)!.Array : null;
+        CatalogDependencies.Note(CatalogLookupKind.Object, Oids.IdOf(oid));
         if (_built.TryGetValue(oid, out (SqlType Type, int Depth) known) || !_definitions.TryGetValue(oid, out UserType? definition))
             return known.Type;
         SqlType type = Build(definition);
         int depth = 1 + definition.Parts.Select(part => _built.GetValueOrDefault(part.Type & ~ArrayBit).Depth).DefaultIfEmpty().Max();
-        _built[oid] = (type, depth);
+        _built = _built.Add(oid, (type, depth));
         return depth <= DepthMax
             ? type : throw new SqlException(SqlState.StatementTooComplex, $"types are nested more than {DepthMax} deep");
     }

@@ -34,7 +34,7 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
         DrawId = lowest => Schema.DrawId(lowest),
         Qualify = text => BoundText.Qualify(text, new PlanContext(Catalog, Evaluation, new ParameterTable([], names: null))),
         FixLiterals = (text, columns, type) => text.Contains('\'', StringComparison.Ordinal)
-            || (Catalog.Defined.Types.Definitions.Count > 0 && text.Contains("::", StringComparison.Ordinal))
+            || (Catalog.Defined.Types.Definitions.Any() && text.Contains("::", StringComparison.Ordinal))
             || (Catalog.Defined.Routines.Count > 0 && text.Contains('(', StringComparison.Ordinal))
             ? Use(new StoredTexts(this).Bind(text, columns, type)).FixLiterals() : text,
     };
@@ -164,8 +164,9 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
 
     /// <summary>Whether a relation name is in use. The name of an index or sequence that this statement has dropped is free.</summary>
     public bool IsTaken(string schema, string name) => Catalog.TryGetIndexOwner(schema, name, out Table? owner)
-        ? Change.AllTables.Any(table => table.Id == owner.Id && table.Indexes.Any(index => index.Name == name))
-        : Catalog.TryGetSequence(schema, name, out Sequence? sequence) ? Change.AllSequences.Any(each => each.Id == sequence.Id)
+        ? Change.TablesAmong([owner.Id]).Any(table => table.Id == owner.Id && table.Indexes.Any(index => index.Name == name))
+        : Catalog.TryGetSequence(schema, name, out Sequence? sequence)
+            ? Change.ChangedSequences.GetValueOrDefault(sequence.Id, sequence) is not null
         : Catalog.IsTaken(schema, name);
 
     /// <summary>Joins the parts of a generated name. The longer of the table part and the column part is truncated first.</summary>

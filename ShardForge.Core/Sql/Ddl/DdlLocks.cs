@@ -31,7 +31,9 @@ internal sealed class DdlLocks(DdlContext context)
     /// <exception cref="StatementOutdatedException">The catalog has changed, so the statement must restart.</exception>
     public async ValueTask TakeBeforeAsync(Statement statement)
     {
-        TableLockMode ofCatalog = ConcernsAnyObject(statement) ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
+        TableLockMode ofCatalog = statement is Alter { Kind: ObjectKind.Role or ObjectKind.Database }
+            || (context.Schema.HasOlderNodes && ObjectLocks.RolesOf(statement).Any())
+            ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
         if (!IsOfTemporaryTable(statement))
             await TakeAsync(new TableLock(0, ofCatalog, LockTargetKind.Catalog)).ConfigureAwait(false);
         await context.ObjectLocks.TakeBeforeAsync(statement).ConfigureAwait(false);
@@ -100,10 +102,6 @@ internal sealed class DdlLocks(DdlContext context)
             throw new SqlException(SqlState.ObjectInUse, $"cannot {command} \"{table.Name}\" because it has pending trigger events");
         }
     }
-
-    /// <summary>Whether the statement concerns the owners or privileges of all objects, which other DDL sets without a lock.</summary>
-    private static bool ConcernsAnyObject(Statement statement) =>
-        statement is Drop { Kind: ObjectKind.Role } or Alter { Kind: ObjectKind.Role or ObjectKind.Database } or DropOwned or ReassignOwned;
 
     private static bool IsRelation(ObjectKind kind) =>
         kind is ObjectKind.Table or ObjectKind.Index or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence;
@@ -309,9 +307,8 @@ internal sealed class DdlLocks(DdlContext context)
     private async ValueTask TakeAsync(long relation, TableLockMode mode, bool addsIndex = false)
     {
         Table? table = Catalog.FindTable(relation);
-        if (table is not null ? Tables.IsOwn(table) : SchemaNames.IsTemporary(
-            Catalog.Views.FirstOrDefault(view => view.Id == relation)?.Schema
-            ?? Catalog.Sequences.FirstOrDefault(sequence => sequence.Id == relation)?.Schema ?? ""))
+        if (table is not null ? Tables.IsOwn(table)
+            : SchemaNames.IsTemporary(Catalog.FindView(relation)?.Schema ?? Catalog.FindSequence(relation)?.Schema ?? ""))
             return;
         await TakeAsync(new TableLock(relation, mode)).ConfigureAwait(false);
 

@@ -6,7 +6,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Ddl;
 
-/// <summary>Takes the locks of DDL on schemas, types and routines (R63).</summary>
+/// <summary>Takes the locks of DDL on schemas, types, routines and roles (R63).</summary>
 /// <remarks>
 /// DDL that makes a definition depend on such an object takes ACCESS SHARE on it and on its schema, which costs no message. DROP and ALTER
 /// take ACCESS EXCLUSIVE. So <c>drop type mood</c> waits for an uncommitted table with a column of that type, and then restarts and finds
@@ -16,9 +16,19 @@ internal sealed class ObjectLocks(DdlContext context)
 {
     private CatalogImage Catalog => context.Catalog;
 
-    /// <summary>Locks the schemas that a statement drops, or in which it creates a relation, before it looks at their contents.</summary>
+    /// <summary>Returns the roles that a statement drops, or whose objects and privileges it removes.</summary>
+    public static IEnumerable<string> RolesOf(Statement statement) => statement switch
+    {
+        Drop { Kind: ObjectKind.Role } drop => drop.Names.Select(static name => name.Name),
+        DropOwned drop => drop.Roles,
+        ReassignOwned reassign => reassign.Roles,
+        _ => [],
+    };
+
+    /// <summary>Locks the schemas and roles that a statement drops, or the schema of a new relation, before it looks at them.</summary>
     public async ValueTask TakeBeforeAsync(Statement statement)
     {
+        await TakeRolesAsync(RolesOf(statement)).ConfigureAwait(false);
         ObjectName? created = statement switch
         {
             CreateTable { Persistence: not TablePersistence.Temporary } create => create.Name,
@@ -37,6 +47,20 @@ internal sealed class ObjectLocks(DdlContext context)
         }
     }
 
+    // These statements run in turn, by a lock on role 0. Two of them may rewrite the same ACL, and would each wait for the other's role.
+    private async ValueTask TakeRolesAsync(IEnumerable<string> names)
+    {
+        foreach (string name in context.Schema.HasOlderNodes ? [] : names)
+        {
+            await TakeAsync(new TableLock(0, TableLockMode.Exclusive, LockTargetKind.Role)).ConfigureAwait(false);
+            if (name is "current_user" or "current_role" or "session_user" || Catalog.Security.Find(name) is not null)
+            {
+                uint role = context.Evaluation.Server!.GetRole(name).Oid;
+                await TakeAsync(new TableLock(role, TableLockMode.AccessExclusive, LockTargetKind.Role)).ConfigureAwait(false);
+            }
+        }
+    }
+
     /// <summary>Locks an object that is about to be dropped or altered. Relations are left to <see cref="DdlLocks"/>.</summary>
     public ValueTask TakeExclusiveAsync(NamedObject item) =>
         item.Definition is { } defined ? TakeAsync(defined, TableLockMode.AccessExclusive)
@@ -50,6 +74,8 @@ internal sealed class ObjectLocks(DdlContext context)
             return;
         foreach (string schema in context.Change.UsedSchemas)
             await TakeSchemaAsync(schema, TableLockMode.AccessShare).ConfigureAwait(false);
+        foreach (uint role in context.Change.UsedRoles.Where(oid => oid >= Oids.FirstUserOid && !context.Schema.HasOlderNodes))
+            await TakeAsync(new TableLock(role, TableLockMode.AccessShare, LockTargetKind.Role)).ConfigureAwait(false);
         HashSet<uint> seen = [];
         for (Queue<uint> open = new(context.Change.UsedObjects); open.TryDequeue(out uint used);)
         {

@@ -25,7 +25,8 @@ internal static class ExecutorMembers
 
     /// <summary>Returns the foreign keys from and to a table. They are worked out once for each version of the catalog.</summary>
     public static TableForeignKeys GetReferences(this CatalogImage catalog, Table table) => (TableForeignKeys)catalog.GetDerivedOfTable(
-        table.Id, static (_, pair) => new TableForeignKeys(pair.Catalog, pair.Table), (Catalog: catalog, Table: table));
+        table.Id, static (_, pair) => new TableForeignKeys(pair.Catalog, pair.Catalog.GetOwnCopy(pair.Table)),
+        (Catalog: catalog, Table: table));
 
     public static IAsyncEnumerable<List<SqlValue[]>> ToBatches(this List<SqlValue[]> rows) => new ReadyRows(rows);
 }

@@ -27,7 +27,7 @@ internal static class PgCatalogMembers
         public ObjectNames Names => new(server.Objects);
 
         /// <summary>Returns a relation's rows. Rows that depend only on the catalog are built once for each of its versions.</summary>
-        public SystemTable GetTable(SystemRelation relation) => !relation.Rows.IsCached ? new SystemTable(relation, server)
-            : (SystemTable)server.Catalog.GetDerived(relation, static (key, view) => new SystemTable((SystemRelation)key, view), server);
+        public SystemTable GetTable(SystemRelation relation) => !relation.Rows.IsCached ? new SystemTable(relation)
+            : (SystemTable)server.Catalog.GetDerived(relation, static (_, system) => new SystemTable(system), relation);
     }
 }

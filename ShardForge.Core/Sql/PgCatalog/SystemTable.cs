@@ -5,21 +5,44 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.PgCatalog;
 
-/// <summary>The materialized rows of a system relation, which can be scanned or looked up by the value of a column.</summary>
-internal sealed class SystemTable(SystemRelation relation, ServerView server)
+/// <summary>The rows of a system relation, which can be scanned or looked up by the value of a column. Built on first use.</summary>
+internal sealed class SystemTable(SystemRelation relation)
 {
+    private const int SingleLookupsMin = 64, CatalogRowsPerLookup = 16;
+
     private readonly ConcurrentDictionary<int, ILookup<SqlValue, object>> _lookups = new();
     private readonly SystemRows _source = relation.Rows;
+    private object[]? _rows;
+    private int _singleLookupCount;
 
-    public IReadOnlyList<object> Rows { get; } = [.. relation.Rows.Read(server)];
+    public IReadOnlyList<object> GetRows(ServerView server) => _rows ??= [.. _source.Read(server)];
 
-    /// <summary>
-    /// Finds the rows with a value. The first lookup on a column builds a hash index, because clients repeat the same lookups.
-    /// </summary>
-    public IEnumerable<object> Find(int column, SqlValue value, EvaluationContext context) => value.IsNull ? [] : _lookups.GetOrAdd(
-        column, static (column, asked) => asked.Table.Rows.ToLookup(
-            row => asked.Table.Get(row, column, asked.Context), new ValueComparer(asked.Table.TypeOf(column))),
-        (Table: this, Context: context))[value];
+    /// <summary>Finds the rows with a value.</summary>
+    /// <remarks>
+    /// Where the value identifies catalog objects, only their rows are built, so a lookup between two DDL statements does not cost in
+    /// proportion to the catalog. Other lookups build a hash index, and so do these once they have cost about as much as the index would.
+    /// </remarks>
+    public IEnumerable<object> Find(int column, SqlValue value, EvaluationContext context)
+    {
+        ServerView server = context.Server!;
+        if (value.IsNull)
+            return [];
+        if (_lookups.TryGetValue(column, out ILookup<SqlValue, object>? lookup))
+            return lookup[value];
+        ValueComparer comparer = new(TypeOf(column));
+        if (SystemKeys.FindObjects(relation, column, value, server.Catalog) is { } objects
+            && Interlocked.Increment(ref _singleLookupCount)
+                < SingleLookupsMin + (server.Catalog.Contents.Rows.Count / CatalogRowsPerLookup))
+        {
+            return _source.Read(server.LimitTo(objects)).Where(row => comparer.Equals(Get(row, column, context), value));
+        }
+
+        return _lookups.GetOrAdd(column, GetRows(server).ToLookup(row => Get(row, column, context), comparer))[value];
+    }
+
+    /// <summary>Finds the rows with any of the values.</summary>
+    public IEnumerable<object> FindAny(int column, SqlValue[] values, EvaluationContext context) =>
+        values.Distinct(new ValueComparer(TypeOf(column))).SelectMany(value => Find(column, value, context));
 
     public SqlValue Get(object row, int column, EvaluationContext context) => _source.Get(row, column, context);
 

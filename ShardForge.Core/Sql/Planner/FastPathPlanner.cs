@@ -88,8 +88,8 @@ internal static class FastPathPlanner
     // An index entry in another shard than its row could be prewritten while the row's prewrite meets a lock. It would then block the
     // holder of that lock.
     private static bool HasNoRulesAcrossRows(CatalogImage catalog, Table table) =>
-        catalog.GetReferences(table) is { Outgoing: [], Incoming: [], Deferrable: [] }
-        && table.Indexes.All(static index => index.IsUnique || index.PlacedBy.Count == 0);
+        table.ForeignKeys.Count == 0 && !catalog.IsReferenced(table.Id)
+        && table.Indexes.All(static index => !index.IsDeferrable && (index.IsUnique || index.PlacedBy.Count == 0));
 
     /// <summary><c>literal_rows</c>: the fast path for <c>insert into t values (1, 'a'), (2, 'b'), ...</c>.</summary>
     /// <remarks>

@@ -13,7 +13,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner;
 
-/// <summary>A planned statement. The plan is valid for one catalog version, and can be executed concurrently.</summary>
+/// <summary>A planned statement. The plan is valid for the catalog version that it names, and can be executed concurrently.</summary>
 /// <remarks>
 /// <paramref name="Tag"/> is the command tag for clients, such as <c>SELECT</c> or <c>INSERT</c>. <paramref name="Width"/> is the number of
 /// slots in a row. <paramref name="ParameterTypes"/> has the given or inferred type of each parameter.

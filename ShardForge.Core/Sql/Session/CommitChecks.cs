@@ -111,7 +111,7 @@ internal readonly struct CommitChecks(TransactionStore store)
             }
 
             store.UnchangedRanges.Add((RowSnapshot.RowsOf(table), since));
-            if (catalog.FindTable(table.Id) is { } moved && moved.StorageId != table.StorageId && catalog.ReferencesTo(table.Id).Any())
+            if (catalog.FindTable(table.Id) is { } moved && moved.StorageId != table.StorageId && catalog.IsReferenced(table.Id))
                 Retire(table);
 
             // CREATE INDEX has left the table's own row, with its next id, until now, because others may have added indexes too (R43).
@@ -122,6 +122,9 @@ internal readonly struct CommitChecks(TransactionStore store)
                 store.Write(row.Key, row.Value);
             }
         }
+
+        if (store.HasChangedCatalog)
+            await store.Uncommitted!.PublishAsync(store.Session.Engine.Catalogs, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Fails the later commits of transactions that have lost their lock on a parent table, and used its old storage.</summary>

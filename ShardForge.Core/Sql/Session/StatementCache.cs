@@ -17,6 +17,9 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     private readonly StatementPlan?[] _plans = new StatementPlan?[statements.Count];
     private readonly SqlType[][] _givenTypes = new SqlType[statements.Count][];
     private readonly string?[] _settings = new string?[statements.Count];
+    private readonly (CatalogDependencies Lookups, IReadOnlyList<string> Path)[] _dependencies =
+        new (CatalogDependencies, IReadOnlyList<string>)[statements.Count];
+
     private readonly StatementShape?[] _shapes = new StatementShape?[statements.Count];
     private StrongBox<int>? _parameterCount;
 
@@ -43,27 +46,42 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     public StatementShape ShapeOf(int index) => _shapes[index] ??= new StatementShape(Statements[index], ParameterNames);
 
     /// <summary>
-    /// Returns a statement's cached plan, or plans it again if the catalog, settings, parameter types or statistics have changed.
+    /// Returns a statement's cached plan, or plans it again if the settings, parameter types, statistics or the catalog objects that it
+    /// depends on have changed.
     /// </summary>
     public StatementPlan GetPlan(
         int index, CatalogImage catalog, StatementParameter[] parameters, EvaluationContext evaluation, string settings)
     {
         lock (_plans)
         {
-            if (_plans[index] is { } kept && kept.Catalog == catalog && _settings[index] == settings && !kept.Estimates.AreOutdated
+            if (_plans[index] is { } kept && _settings[index] == settings && !kept.Estimates.AreOutdated
                 && HasTypes(_givenTypes[index], parameters))
-                return kept;
+            {
+                if (kept.Catalog == catalog)
+                    return kept;
+                if (_dependencies[index].Path.SequenceEqual(evaluation.SearchPath, StringComparer.Ordinal)
+                    && _dependencies[index].Lookups.AreSameIn(kept.Catalog, catalog))
+                {
+                    return _plans[index] = kept with { Catalog = catalog };
+                }
+            }
         }
 
         SqlType[] types = new SqlType[parameters.Length];
         for (int i = 0; i < types.Length; i++)
             types[i] = parameters[i].Type;
-        StatementPlan plan = StatementPlan.Create(Statements[index].Statement, catalog, evaluation,
-            new ParameterTable(types, ParameterNames));
+        CatalogDependencies lookups = new();
+        StatementPlan plan;
+        using (CatalogDependencies.Record(lookups))
+            plan = StatementPlan.Create(Statements[index].Statement, catalog, evaluation, new ParameterTable(types, ParameterNames));
         if (!plan.IsReusable || evaluation.OnlyDescribes)
             return plan;
         lock (_plans)
+        {
             (_plans[index], _givenTypes[index], _settings[index]) = (plan, types, settings);
+            _dependencies[index] = (lookups, evaluation.SearchPath);
+        }
+
         return plan;
     }
 

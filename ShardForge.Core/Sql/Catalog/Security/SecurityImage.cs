@@ -1,43 +1,40 @@
 using System.Collections.Concurrent;
+using System.Collections.Immutable;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Catalog.Security;
 
 /// <summary>An immutable snapshot of the roles, owners and privileges in one catalog version, with the queries on them.</summary>
-internal sealed class SecurityImage
+internal sealed record SecurityImage
 {
-    private readonly Dictionary<string, Role> _roles;
-    private readonly Dictionary<uint, Role> _rolesByOid;
-    private readonly ConcurrentDictionary<uint, HashSet<uint>> _identities = new();
-    private readonly Dictionary<uint, uint> _owners;
-
-    public SecurityImage(
-        IEnumerable<Role> roles, IEnumerable<Membership> members, Dictionary<uint, uint> owners)
-    {
-        _roles = Role.BuiltIn.ToDictionary(static role => role.Name, StringComparer.Ordinal);
-        foreach (Role role in roles)
-            _roles[role.Name] = role;
-        _rolesByOid = _roles.Values.ToDictionary(static role => role.Oid);
-        Members = [.. members];
-        _owners = owners;
-    }
+    private static readonly ImmutableSortedDictionary<int, IReadOnlyList<PrivilegeGrant>> s_noGrants =
+        ImmutableSortedDictionary<int, IReadOnlyList<PrivilegeGrant>>.Empty;
 
     /// <summary>The image of a new database, which has only the predefined roles.</summary>
-    public static SecurityImage Empty { get; } = new([], [], []);
+    public static SecurityImage Empty { get; } = new();
 
     /// <summary>The ACL of each object and column. Column 0 stands for the whole object.</summary>
-    public Dictionary<(uint Oid, int Column), IReadOnlyList<PrivilegeGrant>> Grants { get; init; } = [];
+    public IEnumerable<KeyValuePair<(uint Oid, int Column), IReadOnlyList<PrivilegeGrant>>> Grants =>
+        CatalogDependencies.NoteAll(GrantsByOid)
+            .SelectMany(static each => each.Value, static (each, column) => KeyValuePair.Create((each.Key, column.Key), column.Value));
 
-    public Dictionary<DefaultAccessKey, IReadOnlyList<PrivilegeGrant>> Defaults { get; init; } = [];
+    public Dictionary<DefaultAccessKey, IReadOnlyList<PrivilegeGrant>> Defaults { get; private init; } = [];
 
-    public IReadOnlyCollection<Role> Roles => _roles.Values;
+    public IReadOnlyCollection<Role> Roles => Graph.ByName.Values;
 
-    public IReadOnlyList<Membership> Members { get; }
+    public IReadOnlyList<Membership> Members => Graph.Members;
 
-    public Role? Find(string name) => _roles.GetValueOrDefault(name);
+    private RoleGraph Graph { get; init; } = new([], []);
 
-    public Role? Find(uint oid) => _rolesByOid.GetValueOrDefault(oid);
+    private ImmutableDictionary<uint, uint> Owners { get; init; } = ImmutableDictionary<uint, uint>.Empty;
+
+    private ImmutableSortedDictionary<uint, ImmutableSortedDictionary<int, IReadOnlyList<PrivilegeGrant>>> GrantsByOid { get; init; } =
+        ImmutableSortedDictionary<uint, ImmutableSortedDictionary<int, IReadOnlyList<PrivilegeGrant>>>.Empty;
+
+    public Role? Find(string name) => Graph.ByName.GetValueOrDefault(name);
+
+    public Role? Find(uint oid) => Graph.ByOid.GetValueOrDefault(oid);
 
     /// <exception cref="SqlException">42704: the role was dropped.</exception>
     public Role Get(uint oid) => Find(oid) ?? throw new SqlException(SqlState.UndefinedObject, $"invalid role OID: {oid}");
@@ -45,25 +42,26 @@ internal sealed class SecurityImage
     /// <summary>Returns a role's current definition. A dropped role has no name, and only the privileges of PUBLIC.</summary>
     public Role Current(Role role) => Find(role.Oid) ?? new Role(role.Oid, "") { Attributes = RoleAttributes.None };
 
-    /// <summary>Returns a copy that also has the owners and privileges of the given objects from another image.</summary>
-    public SecurityImage WithObjectsOf(SecurityImage other, HashSet<uint> objects) => objects.Count == 0 ? this
-        : new(Roles, Members, _owners.Concat(other._owners.Where(each => objects.Contains(each.Key))).DistinctBy(static each => each.Key)
-            .ToDictionary())
-        {
-            Grants = Grants.Concat(other.Grants.Where(each => objects.Contains(each.Key.Oid))).DistinctBy(static each => each.Key)
-                .ToDictionary(),
-            Defaults = Defaults,
-        };
+    /// <summary>Returns the stored ACLs of an object and its columns, by column id.</summary>
+    public ImmutableSortedDictionary<int, IReadOnlyList<PrivilegeGrant>> ColumnGrantsOn(uint oid)
+    {
+        CatalogDependencies.Note(CatalogLookupKind.Privileges, oid);
+        return GrantsByOid.GetValueOrDefault(oid, s_noGrants);
+    }
 
     /// <returns>The stored ACL, or null if the default applies because nothing was granted or revoked.</returns>
-    public IReadOnlyList<PrivilegeGrant>? GrantsOn(uint oid, int column = 0) => Grants.GetValueOrDefault((oid, column));
+    public IReadOnlyList<PrivilegeGrant>? GrantsOn(uint oid, int column = 0) => ColumnGrantsOn(oid).GetValueOrDefault(column);
 
     /// <summary>Whether the role owns an object or is the grantor or grantee of a privilege, so that it cannot be dropped.</summary>
-    public bool IsNeeded(uint role) => _owners.ContainsValue(role) || Defaults.Keys.Any(key => key.Owner == role)
-        || Grants.Values.Concat(Defaults.Values).Any(grants => grants.Any(grant => grant.Grantee == role || grant.Grantor == role));
+    public bool IsNeeded(uint role) => Owners.ContainsValue(role) || Defaults.Keys.Any(key => key.Owner == role)
+        || Grants.Select(static each => each.Value).Concat(Defaults.Values)
+            .Any(grants => grants.Any(grant => grant.Grantee == role || grant.Grantor == role));
 
-    public uint OwnerOf(uint oid) =>
-        _owners.GetValueOrDefault(oid, (oid == CatalogObjects.PublicOid ? Role.DatabaseOwner : Role.Administrator).Oid);
+    public uint OwnerOf(uint oid)
+    {
+        CatalogDependencies.Note(CatalogLookupKind.Privileges, oid);
+        return Owners.GetValueOrDefault(oid, (oid == CatalogObjects.PublicOid ? Role.DatabaseOwner : Role.Administrator).Oid);
+    }
 
     public Role GetOwner(uint oid) => Find(OwnerOf(oid)) ?? new Role(OwnerOf(oid), "");
 
@@ -121,10 +119,10 @@ internal sealed class SecurityImage
     /// </summary>
     public IReadOnlySet<uint> IdentitiesOf(Role role)
     {
-        if (_identities.TryGetValue(role.Oid, out HashSet<uint>? known))
+        if (Graph.Identities.TryGetValue(role.Oid, out HashSet<uint>? known))
             return known;
         HashSet<uint> found = [Role.Public, .. GroupsOf(role.Oid, MembershipOptions.Inherit)];
-        return Find(role.Oid) is null ? found : _identities[role.Oid] = found;
+        return Find(role.Oid) is null ? found : Graph.Identities[role.Oid] = found;
     }
 
     /// <summary>Returns the role and the groups that it reaches through grants with the given options, nearest first.</summary>
@@ -144,7 +142,52 @@ internal sealed class SecurityImage
         return found;
     }
 
+    public bool HasRolesOf(SecurityImage other) => Graph == other.Graph;
+
+    // ---- the next version, in which null stands for the default
+
+    public SecurityImage WithRoles(IEnumerable<Role> roles, IEnumerable<Membership> members) => this with { Graph = new(roles, members) };
+
     /// <summary>Returns a copy with other memberships, for a statement that makes several grants.</summary>
-    public SecurityImage WithMembers(IEnumerable<Membership> members) =>
-        new(Roles, members, _owners) { Grants = Grants, Defaults = Defaults };
+    public SecurityImage WithMembers(IEnumerable<Membership> members) => WithRoles(Roles, members);
+
+    public SecurityImage WithDefaults(Dictionary<DefaultAccessKey, IReadOnlyList<PrivilegeGrant>> defaults) =>
+        this with { Defaults = defaults };
+
+    public SecurityImage WithOwner(uint oid, uint? owner) =>
+        this with { Owners = owner is { } role ? Owners.SetItem(oid, role) : Owners.Remove(oid) };
+
+    public SecurityImage WithGrants(uint oid, int column, IReadOnlyList<PrivilegeGrant>? grants) => this with
+    {
+        GrantsByOid = (grants is null ? ColumnGrantsOn(oid).Remove(column) : ColumnGrantsOn(oid).SetItem(column, grants))
+            is { Count: > 0 } left ? GrantsByOid.SetItem(oid, left) : GrantsByOid.Remove(oid),
+    };
+
+    /// <summary>Returns a copy that also has the owners and privileges of the given objects from another image.</summary>
+    public SecurityImage WithObjectsOf(SecurityImage other, IEnumerable<uint> objects) => objects.Aggregate(this, (image, oid) => image with
+    {
+        Owners = image.Owners.SetItem(oid, other.OwnerOf(oid)),
+        GrantsByOid = image.GrantsByOid.SetItem(oid, other.ColumnGrantsOn(oid)),
+    });
+
+    /// <summary>The roles and their memberships, which versions share until one of them changes.</summary>
+    private sealed class RoleGraph
+    {
+        public RoleGraph(IEnumerable<Role> roles, IEnumerable<Membership> members)
+        {
+            ByName = Role.BuiltIn.ToDictionary(static role => role.Name, StringComparer.Ordinal);
+            foreach (Role role in roles)
+                ByName[role.Name] = role;
+            ByOid = ByName.Values.ToDictionary(static role => role.Oid);
+            Members = [.. members];
+        }
+
+        public Dictionary<string, Role> ByName { get; }
+
+        public Dictionary<uint, Role> ByOid { get; }
+
+        public Membership[] Members { get; }
+
+        public ConcurrentDictionary<uint, HashSet<uint>> Identities { get; } = new();
+    }
 }

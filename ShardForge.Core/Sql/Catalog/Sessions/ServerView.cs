@@ -32,7 +32,11 @@ internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) 
         _ => Catalog.Security.Find(name) ?? throw AccessErrors.MissingRole(name),
     };
 
-    public CatalogObjects Objects => Catalog.Objects;
+    public CatalogObjects Objects
+    {
+        get => field ?? Catalog.Objects;
+        private init;
+    }
 
     /// <summary>What the system views have loaded for this statement. Only the PgCatalog stage knows its type.</summary>
     public object? LoadedState { get; set; }
@@ -48,6 +52,9 @@ internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) 
     public ServerView As(Role role) => new(Catalog, Session) { User = role };
 
     public ServerView With(CatalogImage other) => new(other, Session) { User = User };
+
+    /// <summary>See <see cref="CatalogObjects.LimitTo"/>.</summary>
+    public ServerView LimitTo(IEnumerable<uint> oids) => new(Catalog, Session) { User = User, Objects = Catalog.Objects.LimitTo(oids) };
 
     bool IEvaluationServer.HasSchema(string name) => Catalog.HasSchema(name);
 

@@ -31,5 +31,5 @@ internal sealed class CommentRunner(DdlContext context)
 
     private uint? FindConstraint(NamedObject target, string name) => target.Definition is UserType domain
         ? domain.Checks.Where(check => check.Name == name).Select(static check => (uint?)Oids.Of(check.Id)).FirstOrDefault()
-        : context.Catalog.Objects.Constraints.FirstOrDefault(each => each.Relation.Oid == target.Oid && each.Name == name)?.Oid;
+        : target.Relation?.Constraints.FirstOrDefault(each => each.Name == name)?.Oid;
 }

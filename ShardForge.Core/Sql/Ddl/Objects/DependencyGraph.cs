@@ -18,17 +18,14 @@ internal sealed class DependencyGraph(DdlContext context)
 
     private readonly CatalogImage _catalog = context.Catalog;
     private readonly StoredTexts _texts = new(context);
+    private readonly Dictionary<long, (Dependent Part, uint Needed)[]> _edges = [];
+    private ILookup<uint, Dependent>? _allUsers;
 
     /// <summary>
     /// Returns everything that must be dropped with the targets, each with the object that it depends on, in PostgreSQL's order.
     /// </summary>
     public List<(Dependent Item, string Source)> FindDependents(IReadOnlyList<NamedObject> targets)
     {
-        ILookup<uint, Dependent> users = NamedObject.AllOf(_catalog).OrderBy(static each => each.Oid).SelectMany(PartsOf)
-            .SelectMany(static part => part.Needs.Distinct(), static (part, needed) => (part, needed))
-            .ToLookup(static edge => edge.needed, static edge => edge.part);
-        ILookup<uint, NamedObject> owned = NamedObject.AllOf(_catalog).Where(static each => each.Relation?.Sequence?.OwnerTable > 0)
-            .ToLookup(static each => Oids.Of(each.Relation!.Sequence!.OwnerTable));
         HashSet<uint> gone = [.. targets.Select(static target => target.Oid)];
         List<(Dependent Item, string Source)> found = [];
         Stack<(Dependent Item, string Source)> open = new(targets.SelectMany(UsersOf).Reverse());
@@ -45,11 +42,33 @@ internal sealed class DependencyGraph(DdlContext context)
             .DistinctBy(static each => each.Item.Description)];
 
         // The dependents of an object's array type and row type are listed before those of the object itself.
-        IEnumerable<(Dependent, string)> UsersOf(NamedObject source) =>
-            s_derivedTypes.SelectMany(bits => users[source.Oid | bits], (bits, user) =>
-            (user, bits == 0 ? Describe(source) : $"type {_catalog.Types.Get(source.Oid | bits).NameIn(context.Evaluation)}"))
-            .Concat(owned[source.Oid].SelectMany(UsersOf));
+        IEnumerable<(Dependent, string)> UsersOf(NamedObject source)
+        {
+            ILookup<uint, Dependent> users = FindUsers(source);
+            return s_derivedTypes.SelectMany(bits => users[source.Oid | bits], (bits, user) =>
+                (user, bits == 0 ? Describe(source) : $"type {_catalog.Types.Get(source.Oid | bits).NameIn(context.Evaluation)}"))
+                .Concat(_catalog.SequencesOf(Oids.IdOf(source.Oid))
+                    .SelectMany(owned => UsersOf(NamedObject.Of(_catalog.Objects.GetRelation(owned.Id)))));
+        }
     }
+
+    /// <summary>Returns the parts of the objects that may depend on the source, by the oids that they need.</summary>
+    private ILookup<uint, Dependent> FindUsers(NamedObject source)
+    {
+        long id = Oids.IdOf(source.Oid);
+
+        // A literal can have a type whose name the text does not contain.
+        return source.Definition is UserType or Extension ? _allUsers ??= Index(TextUsers.All(_catalog))
+            : Index(source.Kind == ObjectKind.Schema ? _catalog.Links.In(source.Name)
+                : TextUsers.Of(_catalog, id, source.Name).Union(_catalog.Links.ChildrenOf(id)).Order());
+
+        ILookup<uint, Dependent> Index(IEnumerable<long> objects) =>
+            objects.SelectMany(EdgesOf).ToLookup(static edge => edge.Needed, static edge => edge.Part);
+    }
+
+    private (Dependent Part, uint Needed)[] EdgesOf(long id) => _edges.TryGetValue(id, out (Dependent, uint)[]? known) ? known
+        : _edges[id] = [.. PartsOf(NamedObject.Find(_catalog, Oids.Of(id))!)
+            .SelectMany(static part => part.Needs.Distinct(), static (part, needed) => (part, needed))];
 
     public string Describe(NamedObject item) => item switch
     {

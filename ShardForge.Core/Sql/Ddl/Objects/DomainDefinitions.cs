@@ -108,7 +108,8 @@ internal sealed class DomainDefinitions(DdlContext context)
     {
         BoundExpression bound = DomainBinder.BindCondition(context.CreatePlan(), condition, BaseOf(domain));
         StatementRun run = StatementRun.For(context.Evaluation);
-        foreach (Table table in context.Catalog.Tables)
+        foreach (Table table in TextUsers.Reaching(context.Catalog, domain.Id, domain.Name)
+            .Select(context.Catalog.FindTable).OfType<Table>())
         {
             (int Index, Column Item)[] columns = [.. table.Columns.Index().Where(each => each.Item.DeclaredType.Contains(domain.Oid))];
             if (columns.Length == 0)

@@ -20,9 +20,8 @@ internal sealed class ObjectDrops(DdlContext context)
     public static bool IsNeeded(Drop drop, DdlContext context) => !context.Evaluation.SkipsPrivilegeChecks
         && drop.Kind is ObjectKind.Table or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence or ObjectKind.Schema
         && (drop.Kind is ObjectKind.MaterializedView or ObjectKind.Sequence || context.Catalog.Defined.All.Any()
-            || context.Catalog.Views.Any(static view => view.IsMaterialized || BoundText.MayNameRelation(view.Text))
-            || context.Catalog.Tables.Any(static table => table.Columns.Any(static column => BoundText.MayNameRelation(column.Default))
-                || table.Checks.Any(static check => BoundText.MayNameRelation(check.Condition))));
+            || context.Catalog.Links.With(CatalogMark.MaterializedView).Any()
+            || context.Catalog.Links.Mentioning(SqlTypes.RegClass.Name)!.Any());
 
     public async ValueTask RunAsync(Drop drop)
     {

@@ -4,6 +4,7 @@ using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Ddl.Objects;
 
@@ -31,11 +32,17 @@ internal sealed class ObjectRunner(DdlContext context)
     public async ValueTask<string> RunAsync(Statement statement)
     {
         string tag = await ApplyAsync(statement).ConfigureAwait(false);
-        if (context.Catalog.Defined.Routines.Count > 0
-            && context.Catalog.Tables.Any(static table => table.Indexes.Any(static index => index.Expressions.Any())))
+        if (MayBreakIndexes(statement) && context.Catalog.Defined.Routines.Count > 0
+            && context.Catalog.Links.With(CatalogMark.ComputedIndex).Any())
             StoredTexts.VerifyIndexes((await context.ReloadAsync().ConfigureAwait(false)).Catalog);
         return tag;
     }
+
+    // A routine with a new name takes no call from an existing text.
+    private bool MayBreakIndexes(Statement statement) => statement is not (Comment or CreateEnum or CreateDomain or CreateComposite
+        or AlterDefaultPrivileges or RefreshView or Alter { Actions: [SetOwner] }) && (statement is not CreateRoutine create
+        || context.Catalog.Defined.OverloadsOf(create.Name.Name) is not null
+            || FunctionCatalog.BuiltIn.GetFunctions(create.Name.Name).Count > 0);
 
     private async ValueTask<string> ApplyAsync(Statement statement)
     {

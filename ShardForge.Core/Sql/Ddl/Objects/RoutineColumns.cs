@@ -21,7 +21,12 @@ internal sealed class RoutineColumns(DdlContext context, long relation)
     private (Routine, BoundText)[] FindUsers()
     {
         StoredTexts texts = new(context);
-        return [.. context.Catalog.Defined.Routines.Values.Where(static routine => routine.BodyKind != RoutineBodyKind.Text)
+        IReadOnlyDictionary<uint, Routine> routines = context.Catalog.Defined.Routines;
+        if (routines.Count == 0)
+            return [];
+        return [.. TextUsers.Reaching(context.Catalog, relation, context.Catalog.Objects.GetRelation(relation).Name)
+            .Select(id => routines.GetValueOrDefault(Oids.Of(id))).OfType<Routine>()
+            .Where(static routine => routine.BodyKind != RoutineBodyKind.Text)
             .Select(routine => (routine, body: texts.Bind(routine)))
             .Where(each => each.body.Relations.Any(used => used.Id == relation) || each.body.Names.Fields.Exists(IsOwn))];
     }

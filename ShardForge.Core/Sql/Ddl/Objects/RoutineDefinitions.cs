@@ -45,7 +45,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
         if (routine.BodyKind != RoutineBodyKind.Text)
         {
             routine = isPolymorphic ? throw Invalid("SQL function with unquoted function body cannot have polymorphic arguments")
-                : routine with { Body = context.Use(StoredTexts.BindBody(routine, context.Catalog, context.Evaluation)).Qualify() };
+                : routine with { Body = BindBody(routine) };
         }
 
         context.Change.Put(routine);
@@ -56,7 +56,16 @@ internal sealed class RoutineDefinitions(DdlContext context)
         if (context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is not ("off" or "false"))
             CheckBody(routine, isPolymorphic ? null : inputs, after);
         if (old is null && context.Catalog.Defined.FindRoutines(routine.Name, [routine.Schema]).Any())
-            StoredTexts.Verify(context, after);
+            StoredTexts.Verify(context, after, TextUsers.Reaching(context.Catalog, routine.Id, routine.Name));
+    }
+
+    // Whoever calls the routine needs no privilege on the schemas of its types and functions, so its author does.
+    private string BindBody(Routine routine)
+    {
+        BoundText body = context.Use(StoredTexts.BindBody(routine, context.Catalog, context.Evaluation));
+        foreach (UsedObject used in body.Objects.Where(static used => used.LiteralType is null))
+            Authorization.CheckQualifier(_plan, used.Schema);
+        return body.Qualify();
     }
 
     private static void CheckBody(Routine routine, SqlType[]? inputs, DdlContext after)

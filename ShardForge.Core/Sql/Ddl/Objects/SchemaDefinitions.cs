@@ -19,7 +19,7 @@ internal sealed class SchemaDefinitions(DdlContext context)
         if (name.StartsWith("pg_", StringComparison.Ordinal) || SchemaNames.IsTemporary(old) || !context.Catalog.HasSchema(old))
             throw new SqlException(SqlState.ReservedName, "the names of system schemas are reserved");
         new StoredTexts(context).RenameSchema(old, name);
-        foreach (Sequence sequence in context.Catalog.Sequences.Where(sequence => sequence.Schema == old))
+        foreach (Sequence sequence in context.Catalog.SequencesIn(old))
             context.Change.Put(sequence with { Schema = name });
         context.Change.RenameSchema(old, name);
         await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);

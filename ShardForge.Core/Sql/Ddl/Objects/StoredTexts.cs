@@ -111,14 +111,22 @@ internal sealed class StoredTexts(DdlContext context)
     /// Rewrites all texts that refer to renamed objects. An object's own text may be rewritten too, so the caller must then rename the
     /// object starting from its pending definition.
     /// </summary>
-    public void ApplyRenames(params IReadOnlyList<NewName> moved) => Rewrite(
+    public void ApplyRenames(params IReadOnlyList<NewName> moved) => Rewrite([.. moved.SelectMany(each => UsersOf(each.Oid))],
         text => text.Needs.Any(oid => NewName.Find(moved, oid) is not null) ? text.Rename(moved) : text.Text, static (_, value) => value);
+
+    // A literal can have a type whose name the text does not contain.
+    private IEnumerable<long> UsersOf(uint oid) => _catalog.Defined.Find(oid) switch
+    {
+        Routine routine => TextUsers.Of(_catalog, routine.Id, routine.Name),
+        null => TextUsers.Of(_catalog, Oids.IdOf(oid), _catalog.Objects.GetRelation(Oids.IdOf(oid)).Name),
+        _ => TextUsers.All(_catalog),
+    };
 
     /// <summary>Moves tables, views, types and routines to their schema's new name, and rewrites all texts to match.</summary>
     public void RenameSchema(string old, string name)
     {
         _renamed = (old, name);
-        Rewrite(text => (text with
+        Rewrite([.. TextUsers.All(_catalog)], text => (text with
         {
             Objects = [.. text.Objects.Select(used => used with { Schema = Move(used.Schema) })],
             Relations = [.. text.Relations.Select(used => used with { Schema = Move(used.Schema) })],
@@ -131,7 +139,7 @@ internal sealed class StoredTexts(DdlContext context)
     public void RewriteValues(UserType changed, RenameColumn? attribute = null)
     {
         UserTypes after = _catalog.Defined.Types.With(changed);
-        Rewrite(Follow, Respell);
+        Rewrite([.. TextUsers.All(_catalog)], Follow, Respell);
 
         string Follow(BoundText text)
         {
@@ -155,16 +163,16 @@ internal sealed class StoredTexts(DdlContext context)
     public static async ValueTask FinishAndVerifyAsync(DdlContext context)
     {
         context.Change.Finish();
-        Verify(context, await context.ReloadAsync().ConfigureAwait(false));
+        Verify(context, await context.ReloadAsync().ConfigureAwait(false), [.. TextUsers.All(context.Catalog)]);
     }
 
     /// <summary>
     /// Rejects a change that breaks a stored text or makes a call resolve to another overload. Texts name functions without argument types,
     /// so a new overload could otherwise make an index disagree with its rows.
     /// </summary>
-    public static void Verify(DdlContext before, DdlContext after)
+    public static void Verify(DdlContext before, DdlContext after, IReadOnlyCollection<long> objects)
     {
-        (StoredTexts old, StoredTexts now) = (BindAll(before), BindAll(after));
+        (StoredTexts old, StoredTexts now) = (BindAll(before, objects), BindAll(after, objects));
         string? detail = now.Faults.Count > old.Faults.Count ? now.Faults[^1].Message : old.Calls
             .Where(each => now.Calls.GetValueOrDefault(each.Key) < each.Value)
             .Select(each => before.Catalog.Defined.Routines[each.Key].Describe(before.Catalog, before.Evaluation))
@@ -173,10 +181,10 @@ internal sealed class StoredTexts(DdlContext context)
             throw new SqlException(SqlState.FeatureNotSupported, "a definition cannot follow this change") { Detail = detail };
     }
 
-    private static StoredTexts BindAll(DdlContext context)
+    private static StoredTexts BindAll(DdlContext context, IReadOnlyCollection<long> objects)
     {
         StoredTexts texts = new(context);
-        texts.Rewrite(Count, static (_, value) => value);
+        texts.Rewrite([.. objects], Count, static (_, value) => value);
         return texts;
 
         string Count(BoundText text)
@@ -193,24 +201,24 @@ internal sealed class StoredTexts(DdlContext context)
     /// </summary>
     public static void VerifyIndexes(CatalogImage after)
     {
-        foreach (Table table in after.Tables)
+        foreach (Table table in TextUsers.WithCallingIndexes(after))
         {
             foreach (string text in table.Indexes.SelectMany(static index => index.Expressions))
                 _ = RowExpression.Bind(table, text, isCondition: false);
         }
     }
 
-    private void Rewrite(Func<BoundText, string> change, Func<SqlType, string, string> changeValue)
+    private void Rewrite(SortedSet<long> objects, Func<BoundText, string> change, Func<SqlType, string, string> changeValue)
     {
-        foreach (Table table in _catalog.Tables)
+        foreach (Table table in objects.Select(_catalog.FindTable).OfType<Table>())
             Rewrite(table, change, changeValue);
-        foreach (View view in _catalog.Views)
+        foreach (View view in objects.Select(_catalog.FindView).OfType<View>())
         {
             if (change(Bind(view)) is var text && (text != view.Text || view.Schema == _renamed.Old))
                 context.Change.Put(view with { Text = text, Schema = Move(view.Schema) });
         }
 
-        foreach (SchemaObject old in _catalog.Defined.All)
+        foreach (SchemaObject old in objects.Select(id => _catalog.Defined.Find(Oids.Of(id))).OfType<SchemaObject>())
         {
             SchemaObject changed = old switch
             {

@@ -1,9 +1,9 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Rows.CatalogStore;
-using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -15,6 +15,7 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// </remarks>
 internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalogs)
 {
+    private CatalogImage? _checked;
     private bool _hasMerged, _isVersionStale;
 
     /// <summary>Notes a rollback to a savepoint, which may have restored a version that belongs to an earlier committed catalog.</summary>
@@ -38,13 +39,19 @@ internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalog
             return;
         (_hasMerged, _isVersionStale) = (true, false);
         store.Transaction.Writes.TryGet(CatalogRows.VersionKey, out byte[]? own);
-        long nextId = Math.Max(present.NextId, SystemTables.Version.Storage.Read(CatalogRows.VersionKey, own!)[2].Integer);
+        long nextId = Math.Max(present.NextId, CatalogRows.ReadVersion(own!).NextId);
         store.Write(CatalogRows.VersionKey, CatalogRows.OfVersion(store.TakeRowId(), nextId).Value);
         try
         {
             CatalogImage merged = await catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
-            if (!IsConsistent(merged) || old.Tables.Any(table => HasNewDependents(table, old, present, merged)))
+            if (!IsConsistent(merged, _checked ?? old)
+                || CatalogDifference.OfObjects(old, present).SelectMany(id => TargetsOf(id, present).Except(TargetsOf(id, old)))
+                    .Any(table => old.FindTable(table) is not null && LosesColumns(table, present, merged)))
+            {
                 throw Conflict(cause: null);
+            }
+
+            _checked = merged;
 
             // No lock covers what the body of a function calls, and a table is unusable if one of its index expressions does not bind.
             if (!old.Defined.IsKeptBy(merged.Defined))
@@ -58,34 +65,39 @@ internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalog
         }
     }
 
-    /// <summary>
-    /// Whether a new view or foreign key depends on a table from which this transaction drops or changes a column, or which it drops.
-    /// </summary>
-    private static bool HasNewDependents(Table table, CatalogImage old, CatalogImage present, CatalogImage merged) =>
-        present.FindTable(table.Id) is { } committed
-        && (merged.FindTable(table.Id) is not { } own || committed.Columns.Any(column => !own.Columns.Any(kept => IsSame(kept, column))))
-        && DependentsOf(table, present).Except(DependentsOf(table, old)).Any();
+    /// <summary>Returns the relations on which a view or a table's foreign keys depend.</summary>
+    private static IEnumerable<long> TargetsOf(long id, CatalogImage catalog) =>
+        [.. catalog.FindView(id)?.Sources ?? [], .. catalog.FindTable(id)?.ForeignKeys.Select(static key => key.ReferencedTable) ?? []];
+
+    /// <summary>Whether this transaction drops a table, or drops or changes one of its columns.</summary>
+    private static bool LosesColumns(long table, CatalogImage present, CatalogImage merged) => present.FindTable(table) is { } committed
+        && (merged.FindTable(table) is not { } own || committed.Columns.Any(column => !own.Columns.Any(kept => IsSame(kept, column))));
 
     private static bool IsSame(Column left, Column right) => left.Id == right.Id && left.Type.Oid == right.Type.Oid;
 
-    private static IEnumerable<long> DependentsOf(Table table, CatalogImage catalog) => catalog.ReferencesTo(table.Id)
-        .Select(static reference => reference.Table.Id)
-        .Concat(catalog.Views.Where(view => view.Sources.Contains(table.Id)).Select(static view => view.Id));
+    /// <summary>Checks the objects in which a catalog differs from one that is known to be consistent.</summary>
+    private static bool IsConsistent(CatalogImage catalog, CatalogImage known) =>
+        CatalogDifference.OfObjects(known, catalog).All(id => IsConsistent(id, catalog, known))
+        && (catalog.Contents.Schemas == known.Contents.Schemas
+            || known.Contents.Schemas.Keys.All(schema => catalog.HasSchema(schema) || !catalog.Links.In(schema).Any()));
 
-    private static bool IsConsistent(CatalogImage catalog)
+    private static bool IsConsistent(long id, CatalogImage catalog, CatalogImage known)
     {
-        (string Schema, string Name)[] names =
-        [
-            .. catalog.Tables.SelectMany(static table => table.Indexes.Where(static index => !index.IsHidden)
-                .Select(static index => index.Name).Append(table.Name).Select(name => (table.Schema, name))),
-            .. catalog.Views.Where(static view => !view.IsMaterialized).Select(static view => (view.Schema, view.Name)),
-            .. catalog.Sequences.Select(static sequence => (sequence.Schema, sequence.Name)),
-        ];
-        return names.Distinct().Count() == names.Length && Array.TrueForAll(names, name => catalog.HasSchema(name.Schema))
-            && catalog.Defined.All.All(defined => catalog.HasSchema(defined.Schema))
-            && catalog.Tables.SelectMany(static table => table.ForeignKeys)
+        Table? table = catalog.FindTable(id);
+        bool losesKeys = known.FindTable(id)?.Indexes
+            .Any(old => old.IsKey && table?.Indexes.Any(kept => kept.IsKey && kept.Columns.SequenceEqual(old.Columns)) != true) == true;
+        return NamesOf(id, catalog).All(name => catalog.HasSchema(name.Schema)
+                && catalog.Links.Named(name.Schema, name.Name).Sum(other => NamesOf(other, catalog).Count(each => each == name)) == 1)
+            && (catalog.Defined.Find(Oids.Of(id)) is not { } defined || catalog.HasSchema(defined.Schema))
+            && (table?.ForeignKeys ?? []).Concat(losesKeys ? catalog.ReferencesTo(id).Select(static reference => reference.Key) : [])
                 .All(key => catalog.FindTable(key.ReferencedTable) is { } target && key.TryFindTarget(target) is not null);
     }
+
+    private static IEnumerable<(string Schema, string Name)> NamesOf(long id, CatalogImage catalog) => catalog.FindTable(id) is { } table
+        ? table.Indexes.Where(static index => !index.IsHidden).Select(static index => index.Name).Append(table.Name)
+            .Select(name => (table.Schema, name))
+        : catalog.FindView(id) is { } view ? [(view.Schema, view.Name)]
+        : catalog.FindSequence(id) is { } sequence ? [(sequence.Schema, sequence.Name)] : [];
 
     private static TransactionConflictException Conflict(Exception? cause) =>
         new("Another transaction has changed schema objects that this one changes or depends on. Nothing was written.", cause);

@@ -24,6 +24,7 @@ internal static class DdlCompletion
             work.AddPrivate(drawn.Storage.TablePrefix);
         }
 
+        change.ForgetDroppedParts();
         await RenewSequencesAsync(context).ConfigureAwait(false);
         context.Store.DroppedKeys.AddRange(change.OldStates.Select(SequenceState.PrefixOf));
         foreach (long id in FindChanged(context).SelectMany(pair => FindDependents(context, pair.Old, pair.Table)).Distinct().ToArray())
@@ -66,7 +67,8 @@ internal static class DdlCompletion
         IEnumerable<long> targets = table.ForeignKeys.Where(key => hasOlderNodes
                 && !IsSameRange(ForeignKeyLink.FindIndex(old, key.Columns), ForeignKeyLink.FindIndex(table, key.Columns)))
             .Select(static key => key.ReferencedTable);
-        IEnumerable<long> referring = context.Change.GetReferences(table.Id)
+        bool keepsKeys = old.StorageId == table.StorageId && KeysOf(table).Take(KeysOf(old).Count()).SequenceEqual(KeysOf(old));
+        IEnumerable<long> referring = (keepsKeys ? [] : context.Change.GetReferences(table.Id))
             .Where(reference => reference.Table.Id != table.Id && (hasOlderNodes || !MovesWithSameKeys(reference.Key)))
             .Where(reference => !IsSameRange(reference.Key.TryFindTarget(old), reference.Key.TryFindTarget(table)))
             .Select(static reference => reference.Table.Id);
@@ -75,6 +77,9 @@ internal static class DdlCompletion
         // A rewrite excludes the foreign key checks of other tables by its own lock, and by retiring the storage if a lock is lost (R47).
         bool MovesWithSameKeys(ForeignKey key) => old.StorageId != table.StorageId && key.ReferencedColumns.All(id =>
             old.Columns.FirstOrDefault(column => column.Id == id)?.Type == table.Columns[table.IndexOfColumn(id)].Type);
+
+        static IEnumerable<long> KeysOf(Table each) =>
+            each.Indexes.Where(static index => index.IsKey).Select(static index => index.StorageId);
 
         bool IsSameRange(TableIndex? before, TableIndex? after) =>
             old.StorageId == table.StorageId && before?.StorageId == after?.StorageId;

@@ -1,6 +1,8 @@
+using System.Runtime.InteropServices;
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -16,6 +18,7 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 internal sealed class TransactionDdl(IDdlSession session, TransactionStore store, SchemaJob? outerJob = null) : ISchemaWork
 {
     private readonly List<byte[]> _private = [];
+    private readonly Dictionary<long, List<byte[]>> _privateByStorage = [];
     private readonly List<ChangedRows> _feeds = [];
     private int _keptCount, _drawnCount;
     private TableLoad? _load;
@@ -67,16 +70,26 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
         return HasOlderNodes ? lowest : Service.ObjectIds.Take(lowest);
     }
 
-    public void AddPrivate(byte[] prefix) => _private.Insert(_keptCount++, prefix);
+    public void AddPrivate(byte[] prefix)
+    {
+        _private.Insert(_keptCount++, prefix);
+        (CollectionsMarshal.GetValueRefOrAddDefault(_privateByStorage, StorageOf(prefix), out _) ??= []).Add(prefix);
+    }
+
+    private static long StorageOf(ReadOnlySpan<byte> prefix) => KeyEncoding.ReadInteger(ref prefix);
 
     public bool IsPrivate(Table table) => table.StorageId < 0 && IsPrivate(RowSnapshot.RowsOf(table).Keys.Start.Span);
 
     /// <summary>Whether a key, or the start key of a range, is in one of the transaction's private ranges.</summary>
     public bool IsPrivate(ReadOnlySpan<byte> key)
     {
-        if (NamespaceKey.NamespaceOf(key) != KeyNamespace.Tables)
+        if (NamespaceKey.NamespaceOf(key) != KeyNamespace.Tables || key.Length == NamespaceKey.HeadBytes
+            || !_privateByStorage.TryGetValue(StorageOf(key[NamespaceKey.HeadBytes..]), out List<byte[]>? prefixes))
+        {
             return false;
-        foreach (byte[] prefix in _private)
+        }
+
+        foreach (byte[] prefix in prefixes)
         {
             if (key[NamespaceKey.HeadBytes..].StartsWith(prefix))
                 return true;

@@ -46,7 +46,7 @@ internal sealed class GrantRunner(DdlContext context)
         if (!grant.IsAllInSchema)
             return found.Relation?.Kind is 'i' or 'c' || found.Kind is ObjectKind.Role or ObjectKind.Extension
                 ? throw ObjectFinder.WrongKind(ObjectKind.Table, name) : [found];
-        return NamedObject.AllOf(context.Catalog).Where(each => each.Schema == found.Name && grant.Kind switch
+        return NamedObject.AllIn(context.Catalog, found.Name).Where(each => grant.Kind switch
         {
             ObjectKind.Table => each.Relation?.Kind is 'r' or 'v' or 'm',
             ObjectKind.Routine => each.Definition is Routine,

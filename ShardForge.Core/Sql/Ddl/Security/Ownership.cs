@@ -28,7 +28,7 @@ internal sealed class Ownership(DdlContext context)
         if (!_server.User.IsSuperuser && target.Schema is { } schema)
             Authorization.CheckSchema(context.Evaluation.As(owner), schema, Privileges.Create);
         Give(target.Oid, owner.Oid);
-        foreach (Sequence sequence in context.Catalog.Sequences.Where(each => each.OwnerTable == target.Relation?.Table?.Id))
+        foreach (Sequence sequence in target.Relation?.Table is { } table ? context.Catalog.SequencesOf(table.Id) : [])
             Give(Oids.Of(sequence.Id), owner.Oid);
     }
 
@@ -36,7 +36,7 @@ internal sealed class Ownership(DdlContext context)
     {
         uint old = _security.OwnerOf(oid);
         context.Change.SetOwner(oid, owner);
-        foreach (((_, int column), IReadOnlyList<PrivilegeGrant> grants) in _security.Grants.Where(each => each.Key.Oid == oid))
+        foreach ((int column, IReadOnlyList<PrivilegeGrant> grants) in _security.ColumnGrantsOn(oid))
             context.Change.SetAccess(oid, column,
                 AccessList.Merge(grants.Select(each => each with { Grantee = Swap(each.Grantee), Grantor = Swap(each.Grantor) })));
 
@@ -68,7 +68,8 @@ internal sealed class Ownership(DdlContext context)
         foreach ((DefaultAccessKey key, IReadOnlyList<PrivilegeGrant> grants) in _security.Defaults)
         {
             PrivilegeGrant[] kept = [.. grants.Where(grant => !roles.Contains(grant.Grantee))];
-            context.Change.SetDefaultAccess(key, roles.Contains(key.Owner) || (kept.Length == 0 && key.Schema != 0) ? null : kept);
+            if (roles.Contains(key.Owner) || kept.Length < grants.Count)
+                context.Change.SetDefaultAccess(key, roles.Contains(key.Owner) || (kept.Length == 0 && key.Schema != 0) ? null : kept);
         }
 
         context.Change.Finish();

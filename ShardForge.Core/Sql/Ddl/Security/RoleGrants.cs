@@ -162,6 +162,8 @@ internal sealed class RoleGrants(DdlContext context)
             .Concat(after.Where(each => each.Member == altered?.Oid)).Select(static each => (each.Role, each.Member)).Distinct())
         {
             Membership[] grants = [.. after.Where(each => each.Role == role && each.Member == member)];
+            context.Change.UsedRoles.UnionWith([role, member, .. before.Concat(grants)
+                .Where(each => each.Role == role && each.Member == member).Select(static each => each.Grantor)]);
             StoredEntry row = SecurityTables.RowOfMember(role, member, grants);
             context.Store.Put(row.Key, grants.Length > 0 ? row.Value : null);
         }

@@ -242,6 +242,7 @@ internal sealed class SecurityRunner(DdlContext context)
     private void Put(Role role)
     {
         context.Change.NewNames.Add(("", role.Name));
+        context.Change.UsedRoles.Add(role.Oid);
         StoredEntry row = RowOf(role);
         context.Store.Put(row.Key, row.Value);
     }

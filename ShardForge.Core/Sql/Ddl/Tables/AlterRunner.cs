@@ -70,7 +70,8 @@ internal sealed class AlterRunner(DdlContext context)
 
         // Reject the rename if a routine could not be rewritten for it, for example because the column is in a USING clause.
         if (actions is [RenameColumn] && routines.HasUsers)
-            StoredTexts.Verify(context, await context.ReloadAsync().ConfigureAwait(false));
+            StoredTexts.Verify(
+                context, await context.ReloadAsync().ConfigureAwait(false), TextUsers.Reaching(context.Catalog, table.Id, table.Name));
     }
 
     /// <summary>Adds the generated columns that depend on a column to its DROP COLUMN CASCADE.</summary>
@@ -146,7 +147,7 @@ internal sealed class AlterRunner(DdlContext context)
         if (context.Catalog.IsTaken(set.Schema, table.Name))
             throw new SqlException(SqlState.DuplicateTable, $"relation \"{table.Name}\" already exists in schema \"{set.Schema}\"");
         List<NewName> moved = [new(Oids.Of(table.Id), set.Schema, table.Name)];
-        foreach (Sequence sequence in context.Catalog.Sequences.Where(sequence => sequence.OwnerTable == table.Id))
+        foreach (Sequence sequence in context.Catalog.SequencesOf(table.Id))
         {
             context.Change.Put(sequence with { Schema = set.Schema });
             moved.Add(new NewName(Oids.Of(sequence.Id), set.Schema, sequence.Name));
@@ -284,8 +285,7 @@ internal sealed class AlterRunner(DdlContext context)
         table = Constraints.DropReferencingForeignKeys(table, gone, drop.IsCascade, what, what);
         if (gone.Contains(table.PrimaryKey))
             table = await Constraints.DropPrimaryAsync(table).ConfigureAwait(false);
-        foreach (Sequence owned in context.Change.AllSequences.Where(each => (each.OwnerTable, each.OwnerColumn) == (table.Id, id))
-            .ToArray())
+        foreach (Sequence owned in context.Change.SequencesOf(table.Id).Where(each => each.OwnerColumn == id))
             context.Change.Delete(owned);
         Table changed = Constraints.WithoutForeignKeys(table, key => key.Columns.Contains(id));
         foreach (TableIndex index in changed.Indexes.Where(gone.Contains))

@@ -26,8 +26,8 @@ internal static class Dependents
         {
             View view = found[i].View;
             string name = $"view {SearchPaths.Qualify(view.Schema, view.Name, context.Evaluation)}";
-            found.AddRange(context.Catalog.Views
-                .Where(each => each.Sources.Contains(view.Id) && !found.Exists(other => other.View == each)).Select(each => (each, name)));
+            found.AddRange(context.Catalog.ViewsOn(view.Id)
+                .Where(each => !found.Exists(other => other.View == each)).Select(each => (each, name)));
             yield return $"{name} depends on {found[i].Source}";
         }
     }

@@ -135,7 +135,7 @@ internal sealed class DropRunner(DdlContext context)
 
     private void FindViews(long source, string name, HashSet<long> dropped, List<string> dependents)
     {
-        foreach (View view in context.Catalog.Views.Where(view => view.Sources.Contains(source)))
+        foreach (View view in context.Catalog.ViewsOn(source))
         {
             if (!dropped.Add(view.Id))
                 continue;
@@ -151,7 +151,7 @@ internal sealed class DropRunner(DdlContext context)
     private void DropWithRows(Table table)
     {
         context.Change.Replace(table, null);
-        foreach (Sequence sequence in context.Catalog.Sequences.Where(sequence => sequence.OwnerTable == table.Id))
+        foreach (Sequence sequence in context.Catalog.SequencesOf(table.Id))
             context.Change.Delete(sequence);
         context.Store.DroppedKeys.Add(table.Storage.TablePrefix);
     }
@@ -203,8 +203,8 @@ internal sealed class DropRunner(DdlContext context)
             return SkipMissing(drop, new SqlException(SqlState.UndefinedSchema, $"schema \"{name.Name}\" does not exist"));
         }
 
-        Table[] tables = [.. context.Catalog.Tables.Where(table => table.Schema == name.Name)];
-        Sequence[] sequences = [.. context.Catalog.Sequences.Where(sequence => sequence.Schema == name.Name && sequence.OwnerTable == 0)];
+        Table[] tables = [.. context.Catalog.TablesIn(name.Name)];
+        Sequence[] sequences = [.. context.Catalog.SequencesIn(name.Name).Where(static sequence => sequence.OwnerTable == 0)];
         if (sequences.Length > 0 && tables.Length == 0 && !drop.IsCascade)
         {
             throw Dependents.StillNeeded($"schema {name.Name}", sequences.Select(sequence =>
@@ -212,7 +212,7 @@ internal sealed class DropRunner(DdlContext context)
         }
 
         _tables.AddRange(tables);
-        _views.AddRange(context.Catalog.Views.Where(view => view.Schema == name.Name));
+        _views.AddRange(context.Catalog.ViewsIn(name.Name));
         DropAll($"schema {name.Name}", name.Name, drop.IsCascade);
         foreach (Sequence sequence in sequences)
             context.Change.Delete(sequence);

@@ -35,7 +35,7 @@ internal sealed class ReindexRunner(DdlContext context)
         ObjectKind.Table => [context.CreatePlan().GetTable(reindex.Name!)],
         ObjectKind.Index => [new RenameRunner(context).FindIndexOwner(reindex.Name!) ?? throw BindContext.MissingRelation(reindex.Name!)],
         ObjectKind.Schema when context.Catalog.HasSchema(reindex.Name!.Name) =>
-            context.Catalog.Tables.Where(table => table.Schema == reindex.Name.Name),
+            context.Catalog.TablesIn(reindex.Name.Name),
         ObjectKind.Schema => throw new SqlException(SqlState.UndefinedSchema, $"schema \"{reindex.Name!.Name}\" does not exist"),
         _ when reindex.Name is null || reindex.Name.Name == context.Evaluation.DatabaseName => context.Catalog.Tables,
         _ => throw new SqlException(SqlState.FeatureNotSupported, "can only reindex the currently open database"),

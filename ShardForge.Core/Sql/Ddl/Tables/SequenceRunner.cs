@@ -20,7 +20,8 @@ internal sealed class SequenceRunner(DdlContext context)
     /// <summary>Creates the sequence of an identity or serial column. Only the id and names of <paramref name="table"/> are used.</summary>
     public long CreateFor(Table table, Column column, IReadOnlyList<SequenceOption> options)
     {
-        string[] taken = [.. context.Change.AllSequences.Where(each => each.Schema == table.Schema).Select(static each => each.Name)];
+        string[] taken = [.. context.Change.ChangedSequences.Values.OfType<Sequence>().Where(each => each.Schema == table.Schema)
+            .Select(static each => each.Name)];
         string name = options.FirstOrDefault(static option => option.Kind == SequenceOptionKind.SequenceName)?.Object!.Name
             ?? context.ChooseName(table.Schema, [table.Name, column.Name, "seq"], taken);
         if (context.IsTaken(table.Schema, name) || taken.Contains(name) || name == table.Name)
@@ -103,9 +104,10 @@ internal sealed class SequenceRunner(DdlContext context)
     {
         if (context.Change.OldStates.Count == 0)
             return;
-        HashSet<long> left = [.. context.Change.AllSequences.Select(static sequence => sequence.Id)];
-        Sequence[] dropped = [.. context.Catalog.Sequences.Where(sequence => !left.Contains(sequence.Id))];
-        foreach (Table table in context.Change.AllTables.Where(table => table.Columns.Any(IsOrphan)).ToArray())
+        Dictionary<long, Sequence> dropped = context.Change.ChangedSequences.Where(static each => each.Value is null)
+            .Select(each => context.Catalog.FindSequence(each.Key)).OfType<Sequence>().ToDictionary(static each => each.Id);
+        IEnumerable<long> users = dropped.Values.SelectMany(each => TextUsers.Of(context.Catalog, each.Id, each.Name)).Distinct().Order();
+        foreach (Table table in context.Change.TablesAmong(users).Where(table => table.Columns.Any(IsOrphan)).ToArray())
         {
             if (table.Columns.FirstOrDefault(each => IsOrphan(each) && (!isCascade || each.Identity != IdentityKind.None)) is { } column)
             {
@@ -123,9 +125,10 @@ internal sealed class SequenceRunner(DdlContext context)
 
         bool IsOrphan(Column column) => DroppedOf(column) is not null;
 
-        Sequence? DroppedOf(Column column) => dropped.FirstOrDefault(sequence => column.SequenceId == sequence.Id
-            || (BoundText.MayNameRelation(column.Default)
-                && new StoredTexts(context).Bind(column.Default!, []).Needs.Contains(Oids.Of(sequence.Id))));
+        Sequence? DroppedOf(Column column) => dropped.GetValueOrDefault(column.SequenceId ?? 0)
+            ?? (dropped.Count > 0 && BoundText.MayNameRelation(column.Default)
+                ? new StoredTexts(context).Bind(column.Default!, []).Needs : [])
+                .Select(oid => dropped.GetValueOrDefault(Oids.IdOf(oid))).FirstOrDefault(static found => found is not null);
     }
 
     private static IdentityKind KindOf(bool isAlways) => isAlways ? IdentityKind.Always : IdentityKind.ByDefault;
@@ -170,7 +173,7 @@ internal sealed class SequenceRunner(DdlContext context)
     /// </summary>
     private Sequence WithOwner(Sequence sequence, ObjectName? column)
     {
-        if (context.Catalog.Tables.SelectMany(static table => table.Columns)
+        if (context.Catalog.UsersOf(sequence.Id, context.Catalog.FindTable).SelectMany(static table => table.Columns)
             .Any(each => each.SequenceId == sequence.Id && each.Identity != IdentityKind.None))
             throw new SqlException(SqlState.FeatureNotSupported, "cannot change ownership of identity sequence");
         if (column is null)

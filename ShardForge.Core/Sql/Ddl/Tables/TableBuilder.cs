@@ -208,7 +208,7 @@ internal sealed class TableBuilder
 
     private void NoteComment(LikeTable like, CommentKey source, Func<Table, CommentKey> findTarget)
     {
-        if (like.Including.Contains("comments") && _context.Catalog.Defined.Comments.TryGetValue(source, out string? text))
+        if (like.Including.Contains("comments") && _context.Catalog.Defined.FindComment(source) is { } text)
             _comments.Add((findTarget, text));
     }
 

@@ -53,7 +53,7 @@ internal sealed class TruncateRunner(DdlContext context)
         context.Change.Replace(old, old with { StorageId = context.Change.TakeId(), Epoch = null });
         if (restartsIdentity)
         {
-            foreach (Sequence sequence in context.Catalog.Sequences.Where(sequence => sequence.OwnerTable == old.Id))
+            foreach (Sequence sequence in context.Catalog.SequencesOf(old.Id))
                 context.Change.Restart(sequence);
         }
 

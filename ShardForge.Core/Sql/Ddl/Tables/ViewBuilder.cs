@@ -153,11 +153,11 @@ internal sealed class ViewBuilder(DdlContext context)
     }
 
     /// <summary>Returns the views that depend on the table's primary key, because they group by it and select other columns.</summary>
-    public IEnumerable<View> FindKeyUsers(long table) => context.Catalog.Views
-        .Where(view => view.Sources.Contains(table) && new StoredTexts(context).FindGroupedByKey(view).Contains(table));
+    public IEnumerable<View> FindKeyUsers(long table) => context.Catalog.ViewsOn(table)
+        .Where(view => new StoredTexts(context).FindGroupedByKey(view).Contains(table));
 
     /// <summary>Returns the views that read the column.</summary>
     public IEnumerable<View> FindUsers(long id, string column) => ColumnsOf(id).Where(each => each.Name == column)
-        .SelectMany(found =>
-            context.Catalog.Views.Where(view => view.Reads.Any(read => read.Relation == id && read.Column == found.Id && read.IsUsed)));
+        .SelectMany(found => context.Catalog.UsersOf(id, context.Catalog.FindView)
+            .Where(view => view.Reads.Any(read => read.Relation == id && read.Column == found.Id && read.IsUsed)));
 }

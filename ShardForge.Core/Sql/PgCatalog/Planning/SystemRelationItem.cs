@@ -15,7 +15,7 @@ namespace ShardForge.Sql.PgCatalog.Planning;
 /// </summary>
 internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable names) : JoinItem
 {
-    private const double RowsAssumed = 1_000;
+    private const double RowsAssumed = 1_000, UnkeyedLookupCost = 3;
 
     public override IReadOnlyList<ScopeTable> Tables { get; } = [names];
 
@@ -71,17 +71,22 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
         AccessPath best = new(new SystemScanNode(relation, names, keyColumn: -1, key: null, conditions), rows, RowsAssumed);
         foreach (BoundExpression condition in conditions)
         {
-            if (condition is not FunctionValue { Function.Name: "=", Operands: [var left, var right] })
-                continue;
-            int column = FindKey(left, right);
-            BoundExpression value = right;
-            if (column < 0)
-                (column, value) = (FindKey(right, left), left);
+            (int column, BoundExpression value) = condition switch
+            {
+                FunctionValue { Function.Name: "=", Operands: [var left, var right] } =>
+                    FindKey(left, right, right.Type) is >= 0 and int found ? (found, right) : (FindKey(right, left, left.Type), left),
+                ArrayComparisonValue { IsMembership: true, Operands: [var left, { Type: { IsArray: true, Element: { } type } } list] } =>
+                    (FindKey(left, list, type) is >= 0 and int found && SystemKeys.Has(relation, found) ? found : -1, list),
+                LogicValue { IsAnd: false } => FindList(condition.Operands) ?? (-1, condition),
+                _ => (-1, condition),
+            };
             if (column < 0)
                 continue;
             BoundExpression[] others = [.. conditions.Where(other => other != condition)];
-            // Rows that are not cached are rebuilt for each lookup.
-            double cost = relation.Rows.IsCached ? RowsPerValue(column) : RowsAssumed - (1 / RowsPerValue(column));
+
+            // Rows that are not cached are rebuilt for each lookup. Other lookups build them once, unless the column is a key.
+            double cost = !relation.Rows.IsCached ? RowsAssumed - (1 / RowsPerValue(column))
+                : RowsPerValue(column) + (SystemKeys.Has(relation, column) ? 0 : UnkeyedLookupCost);
             if (cost < best.Cost)
                 best = new AccessPath(new SystemScanNode(relation, names, column, value, others), rows, cost);
         }
@@ -89,9 +94,23 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
         return best;
     }
 
+    /// <summary>Matches <c>relname = 'a' or relname = 'b'</c>, which is how IN is bound, and returns the values as an array.</summary>
+    private (int Column, BoundExpression Values)? FindList(IReadOnlyList<BoundExpression> alternatives)
+    {
+        if (alternatives is not [FunctionValue { Operands: [var key, { Type: var type } first] }, ..]
+            || FindKey(key, first, type) is not (>= 0 and int column) || !SystemKeys.Has(relation, column)
+            || !alternatives.All(each => each is FunctionValue { Function.Name: "=", Operands: [var left, var right] }
+                && right.Type == type && FindKey(left, right, type) == column))
+        {
+            return null;
+        }
+
+        return (column, new ArrayValue(type.Array, [.. alternatives.Select(static each => each.Operands[1])]));
+    }
+
     /// <returns>The index of the lookup column, or -1 if the expression is not a column or the value is not known before the
     /// scan.</returns>
-    private int FindKey(BoundExpression expression, BoundExpression value)
+    private int FindKey(BoundExpression expression, BoundExpression value, SqlType type)
     {
         while (expression is CastValue { IsRelabelling: true } cast)
             expression = cast.Operand;
@@ -100,7 +119,7 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
         for (int i = 0; i < relation.Columns.Count; i++)
         {
             if (names.Columns[i].UsedSlot == slot.Slot)
-                return HaveSameForm(relation.Columns[i].Type, value.Type) ? i : -1;
+                return HaveSameForm(relation.Columns[i].Type, type) ? i : -1;
         }
 
         return -1;

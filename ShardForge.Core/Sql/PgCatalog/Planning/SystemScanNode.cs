@@ -11,7 +11,10 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.PgCatalog.Planning;
 
 /// <summary>Scans a system relation, whose rows are normally built from the in-memory catalog without reading a shard.</summary>
-/// <remarks>Only rows whose <paramref name="keyColumn"/> equals <paramref name="key"/> are returned, or all rows if it is -1.</remarks>
+/// <remarks>
+/// Only rows whose <paramref name="keyColumn"/> equals <paramref name="key"/>, or an element of that array, are returned. If the column is
+/// -1, all rows are.
+/// </remarks>
 internal sealed class SystemScanNode(
     SystemRelation relation, ScopeTable names, int keyColumn, BoundExpression? key, IReadOnlyList<BoundExpression> filter) : PlanNode
 {
@@ -27,15 +30,22 @@ internal sealed class SystemScanNode(
             await load(server, source).ConfigureAwait(false);
 
         // These columns are expensive, so their data is loaded only for a query that uses them.
-        if (Uses("reltuples", "relpages", "last_analyze"))
-            await StatisticsRelations.LoadAsync(server, source).ConfigureAwait(false);
         if (Uses("n_live_tup", "n_dead_tup"))
             await ActivityRelations.LoadSizesAsync(server, source).ConfigureAwait(false);
         SystemTable table = server.GetTable(relation);
+        IReadOnlyList<object> entries = key?.Evaluate(seed, run) is not { } value ? table.GetRows(server)
+            : key.Type.IsArray && !value.IsNull ? [.. table.FindAny(keyColumn, value.Array.Elements, source.Context)]
+            : [.. table.Find(keyColumn, value, source.Context)];
+        if (Uses("reltuples", "relpages", "last_analyze"))
+        {
+            IEnumerable<Table> tables = entries.Select(static each => (each as RelationEntry)?.Table).OfType<Table>();
+            await StatisticsRelations.LoadAsync(server, source, tables).ConfigureAwait(false);
+        }
+
         (int Column, int Slot)[] used = [.. names.Columns.Select(static (column, i) => (i, column.UsedSlot)).Where(
             static each => each.UsedSlot >= 0)];
         List<SqlValue[]> rows = [];
-        foreach (object entry in key is null ? table.Rows : table.Find(keyColumn, key.Evaluate(seed, run), source.Context))
+        foreach (object entry in entries)
         {
             if (relation.Schema == SystemRelation.InformationSchema
                 && !PrivilegeRelations.IsShown((entry as SystemRows.PartRow)?.Row ?? entry, run.Context))

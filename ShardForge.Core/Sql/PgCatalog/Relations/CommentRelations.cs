@@ -21,8 +21,8 @@ internal static class CommentRelations
         ["pg_shdescription"] = CreateRows(areShared: true),
     };
 
-    private static SystemRows<Entry> CreateRows(bool areShared) => new(server => server.Catalog.Defined.Comments
-        .UnionBy(server.Objects.Schemas.Any(static schema => schema.Oid == s_public.Key.Oid) ? [s_public] : [], static each => each.Key)
+    private static SystemRows<Entry> CreateRows(bool areShared) => new(server => server.Objects.Comments
+        .UnionBy(server.Catalog.Objects.Exists(s_public.Key.Oid) ? [s_public] : [], static each => each.Key)
         .Where(each => (each.Key.Class is "pg_database" or "pg_authid") == areShared)
         .Select(each => new Entry(each.Key, each.Key.NumberIn(server.Catalog), each.Value))
             .Where(static entry => entry.Column is not null))
@@ -40,7 +40,7 @@ internal static class CommentRelations
             Add(catalog, $"{name}(oid, name) text",
                 static (arguments, server, _) => Find(new CommentKey(arguments[1].Text, OidOf(arguments[0])), server));
         Add(catalog, "obj_description(oid) text", static (arguments, server, _) =>
-            Find(server.Catalog.Defined.Comments.Keys.FirstOrDefault(key => key.Oid == OidOf(arguments[0]) && key.Column == 0), server));
+            Find(server.Catalog.Defined.CommentsOn(OidOf(arguments[0])).Keys.FirstOrDefault(static key => key.Column == 0), server));
         Add(catalog, "col_description(oid, int4) text", static (arguments, server, _) =>
             server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? relation)
             && (arguments[1].Integer == 0 ? 0 : relation.Columns.FirstOrDefault(each => each.Number == arguments[1].Integer)?.Id) is { } id
@@ -49,6 +49,6 @@ internal static class CommentRelations
     }
 
     private static SqlValue Find(CommentKey? key, ServerView server) =>
-        Text(key is not null && server.Catalog.Defined.Comments.TryGetValue(key, out string? text)
+        Text(key is not null && server.Catalog.Defined.FindComment(key) is { } text
             && key.NumberIn(server.Catalog) is not null ? text : key == s_public.Key ? s_public.Value : null);
 }

@@ -74,11 +74,12 @@ internal static class DependencyRelations
     private static IEnumerable<Edge> Read(ServerView server)
     {
         DependencyGraph graph = new(ContextOf(server));
-        ILookup<uint, NamedObject> objects = NamedObject.AllOf(server.Catalog).ToLookup(static item => item.Oid);
-        foreach (NamedObject item in objects.SelectMany(static same => same))
+        foreach (NamedObject item in NamedObject.InSchemas(server.Objects))
         {
             IEnumerable<uint> needs = graph.PartsOf(item).Where(static part => !IsCreatedLater(part)).SelectMany(static part => part.Needs);
-            foreach (NamedObject needed in needs.Select(CatalogTypes.SourceOf).Except([item.Oid]).SelectMany(oid => objects[oid]))
+            NamedObject schema = NamedObject.Of(server.Objects.FindSchema(item.Schema!)!);
+            foreach (NamedObject needed in needs.Select(CatalogTypes.SourceOf).Except([item.Oid])
+                .Select(oid => oid == schema.Oid ? schema : NamedObject.Find(server.Catalog, oid)).OfType<NamedObject>())
             {
                 // A table is created before the sequences that it owns, so that dependency is left out.
                 if (needed.Relation?.Sequence is not { } sequence || Oids.Of(sequence.OwnerTable) != item.Oid)

@@ -99,9 +99,15 @@ internal static class LockRelations
             Object = (ClassOf(table), table.Kind == LockTargetKind.Definition ? Oids.Of(table.Id) : unchecked((uint)table.Id), 0),
         };
 
-    // The oids of pg_namespace, pg_type, pg_proc and pg_class.
-    private static uint ClassOf(TableLock target) =>
-        target.Kind switch { LockTargetKind.Schema => 2615, LockTargetKind.Type => 1247, LockTargetKind.Routine => 1255, _ => 1259 };
+    // The oids of pg_namespace, pg_type, pg_proc, pg_authid and pg_class.
+    private static uint ClassOf(TableLock target) => target.Kind switch
+    {
+        LockTargetKind.Schema => 2615,
+        LockTargetKind.Type => 1247,
+        LockTargetKind.Routine => 1255,
+        LockTargetKind.Role => 1260,
+        _ => 1259,
+    };
 
     private static LockRow RowOf(AdvisoryLockEntry entry, WaitForGraph graph) =>
         new("advisory", entry.ProcessId, entry.IsShared ? "ShareLock" : "ExclusiveLock", entry.IsGranted)

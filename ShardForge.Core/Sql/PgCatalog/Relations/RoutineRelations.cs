@@ -133,7 +133,7 @@ internal static class RoutineRelations
     };
 
     private static IEnumerable<Entry> RoutinesOf(ServerView server) =>
-        server.Catalog.Defined.Routines.Values.Select(routine => new Entry(routine, server.Catalog));
+        server.Objects.Defined.OfType<Routine>().Select(routine => new Entry(routine, server.Catalog));
 
     private static IEnumerable<Entry> UsableRoutinesOf(ServerView server) =>
         RoutinesOf(server).Where(entry => server.Catalog.Security.May(server.User, NamedObject.Of(entry.Routine), Privileges.Execute));

@@ -18,7 +18,7 @@ internal static class StatisticsRelations
     {
         ["pg_stats"] = new SystemRows<Entry>(Read)
         {
-            Load = LoadAsync,
+            Load = static (server, run) => LoadAsync(server, run, server.Catalog.Tables),
             ["schemaname"] = static entry => Cell.Text(entry.Table.Schema),
             ["tablename"] = static entry => Cell.Text(entry.Table.Name),
             ["attname"] = static entry => Cell.Text(entry.Column.Name),
@@ -33,14 +33,11 @@ internal static class StatisticsRelations
         },
     };
 
-    public static async ValueTask LoadAsync(ServerView server, StatementRun run)
+    public static async ValueTask LoadAsync(ServerView server, StatementRun run, IEnumerable<Table> tables)
     {
-        if (server.Loaded.Statistics is not null)
-            return;
-        Dictionary<long, TableStatistics?> found = [];
-        foreach (Table table in server.Catalog.Tables)
+        Dictionary<long, TableStatistics?> found = server.Loaded.Statistics ??= [];
+        foreach (Table table in tables.Where(table => !found.ContainsKey(table.Id)))
             found[table.Id] = await StoredStatistics.ReadAsync(table, run.Store.ScanAsync, run.Cancellation).ConfigureAwait(false);
-        server.Loaded.Statistics = found;
     }
 
     public static SqlValue CountRows(RelationEntry relation, EvaluationContext context) =>

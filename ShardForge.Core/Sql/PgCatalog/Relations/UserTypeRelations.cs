@@ -32,8 +32,8 @@ internal static class UserTypeRelations
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
         ["pg_type"] =
-            new SystemRows<Entry>(static server => server.Catalog.Types.UserDefined.SelectMany(static type => new[] { type, type.Array },
-            (_, type) => new Entry(type, server.Catalog)))
+            new SystemRows<Entry>(static server => server.Catalog.Types.DefinedBy(server.Objects).SelectMany(
+            static type => new[] { type, type.Array }, (_, type) => new Entry(type, server.Catalog)))
             {
                 IsCached = true,
                 ["oid"] = static entry => Number(entry.Type.Oid),
@@ -63,7 +63,7 @@ internal static class UserTypeRelations
                 ["typacl"] = static entry => AccessList.ToValue(entry.Catalog.Security.GrantsOn(entry.Type.Oid), entry.Catalog.Security),
             }.With("typdefault", DefaultOf).With("typdefaultbin", DefaultOf),
         ["pg_enum"] =
-            new SystemRows<Label>(static server => server.Catalog.Defined.Types.Definitions.SelectMany(static type => type.Labels,
+            new SystemRows<Label>(static server => server.Objects.Types.SelectMany(static type => type.Labels,
             static (type, label) => new Label(type, label)))
             {
                 IsCached = true,
@@ -150,7 +150,7 @@ internal static class UserTypeRelations
         .With("datetime_precision", (row, _) => TypeFacts.TimePrecisionOf(typeOf(row), modifierOf(row)));
 
     private static IEnumerable<Entry> TypesOf(ServerView server, UserTypeKind kind) =>
-        server.Catalog.Defined.Types.Definitions.Where(type => type.Kind == kind)
+        server.Objects.Types.Where(type => type.Kind == kind)
             .Select(type => new Entry(server.Catalog.Types.Get(type.Oid), server.Catalog));
 
     private static IEnumerable<Check> ChecksOf(ServerView server) =>

@@ -54,7 +54,12 @@ internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, Boun
 
     public static ParameterTable CreateParameters(RoutineInstance instance, bool areInRow = false)
     {
-        VariableNames names = new() { Qualifier = instance.Routine.Name, AreInRow = areInRow };
+        VariableNames names = new()
+        {
+            Qualifier = instance.Routine.Name,
+            AreInRow = areInRow,
+            IsOfStoredBody = instance.Routine.BodyKind != RoutineBodyKind.Text,
+        };
         foreach ((int index, RoutineParameter parameter) in instance.Routine.Parameters.Where(static each => each.IsInput).Index())
             names[parameter.Name] = index + 1;
         return new ParameterTable(instance.Inputs, names);

@@ -34,11 +34,19 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     /// <summary>The current definitions of the tables that this change created or altered.</summary>
     public IEnumerable<Table> Tables => _tables.Values.OfType<Table>();
 
-    /// <summary>All tables, with this change applied.</summary>
-    public IEnumerable<Table> AllTables => catalog.Tables.Where(each => !_tables.ContainsKey(each.Id)).Concat(Tables);
+    /// <summary>The sequences that were created or altered, by id. A dropped sequence maps to null.</summary>
+    public IReadOnlyDictionary<long, Sequence?> ChangedSequences => _sequences;
 
-    public IEnumerable<Sequence> AllSequences =>
-        catalog.Sequences.Where(each => !_sequences.ContainsKey(each.Id)).Concat(_sequences.Values.OfType<Sequence>());
+    /// <summary>Returns the tables with the given ids that still exist, and all that this change created or altered.</summary>
+    public IEnumerable<Table> TablesAmong(IEnumerable<long> ids) =>
+        ids.Where(id => !_tables.ContainsKey(id)).Select(catalog.FindTable).OfType<Table>().Concat(Tables);
+
+    /// <summary>Returns the sequences that a table owns, with this change applied.</summary>
+    public Sequence[] SequencesOf(long table) =>
+    [
+        .. catalog.SequencesOf(table).Where(each => !_sequences.ContainsKey(each.Id)),
+        .. _sequences.Values.OfType<Sequence>().Where(each => each.OwnerTable == table),
+    ];
 
     /// <summary>The sequences that need a new state, by id. Null stands before the start of the sequence.</summary>
     public Dictionary<long, SequenceState?> NewStates { get; } = [];
@@ -76,6 +84,9 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     /// <summary>The schemas that get an object, a comment or a privilege.</summary>
     public HashSet<string> UsedSchemas { get; } = [];
 
+    /// <summary>The roles that are changed, or that gain or lose an object, a privilege or a membership.</summary>
+    public HashSet<uint> UsedRoles { get; } = [];
+
     /// <summary>The table to which other transactions may be adding indexes too. Only its new index is written (R43).</summary>
     public long? SharedTable { get; set; }
 
@@ -101,6 +112,8 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     {
         if (item.Kind == ObjectKind.Schema)
             UsedSchemas.Add(item.Name);
+        else if (item.Kind == ObjectKind.Role)
+            UsedRoles.Add(item.Oid);
         else
             UsedObjects.Add(item.Oid);
     }
@@ -210,7 +223,8 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     /// <summary>Returns the foreign keys that reference a table, with this change applied.</summary>
     public IReadOnlyList<Reference> GetReferences(long table) =>
     [
-        .. AllTables.SelectMany(static each => each.ForeignKeys, static (each, key) => new Reference(each, key))
+        .. TablesAmong(catalog.Links.ChildrenOf(table)).SelectMany(static each => each.ForeignKeys,
+                static (each, key) => new Reference(each, key))
             .Where(reference => reference.Key.ReferencedTable == table),
     ];
 
@@ -237,7 +251,11 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     {
         // Build the type now, so that an invalid definition fails here and not when the catalog is next read.
         if (defined is UserType type)
+        {
             catalog.Defined.Types.With(type);
+            ForgetChecks(type.Oid, type.Checks);
+        }
+
         if (defined.Id >= catalog.NextId)
             AssignOwner(NamedObject.Of(defined).Kind, defined.Id, defined.Schema);
         NewNames.Add((defined.Schema, defined.Name));
@@ -252,6 +270,16 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     {
         store.Put(ObjectTables.RowOf(defined).Key, null);
         Forget(defined.Oid);
+        ForgetChecks(defined.Oid, kept: []);
+    }
+
+    private void ForgetChecks(uint domain, IReadOnlyList<DomainCheck> kept)
+    {
+        foreach (DomainCheck check in catalog.Defined.Types.Find(domain)?.Definition?.Checks ?? [])
+        {
+            if (!kept.Any(each => each.Id == check.Id))
+                DeleteComments(catalog.Defined.CommentsOn(Oids.Of(check.Id)).Keys);
+        }
     }
 
     public void Put(Sequence sequence)
@@ -335,32 +363,67 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
                 .OrderBy(static grant => grant.Grantee)));
     }
 
-    public void SetOwner(uint oid, uint owner) =>
+    public void SetOwner(uint oid, uint owner)
+    {
+        UsedRoles.UnionWith([catalog.Security.OwnerOf(oid), owner]);
         Put(SecurityTables.Row(SecurityTables.Owners, Cell.Number(oid), Cell.Number(owner)),
             isKept: owner != SecurityImage.Empty.OwnerOf(oid));
+    }
 
-    public void SetAccess(uint oid, int column, IReadOnlyList<PrivilegeGrant>? grants) =>
+    public void SetAccess(uint oid, int column, IReadOnlyList<PrivilegeGrant>? grants)
+    {
+        UseRoles([.. catalog.Security.GrantsOn(oid, column) ?? [], .. grants ?? []]);
         Put(SecurityTables.Row(SecurityTables.Grants, Cell.Number(oid), Cell.Number(column), SecurityTables.Pack(grants ?? [])),
             isKept: grants is not null && (column == 0 || grants.Count > 0));
+    }
 
-    public void SetDefaultAccess(DefaultAccessKey key, IReadOnlyList<PrivilegeGrant>? grants) =>
+    public void SetDefaultAccess(DefaultAccessKey key, IReadOnlyList<PrivilegeGrant>? grants)
+    {
+        UsedRoles.Add(key.Owner);
+        UseRoles([.. catalog.Security.Defaults.GetValueOrDefault(key) ?? [], .. grants ?? []]);
         Put(SecurityTables.Row(SecurityTables.Defaults, Cell.Number(key.Owner), Cell.Number(key.Schema), Cell.Number(key.Letter),
             SecurityTables.Pack(grants ?? [])), isKept: grants is not null);
+    }
+
+    private void UseRoles(PrivilegeGrant[] grants) =>
+        UsedRoles.UnionWith(grants.SelectMany(static each => (uint[])[each.Grantee, each.Grantor]));
 
     /// <summary>Deletes the owner, privileges and comments of a dropped object.</summary>
     public void Forget(uint oid)
     {
         if (catalog.Security.OwnerOf(oid) != Role.Administrator.Oid)
             SetOwner(oid, SecurityImage.Empty.OwnerOf(oid));
-        foreach ((_, int column) in catalog.Security.Grants.Keys.Where(key => key.Oid == oid))
+        foreach (int column in catalog.Security.ColumnGrantsOn(oid).Keys)
             SetAccess(oid, column, grants: null);
         foreach (DefaultAccessKey key in catalog.Security.Defaults.Keys.Where(key => key.Schema == oid))
             SetDefaultAccess(key, grants: null);
+        DeleteComments(catalog.Defined.CommentsOn(oid).Keys);
+    }
 
-        // Also delete the comments left over from columns, indexes and constraints that were dropped earlier. Other transactions may be
-        // deleting them too, so they are validated only together with the catalog's version.
-        foreach (CommentKey key in catalog.Defined.Comments.Keys.Where(key => key.Oid == oid
-            || key.NumberIn(catalog) is null))
+    /// <summary>Deletes the comments on the columns, indexes and constraints that this change has dropped.</summary>
+    public void ForgetDroppedParts()
+    {
+        foreach ((long id, Table? table) in _tables)
+        {
+            if (catalog.FindTable(id) is not { } old)
+                continue;
+            HashSet<int> columns = [0, .. table?.Columns.Select(static column => column.Id) ?? []];
+            DeleteComments(catalog.Defined.CommentsOn(Oids.Of(id)).Keys.Where(key => !columns.Contains(key.Column)));
+            foreach (long part in PartsOf(old).Except(table is null ? [] : PartsOf(table)))
+                DeleteComments(catalog.Defined.CommentsOn(Oids.Of(part)).Keys);
+        }
+
+        static IEnumerable<long> PartsOf(Table each) =>
+        [
+            .. each.Indexes.Where(static index => !index.IsHidden).Select(static index => index.Oid),
+            .. each.Checks.Select(static check => check.Oid), .. each.ForeignKeys.Select(static key => key.Oid),
+        ];
+    }
+
+    // A comment on a dropped object may have been changed meanwhile without a conflict, so it is validated only with the catalog's version.
+    private void DeleteComments(IEnumerable<CommentKey> keys)
+    {
+        foreach (CommentKey key in keys)
             store.WriteDerived(ObjectTables.RowOf(key, text: null).Key, value: null);
     }
 

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 
@@ -8,6 +9,32 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 internal static class CatalogRows
 {
     public static byte[] VersionKey { get; } = OfVersion(Guid.Empty, 0).Key;
+
+    /// <summary>The key ranges of all rows that make up a <see cref="CatalogImage"/>.</summary>
+    public static IReadOnlyList<PlacedRange> Ranges { get; } =
+        [SystemTables.Everything, SecurityTables.Everything, SystemTables.RangeOf(ObjectTables.All[0].Id, ObjectTables.All[^1].Id)];
+
+    /// <summary>Whether any key is in one of the <see cref="Ranges"/>.</summary>
+    public static bool Contains(byte[] key) => NamespaceKey.NamespaceOf(key) == KeyNamespace.Tables
+        && TableIdOf(key) is > 0 and < Oids.FirstUserId && IsInRanges(key);
+
+    private static bool IsInRanges(byte[] key) => Ranges.Any(range => range.Keys.Contains(key));
+
+    public static long TableIdOf(ReadOnlySpan<byte> key)
+    {
+        key = NamespaceKey.BytesOf(key);
+        return KeyEncoding.ReadInteger(ref key);
+    }
+
+    /// <summary>Returns the id of the relation, type, routine or extension that a row defines, or null for any other row.</summary>
+    public static long? FindObjectId(byte[] key)
+    {
+        ReadOnlySpan<byte> bytes = NamespaceKey.BytesOf(key);
+        long table = KeyEncoding.ReadInteger(ref bytes);
+        KeyEncoding.ReadInteger(ref bytes);
+        return (table >= SystemTables.Tables.Id && table <= SystemTables.Views.Id)
+            || (table >= ObjectTables.Types.Id && table <= ObjectTables.Extensions.Id) ? KeyEncoding.ReadInteger(ref bytes) : null;
+    }
 
     public static IEnumerable<StoredEntry> Of(Table table)
     {
@@ -79,8 +106,14 @@ internal static class CatalogRows
         || Of(left).SelectMany(static row => row.Key.Concat(row.Value!))
             .SequenceEqual(Of(right).SelectMany(static row => row.Key.Concat(row.Value!)));
 
-    public static StoredEntry OfVersion(Guid version, long nextId) =>
-        Row(SystemTables.Version, SqlValue.From(0L), SqlValue.From(version), SqlValue.From(nextId));
+    public static StoredEntry OfVersion(Guid version, long nextId, long number = 0) => Row(SystemTables.Version,
+        SqlValue.From(0L), SqlValue.From(version), SqlValue.From(nextId), number == 0 ? SqlValue.Null : SqlValue.From(number));
+
+    public static (Guid Version, long NextId, long Number) ReadVersion(byte[] value)
+    {
+        SqlValue[] row = SystemTables.Version.Storage.Read(VersionKey, value);
+        return (row[1].Uuid, row[2].Integer, row[3].IsNull ? 0 : row[3].Integer);
+    }
 
     private static SqlValue Text(string? text) => text is null ? SqlValue.Null : SqlValue.From(text);
 

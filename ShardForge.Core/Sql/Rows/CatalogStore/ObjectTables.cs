@@ -1,5 +1,4 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -103,31 +102,4 @@ internal static class ObjectTables
 
     public static StoredEntry RowOfTemporarySchema(string schema, Guid lease) =>
         SecurityTables.Row(Temporary, SqlValue.From(schema), SqlValue.From(lease));
-
-    public static async ValueTask<ObjectImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)
-    {
-        List<(Table Table, SqlValue[] Row)> rows = [];
-        HashSet<byte[]> stored = new(ByteOrder.Instance);
-        IReadOnlyList<Table> tables = All;
-        await foreach ((byte[] key, byte[] value) in store
-            .ScanAsync(SystemTables.RangeOf(tables[0].Id, tables[^1].Id), new ScanOptions(), cancellationToken).ConfigureAwait(false))
-        {
-            ReadOnlySpan<byte> bytes = NamespaceKey.BytesOf(key);
-            Table table = tables[(int)(KeyEncoding.ReadInteger(ref bytes) - tables[0].Id)];
-            rows.Add((table, table.Storage.Read(key, value)));
-            if (table.Id == Types.Id || table.Id == Routines.Id)
-                stored.Add([.. key, .. value]);
-        }
-
-        return new ObjectImage(Of(Types).Select(ToType), Of(Routines).Select(ToRoutine))
-        {
-            Extensions = [.. Of(Extensions).Select(static row => new Extension(row[0].Integer, row[1].Text, row[2].Text))],
-            Comments = Of(Comments).ToDictionary(
-                static row => new CommentKey(row[0].Text, (uint)row[1].Integer, (int)row[2].Integer), static row => row[3].Text),
-            TemporarySchemas = Of(Temporary).ToDictionary(static row => row[0].Text, static row => row[1].Uuid),
-            Stored = stored,
-        };
-
-        IEnumerable<SqlValue[]> Of(Table table) => rows.Where(each => each.Table.Id == table.Id).Select(static each => each.Row);
-    }
 }

@@ -1,6 +1,5 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
-using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 
@@ -48,63 +47,16 @@ internal static class SecurityTables
     public static IReadOnlyList<PrivilegeGrant> Unpack(SqlValue grants) => StoredLists.Unpack(grants, static grant =>
         new PrivilegeGrant((uint)grant[0].Integer, (uint)grant[1].Integer, (Privileges)grant[2].Integer, (Privileges)grant[3].Integer));
 
-    public static Table Get(long id) => id switch
-    {
-        FirstId => Roles,
-        31 => Members,
-        32 => Grants,
-        33 => Owners,
-        _ => Defaults,
-    };
-
     public static PlacedRange Everything { get; } = SystemTables.RangeOf(FirstId, LastId);
 
     /// <summary>Encodes a row as a key and value. For a delete, the columns after the key may be left out.</summary>
     public static StoredEntry Row(Table table, params SqlValue[] values) =>
         new(table.Storage.KeyOf(values), table.Storage.ValueOf(values, transaction: 0));
 
-    public static async ValueTask<SecurityImage> ReadAsync(IRowStore store, CancellationToken cancellationToken)
-    {
-        List<Role> roles = [];
-        List<SqlValue[]> members = [];
-        Dictionary<(uint, int), IReadOnlyList<PrivilegeGrant>> grants = [];
-        Dictionary<DefaultAccessKey, IReadOnlyList<PrivilegeGrant>> defaults = [];
-        Dictionary<uint, uint> owners = [];
-        await foreach (KeyValuePair<byte[], byte[]> entry in store
-            .ScanAsync(Everything, new ScanOptions(), cancellationToken).ConfigureAwait(false))
-        {
-            Table table = TableOf(entry.Key);
-            SqlValue[] row = table.Storage.Read(entry.Key, entry.Value);
-            if (table == Roles)
-                roles.Add(ToRole(row));
-            else if (table == Members)
-                members.Add(row);
-            else if (table == Grants)
-                grants.Add(((uint)row[0].Integer, (int)row[1].Integer), Unpack(row[2]));
-            else if (table == Defaults)
-                defaults.Add(ToKey(row), Unpack(row[3]));
-            else
-                owners.Add((uint)row[0].Integer, (uint)row[1].Integer);
-        }
-
-        HashSet<uint> notInheriting = [.. roles.Where(static role => !role.Has(RoleAttributes.Inherit)).Select(static role => role.Oid)];
-        return new SecurityImage(roles, members.SelectMany(row => ToMemberships(row, oid => !notInheriting.Contains(oid))), owners)
-        {
-            Grants = grants,
-            Defaults = defaults,
-        };
-    }
-
-    private static DefaultAccessKey ToKey(SqlValue[] row) =>
+    public static DefaultAccessKey ToKey(SqlValue[] row) =>
         new((uint)row[0].Integer, (uint)row[1].Integer, DefaultAccessKey.KindOf((char)row[2].Integer));
 
-    private static Table TableOf(byte[] key)
-    {
-        ReadOnlySpan<byte> bytes = NamespaceKey.BytesOf(key);
-        return Get(KeyEncoding.ReadInteger(ref bytes));
-    }
-
-    private static Role ToRole(SqlValue[] row) => new((uint)row[1].Integer, row[0].Text)
+    public static Role ToRole(SqlValue[] row) => new((uint)row[1].Integer, row[0].Text)
     {
         Attributes = (RoleAttributes)row[2].Integer,
         ConnectionLimit = (int)row[3].Integer,

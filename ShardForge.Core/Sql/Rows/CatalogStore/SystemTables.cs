@@ -6,7 +6,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 
 /// <summary>The system tables that store the catalog. As in every table, their column ids must never change.</summary>
 /// <remarks><code>
-/// 1 version       (only: 0)         version, next id                                      every change writes it (R43)
+/// 1 version       (only: 0)         version, next id, number in the log                   every change writes it (R43)
 /// 2 schemas       (name)            oid
 /// 3 tables        (id)              schema, name, next part id, epoch, oid, storage
 /// 4 columns       (table, id)       position, name, type, modifier, flags, default, missing, sequence, generated
@@ -15,6 +15,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// 7 sequences     (id)              schema, name, start, increment, min, max, cycle, owner, state
 /// 8 references    (table, id)       name, columns, target, target columns, flags, actions, oid
 /// 9 views         (id)              schema, name, query, columns, sources, their columns, options, flags
+/// 10 changes                        see CatalogLog
 /// 20 sequence values (state)        last, is called, node, reservation
 /// 21 epochs       (table, part)     see TableEpoch
 /// 22 dropped      (prefix of keys)  see DroppedRangeSweeper
@@ -31,8 +32,8 @@ internal static class SystemTables
 {
     private const int LastCatalogId = 9;
 
-    public static readonly Table Version =
-        Define(1, "version", 1, ("only", SqlTypes.Int4), ("version", SqlTypes.Uuid), ("next_id", SqlTypes.Int8));
+    public static readonly Table Version = Define(
+        1, "version", 1, ("only", SqlTypes.Int4), ("version", SqlTypes.Uuid), ("next_id", SqlTypes.Int8), ("number", SqlTypes.Int8));
 
     public static readonly Table Schemas = Define(2, "schemas", 1, ("name", SqlTypes.Text), ("oid", SqlTypes.Int8));
 
@@ -80,11 +81,8 @@ internal static class SystemTables
         20, "sequence_values", 1, ("id", SqlTypes.Int8), ("last", SqlTypes.Int8), ("is_called", SqlTypes.Boolean), ("node", SqlTypes.Text),
         ("reservation", SqlTypes.Uuid));
 
-    /// <summary>The tables from which a <see cref="CatalogImage"/> is loaded.</summary>
-    public static IReadOnlyList<Table> All { get; } =
-        [Version, Schemas, Tables, Columns, Indexes, Constraints, Sequences, References, Views];
-
-    public static Table Get(long id) => All[(int)id - 1];
+    /// <summary>The system tables that together define a table. Their keys begin with its id.</summary>
+    public static IReadOnlyList<Table> OfTables { get; } = [Tables, Columns, Indexes, Constraints, References];
 
     /// <summary>The slot that holds the catalog, which is the hash of an empty partition key.</summary>
     public static Slot Slot { get; } = ShardForge.Slot.OfPartitionKey([]);

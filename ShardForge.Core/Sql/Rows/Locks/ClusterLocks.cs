@@ -40,11 +40,14 @@ internal sealed class ClusterLocks : IPeerRequestHandler
         StrongLockAnswer own = await here.ConfigureAwait(false);
         StrongLockAnswer[] answers =
             [own, .. replies.Where(static reply => reply is [_]).Select(static reply => (StrongLockAnswer)reply![0])];
+        if (answers.Max() == StrongLockAnswer.Incomplete)
+            return StrongLockAnswer.Incomplete;
         return isFreeAtOlder && Array.IndexOf(answers, StrongLockAnswer.Refused) < 0 ? answers.Max() : StrongLockAnswer.Refused;
     }
 
     private async ValueTask<StrongLockAnswer> AnswerAsync(StrongLockMessage message) =>
         await Local.AnswerAsync(message).ConfigureAwait(false) ? StrongLockAnswer.Free
+        : Local.LacksStartOf(message) ? StrongLockAnswer.Incomplete
         : Local.IsContended(message) ? StrongLockAnswer.Contended : StrongLockAnswer.Refused;
 
     /// <summary>

@@ -37,6 +37,9 @@ internal sealed class NodeTableLocks
     {
         public StrongLockMessage Message { get; set; } = message;
 
+        /// <summary>All held locks, including those that the last message has left out.</summary>
+        public List<TableLock> Held { get; } = [];
+
         public long HeardAt { get; set; }
 
         public Request? Request { get; set; }
@@ -234,12 +237,25 @@ internal sealed class NodeTableLocks
         }
 
         return _strong.Values.Any(holder => holder.Message is { Pending: { } claim } other && other.ProcessId == processId
-            && (claim.IsNoWait || claim.Ticket > request.Ticket) && !Array.Exists(other.Held, request.Wanted.ConflictsWith));
+            && (claim.IsNoWait || claim.Ticket > request.Ticket) && !holder.Held.Exists(request.Wanted.ConflictsWith));
     }
 
-    /// <returns>Null if a newer message has overtaken this one.</returns>
+    /// <summary>Whether a message leaves out locks that this node has never heard of, or has let expire.</summary>
+    public bool LacksStartOf(StrongLockMessage message)
+    {
+        lock (_gate)
+            return LacksStartLocked(message);
+    }
+
+    private bool LacksStartLocked(StrongLockMessage message) => message.OmittedCount > 0
+        && !(_strong.TryGetValue(message.Session, out StrongHolder? holder) && holder.Message.Series == message.Series
+            && holder.Held.Count >= message.OmittedCount);
+
+    /// <returns>Null if a newer message has overtaken this one, or if it is incomplete.</returns>
     private StrongHolder? ApplyLocked(StrongLockMessage message)
     {
+        if (LacksStartLocked(message))
+            return null;
         if (!_strong.TryGetValue(message.Session, out StrongHolder? holder))
             _strong.Add(message.Session, holder = new StrongHolder(message with { Version = -1, Held = [], Pending = null }));
         if (message.Version < holder.Message.Version)
@@ -253,12 +269,14 @@ internal sealed class NodeTableLocks
     private void ReplaceLocked(StrongHolder holder, StrongLockMessage message)
     {
         // The new counts are added before the old ones are subtracted, so that no weak lock slips in between.
-        Count(message, 1);
-        IEnumerable<TableLock> before = holder.Request is { IsGranted: true } reserved
-            ? holder.Message.Held.Append(reserved.Wanted) : holder.Message.Held;
+        List<TableLock> replaced = holder.Held[message.OmittedCount..];
+        Count(message.Held, message.Pending, 1);
+        IEnumerable<TableLock> before = holder.Request is { IsGranted: true } reserved ? replaced.Append(reserved.Wanted) : replaced;
         foreach (TableLock released in before.Except(message.Held))
             Volatile.Write(ref _releasedAt[StripeOf(released)], ++_clock);
-        Count(holder.Message, -1);
+        Count(replaced, holder.Message.Pending, -1);
+        holder.Held.RemoveRange(message.OmittedCount, replaced.Count);
+        holder.Held.AddRange(message.Held);
         holder.Message = message;
         if (holder.Request is { } old && old.Ticket != message.Pending?.Ticket)
         {
@@ -280,11 +298,11 @@ internal sealed class NodeTableLocks
         ServeLocked();
     }
 
-    private void Count(StrongLockMessage message, int change)
+    private void Count(IEnumerable<TableLock> locks, StrongLockRequest? pending, int change)
     {
-        foreach (TableLock held in message.Held)
+        foreach (TableLock held in locks)
             Interlocked.Add(ref _strongCounts[StripeOf(held)], change);
-        if (message.Pending is { } pending)
+        if (pending is not null)
             Interlocked.Add(ref _strongCounts[StripeOf(pending.Lock)], change);
     }
 
@@ -295,7 +313,7 @@ internal sealed class NodeTableLocks
             if (Stopwatch.GetElapsedTime(holder.HeardAt) <= Life || IsAliveHereLocked(holder.Message))
                 continue;
             _strong.Remove(id);
-            ReplaceLocked(holder, holder.Message with { Held = [], Pending = null });
+            ReplaceLocked(holder, holder.Message with { Held = [], OmittedCount = 0, Pending = null });
         }
     }
 
@@ -349,7 +367,7 @@ internal sealed class NodeTableLocks
             yield break;
         foreach ((OperationId id, StrongHolder holder) in _strong)
         {
-            if (id != request.Session && (Array.Exists(holder.Message.Held, request.Wanted.ConflictsWith)
+            if (id != request.Session && (holder.Held.Exists(request.Wanted.ConflictsWith)
                 || (holder.Request is { IsGranted: true } reserved && reserved.Wanted.ConflictsWith(request.Wanted))))
             {
                 yield return new WaitEdge(request.ProcessId, holder.Message.ProcessId);

@@ -1,5 +1,8 @@
+using System.Collections.Immutable;
 using System.Diagnostics;
+using System.Runtime.InteropServices;
 using ShardForge.Common;
+using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
 using ShardForge.Transactions;
 
@@ -12,15 +15,22 @@ namespace ShardForge.Sql.Rows.Locks;
 /// </remarks>
 internal sealed class SessionTableLocks : IDisposable
 {
+    // From this number of locks, they are indexed, and requests no longer repeat them.
+    private const int ManyLocks = 32;
+
     private static readonly TimeSpan s_firstHold = TimeSpan.FromMilliseconds(250), s_timeAside = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan s_contendedPause = TimeSpan.FromMilliseconds(1);
 
     private readonly IRowsSession _session;
     private readonly ClusterLocks _cluster;
     private readonly TransactionContext _context;
-    private volatile StrongLockMessage? _told;
-    private long _version;
-    private int _isRenewing;
+    private ImmutableList<TableLock> _strong = [];
+    private Dictionary<TableLock, int>? _modes;
+    private volatile State? _told;
+    private long _version, _series;
+    private int _isRenewing, _sentCount, _indexedCount;
+
+    private sealed record State(long Version, long Series, ImmutableList<TableLock> Held, StrongLockRequest? Pending);
 
     public SessionTableLocks(IRowsSession session)
     {
@@ -37,7 +47,21 @@ internal sealed class SessionTableLocks : IDisposable
     /// <summary>The position that a savepoint remembers for <see cref="ReleaseSince"/>.</summary>
     public int Mark => Shared.Held.Count;
 
-    public bool Holds(TableLock wanted) => (Shared.ModesOn(wanted) & wanted.Mode.Bit()) != 0;
+    public bool Holds(TableLock wanted) => (ModesOn(wanted) & wanted.Mode.Bit()) != 0;
+
+    /// <summary>Returns a bit mask of the modes held on the lock's target.</summary>
+    public int ModesOn(TableLock target)
+    {
+        if (Shared.Held.Count < ManyLocks)
+            return Shared.ModesOn(target);
+        for (_modes ??= []; _indexedCount < Shared.Held.Count; _indexedCount++)
+        {
+            TableLock held = Shared.Held[_indexedCount].Lock;
+            CollectionsMarshal.GetValueRefOrAddDefault(_modes, held with { Mode = TableLockMode.None }, out _) |= held.Mode.Bit();
+        }
+
+        return _modes.GetValueOrDefault(target with { Mode = TableLockMode.None });
+    }
 
     /// <summary>Returns true if the lock is already held, or is weak and could be taken without queueing.</summary>
     public bool TryTake(TableLock wanted) => Holds(wanted) || (wanted.Mode.IsWeak() && _cluster.Local.TryTakeAtOnce(Shared, wanted));
@@ -154,7 +178,8 @@ internal sealed class SessionTableLocks : IDisposable
                     Shared.Held.Add((wanted, 0));
 
                 // The nodes already treat the reservation like a held lock, so they can learn of the grant with the next message.
-                _told = NewMessage(pending: null);
+                _strong = _strong.Add(wanted);
+                _told = NewState(pending: null);
             }
             else
             {
@@ -166,23 +191,31 @@ internal sealed class SessionTableLocks : IDisposable
     private async ValueTask<StrongLockRequest> NewRequestAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken) =>
         new(
         wanted, (await _session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value,
-        Shared.ModesOn(wanted), step);
+        ModesOn(wanted), step);
 
     // A session passes the waiters that wait for a mode which it holds. With NOWAIT it fails behind them, as in PostgreSQL 16.
-    private int ModesToPassWaiters(TableLock wanted, bool waits) => waits ? Shared.ModesOn(wanted) : 0;
+    private int ModesToPassWaiters(TableLock wanted, bool waits) => waits ? ModesOn(wanted) : 0;
 
-    private StrongLockMessage NewMessage(StrongLockRequest? pending) => new(Shared.Id.High, Shared.Id.Low, Shared.ProcessId, ++_version,
-        [.. Shared.Held.Select(static each => each.Lock).Where(static held => !held.Mode.IsWeak())], pending);
+    private State NewState(StrongLockRequest? pending) => new(++_version, _series, _strong, pending);
+
+    private Task<StrongLockAnswer> BroadcastAsync(State state, int omitted = 0) => _cluster.BroadcastAsync(new StrongLockMessage(
+        Shared.Id.High, Shared.Id.Low, Shared.ProcessId, state.Version, [.. state.Held.GetRange(omitted, state.Held.Count - omitted)],
+        state.Pending)
+    { OmittedCount = omitted, Series = state.Series });
 
     private async Task<bool> TellAsync(StrongLockRequest pending, CancellationToken cancellationToken)
     {
         // A contended claim is decided by the next round, unless the other session's node cannot be reached.
         for (long begun = Stopwatch.GetTimestamp(); ;)
         {
-            Task<StrongLockAnswer> telling = _cluster.BroadcastAsync(_told = NewMessage(pending));
+            int omitted = _sentCount >= ManyLocks && _context.Features.AreKnown(FeatureLevels.Locks) ? _sentCount : 0;
+            Task<StrongLockAnswer> telling = BroadcastAsync(_told = NewState(pending), omitted);
             if (Interlocked.Exchange(ref _isRenewing, 1) == 0)
                 _context.Background.Track(RenewAsync());
             StrongLockAnswer answer = await telling.WaitAsync(cancellationToken).ConfigureAwait(false);
+            _sentCount = answer == StrongLockAnswer.Incomplete ? 0 : _strong.Count;
+            if (answer == StrongLockAnswer.Incomplete)
+                continue;
             TimeSpan waited = Stopwatch.GetElapsedTime(begun);
             if (answer != StrongLockAnswer.Contended || waited > NodeTableLocks.Life)
                 return answer == StrongLockAnswer.Free;
@@ -192,7 +225,9 @@ internal sealed class SessionTableLocks : IDisposable
 
     private void Announce()
     {
-        Task telling = _cluster.BroadcastAsync(_told = NewMessage(pending: null));
+        _strong = [.. Shared.Held.Select(static each => each.Lock).Where(static held => !held.Mode.IsWeak())];
+        (_series, _sentCount) = (_series + 1, 0);
+        Task telling = BroadcastAsync(_told = NewState(pending: null));
         _context.Background.Track(Released = Released.IsCompleted ? telling : Task.WhenAll(Released, telling));
     }
 
@@ -201,16 +236,16 @@ internal sealed class SessionTableLocks : IDisposable
     {
         do
         {
-            while (_told is { Held.Length: > 0 } or { Pending: not null } && !_context.Stopping.IsCancellationRequested)
+            while (_told is { Held.Count: > 0 } or { Pending: not null } && !_context.Stopping.IsCancellationRequested)
             {
                 await Task.Delay(NodeTableLocks.Poll, _context.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-                if (_told is ({ Held.Length: > 0 } or { Pending: not null }) and var told && Shared.Transaction?.IsOverdue != true)
-                    _context.Background.Track(_cluster.BroadcastAsync(told));
+                if (_told is ({ Held.Count: > 0 } or { Pending: not null }) and var told && Shared.Transaction?.IsOverdue != true)
+                    _context.Background.Track(BroadcastAsync(told));
             }
 
             Volatile.Write(ref _isRenewing, 0);
         }
-        while (_told is { Held.Length: > 0 } or { Pending: not null } && !_context.Stopping.IsCancellationRequested
+        while (_told is { Held.Count: > 0 } or { Pending: not null } && !_context.Stopping.IsCancellationRequested
             && Interlocked.Exchange(ref _isRenewing, 1) == 0);
     }
 
@@ -225,6 +260,7 @@ internal sealed class SessionTableLocks : IDisposable
                 continue;
             lock (Shared.Gate)
                 Shared.Held.RemoveAt(at);
+            (_modes, _indexedCount) = (null, 0);
             hadStrong |= !held.Mode.IsWeak();
             _cluster.Local.NoteReleased(held);
         }
@@ -240,6 +276,7 @@ internal sealed class SessionTableLocks : IDisposable
         TableLockMode lower = held.Mode == TableLockMode.Share ? TableLockMode.IndexBuild : TableLockMode.ShareUpdateExclusive;
         lock (Shared.Gate)
             Shared.Held[at] = (held with { Mode = lower }, 0);
+        (_modes, _indexedCount) = (null, 0);
         Announce();
     }
 

@@ -33,15 +33,25 @@ internal enum StrongLockAnswer : byte
 
     /// <summary>A NOWAIT request conflicts only with other requests that may still give way, so it has to ask again.</summary>
     Contended = 2,
+
+    /// <summary>The message leaves out locks that the node does not know, so it has to be sent again in full.</summary>
+    Incomplete = 3,
 }
 
 /// <summary>The held and requested strong locks of one session, as broadcast to every node (R63).</summary>
 /// <remarks>
-/// Each message has the full state and an increasing <paramref name="Version"/>, so it may be lost, repeated or reordered.
+/// Each message has the full state and an increasing <paramref name="Version"/>, so it may be lost, repeated or reordered. A request
+/// of a session with many locks may leave out those that it has sent before, so that n locks do not cost n squared.
 /// </remarks>
 internal sealed record StrongLockMessage(ulong SessionHigh, ulong SessionLow, int ProcessId, long Version, TableLock[] Held,
     StrongLockRequest? Pending)
 {
+    /// <summary>The number of locks that are left out before <see cref="Held"/>.</summary>
+    public int OmittedCount { get; init; }
+
+    /// <summary>A number that stays the same while the session only adds locks.</summary>
+    public long Series { get; init; }
+
     [JsonIgnore]
     public OperationId Session => new(SessionHigh, SessionLow);
 }

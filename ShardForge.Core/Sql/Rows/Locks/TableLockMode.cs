@@ -56,7 +56,7 @@ internal enum LockTargetKind : byte
     /// <summary>A name that is about to be created in a schema, identified by its hash.</summary>
     Name = 2,
 
-    /// <summary>The whole catalog. DDL locks it in shared mode, or exclusively to drop a role or to change all that a role owns.</summary>
+    /// <summary>The whole catalog. DDL locks it in shared mode, or exclusively to rename a role or alter the database.</summary>
     Catalog = 3,
 
     /// <summary>A schema, by its oid.</summary>
@@ -70,6 +70,9 @@ internal enum LockTargetKind : byte
 
     /// <summary>The privileges on a relation, by its oid.</summary>
     Privileges = 7,
+
+    /// <summary>A role, by its oid.</summary>
+    Role = 8,
 }
 
 [StructLayout(LayoutKind.Auto)]

@@ -42,7 +42,7 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
     public void NoteCatalogRead(long? clock = null) => _catalogClock = clock ?? session.Engine.Locks.Local.Clock;
 
     /// <summary>Returns a bit mask of the lock modes held on a relation.</summary>
-    public int ModesOn(long relation) => Locks.Shared.ModesOn(new TableLock(relation, TableLockMode.None));
+    public int ModesOn(long relation) => Locks.ModesOn(new TableLock(relation, TableLockMode.None));
 
     public bool KeepsWritersOutOf(long table) => TableLockMode.RowExclusive.ConflictsWithAny(ModesOn(table));
 

@@ -80,7 +80,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         SharedKey row = _definitions.GetValueOrDefault(rule.Id)?.Row ?? new SharedKey(CatalogRows.KeyOfSequence(rule.Id));
         byte[] stored = await row.AskNewest(client.Context).WaitAsync(cancellationToken).ConfigureAwait(false)
             ?? throw new SqlException(SqlState.UndefinedTable, "the sequence was dropped by another transaction");
-        rule = SequenceRule.Of(CatalogReader.ToSequence(SystemTables.Sequences.Storage.Read(row.Key, stored)));
+        rule = SequenceRule.Of(CatalogBuilder.ToSequence(SystemTables.Sequences.Storage.Read(row.Key, stored)));
         _definitions[rule.Id] = new Definition(row, stored, rule);
         return rule;
     }

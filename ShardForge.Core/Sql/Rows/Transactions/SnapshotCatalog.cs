@@ -63,7 +63,8 @@ internal sealed class SnapshotCatalog(TransactionStore store)
     {
         List<KeyRange> hidden = [];
         HashSet<TableIndex> unreadable = new(ReferenceEqualityComparer.Instance);
-        foreach (Table table in present.Tables.Where(table => store.Schema?.IsPrivate(table) != true))
+        foreach (Table table in CatalogDifference.OfObjects(first, present).Select(present.FindTable).OfType<Table>()
+            .Where(table => store.Schema?.IsPrivate(table) != true))
         {
             if (first.FindTable(table.Id) is { } old && !WasRewritten(old, table))
                 unreadable.UnionWith(table.Indexes.Where(index => !old.Indexes.Any(known => known.StorageId == index.StorageId)));

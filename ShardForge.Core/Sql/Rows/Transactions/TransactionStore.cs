@@ -4,6 +4,7 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Storage;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Rows.Transactions;
@@ -116,6 +117,9 @@ internal sealed class TransactionStore : StoreView
 
     /// <summary>The ranges that must not change between the timestamp at which they were read and the commit.</summary>
     public List<(PlacedRange Range, Timestamp Moment)> UnchangedRanges => field ??= [];
+
+    /// <summary>The transaction's own catalog, or null if it has written no catalog row.</summary>
+    public UncommittedCatalog? Uncommitted { get; private set; }
 
     public bool HasChangedCatalog => Schema is not null && Transaction.Writes.Contains(CatalogRows.VersionKey);
 
@@ -252,13 +256,18 @@ internal sealed class TransactionStore : StoreView
         // The catalog's version row is locked at commit, and is validated from the timestamp of that lock.
         if (!IsPrivate(key) && (Schema is null || !key.AsSpan().SequenceEqual(CatalogRows.VersionKey)))
             Transaction.Rows.ValidateFrom(key, Timestamp.Later(CatalogAt, _rowVersion), evenUnwritten: false);
-        Transaction.PutOwned(key, value);
+        WriteDerived(key, value);
     }
 
     /// <summary>
     /// Writes a key that changes only together with a row that the transaction writes, such as an entry of a plain index.
     /// </summary>
-    public void WriteDerived(byte[] key, byte[]? value) => Transaction.PutOwned(key, value);
+    public void WriteDerived(byte[] key, byte[]? value)
+    {
+        Transaction.PutOwned(key, value);
+        if (CatalogRows.Contains(key))
+            (Uncommitted ??= new UncommittedCatalog(this)).Put(key, value);
+    }
 
     /// <summary>Begins a batch of row changes, after staging the earlier ones if they take too much memory (R84).</summary>
     /// <remarks>A batch relies on what its locks have read back, so a function that it calls stages nothing.</remarks>
@@ -297,6 +306,7 @@ internal sealed class TransactionStore : StoreView
         TransactionWrites.Savepoint savepoint = Transaction.SetSavepoint();
         Action? undoDeferred = DeferredChecks?.SetSavepoint();
         object? schema = Schema?.Mark;
+        SortedMap catalogRows = Uncommitted?.Writes ?? SortedMap.Empty;
         RowTraces traces = Rows.Traces;
         Timestamp loadedUpTo = PrivateAt;
         (int rows, int droppedCount, int rangeCount) = (Transaction.Rows.Mark(), DroppedKeys.Count, UnchangedRanges.Count);
@@ -305,6 +315,7 @@ internal sealed class TransactionStore : StoreView
             Transaction.TryRollbackTo(savepoint);
             Transaction.Rows.RollbackTo(rows);
             Rows.Traces = traces;
+            Uncommitted?.Writes = catalogRows;
             if (undoDeferred is null)
                 DeferredChecks = null;
             undoDeferred?.Invoke();

@@ -99,7 +99,7 @@ internal sealed class TemporaryObjects(SqlSession session)
             return;
         CatalogImage catalog = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         DdlContext context = new(store, catalog, session.CreateContext(catalog), cancellationToken);
-        foreach (Table table in catalog.Tables.Where(table => table.Schema == Schema && _actions.ContainsKey(table.Id)))
+        foreach (Table table in catalog.TablesIn(Schema!).Where(table => _actions.ContainsKey(table.Id)))
         {
             ObjectName name = new(0, Schema, table.Name);
             PlacedRange rows = new(NamespaceKey.Prefix(KeyNamespace.Tables, table.Storage.PrefixOf(table.PrimaryKey)), SlotRange.All);
@@ -141,8 +141,7 @@ internal sealed class TemporaryObjects(SqlSession session)
         await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
         DdlContext own = await new DdlContext(store, CatalogImage.Empty, session.CreateContext(CatalogImage.Empty),
             cancellationToken).ReloadAsync(checksNothing: true).ConfigureAwait(false);
-        await new ObjectDrops(own).DropAsync([.. NamedObject.AllOf(own.Catalog).Where(each => each.Schema == schema)], isCascade: true)
-            .ConfigureAwait(false);
+        await new ObjectDrops(own).DropAsync([.. NamedObject.AllIn(own.Catalog, schema)], isCascade: true).ConfigureAwait(false);
     }
 
     /// <summary>Abandons the schema, which the node then drops in the background.</summary>

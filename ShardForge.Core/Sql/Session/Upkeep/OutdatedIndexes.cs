@@ -2,6 +2,7 @@ using Microsoft.Extensions.Logging;
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
@@ -22,6 +23,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
 
     // The backoff after a failed rebuild, by index oid: its length in rounds, and the rounds left. It doubles with each failure.
     private readonly Dictionary<long, (long Rounds, long Left)> _pauses = [];
+    private CatalogImage? _upToDate;
 
     public async Task RunAsync()
     {
@@ -31,7 +33,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
             {
                 await Task.Delay(_service.Round, _context.Stopping).ConfigureAwait(false);
                 (Table, TableIndex)[] outdated =
-                    _service.LeadsCatalogShard ? [.. FindAll(await ReadCatalogAsync().ConfigureAwait(false))] : [];
+                    _service.LeadsCatalogShard ? FindAll(await ReadCatalogAsync().ConfigureAwait(false)) : [];
                 foreach ((Table table, TableIndex index) in outdated)
                     await HandleAsync(table, index).ConfigureAwait(false);
                 if (!outdated.Any(each => _pauses.ContainsKey(each.Item2.Oid)))
@@ -45,11 +47,21 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         }
     }
 
-    private static IEnumerable<(Table, TableIndex)> FindAll(CatalogImage catalog) =>
-        from table in catalog.Tables
-        from index in table.Indexes
-        where !SchemaNames.IsTemporary(table.Schema) && table.Storage.IsOutdated(index)
-        select (table, index);
+    // Finding out binds the index expressions, so only the tables that have changed since the last round without a finding are checked.
+    private (Table, TableIndex)[] FindAll(CatalogImage catalog)
+    {
+        IEnumerable<long> tables = _upToDate?.Defined.IsKeptBy(catalog.Defined) == true
+            ? CatalogDifference.OfObjects(_upToDate, catalog).Order() : catalog.Links.With(CatalogMark.ComputedIndex);
+        (Table, TableIndex)[] outdated =
+        [
+            .. from table in tables.Select(catalog.FindTable).OfType<Table>()
+               from index in table.Indexes
+               where !SchemaNames.IsTemporary(table.Schema) && table.Storage.IsOutdated(index)
+               select (table, index),
+        ];
+        _upToDate = outdated.Length == 0 ? catalog : null;
+        return outdated;
+    }
 
     private async ValueTask<CatalogImage> ReadCatalogAsync()
     {

@@ -71,7 +71,8 @@ internal sealed class CallParser(Grammar grammar)
                 3 => new ObjectName(first.Position, parts[1], parts[2]) { Catalog = parts[0] },
                 _ => throw TokenReader.TooManyParts(first.Position, parts),
             };
-            return isCall ? ParseCall(name) : ParseLiteralOf(new TypeReference(first.Position, name, [], 0));
+            return isCall ? ParseCall(name)
+                : ParseLiteralOf(new TypeReference(first.Position, name, [], 0) { IsStored = _grammar.IsStored });
         }
 
         return _grammar.Expressions.ParseParts(new ColumnReference(first.Position, parts) { IsStored = _grammar.IsStored });
@@ -101,7 +102,7 @@ internal sealed class CallParser(Grammar grammar)
     {
         FunctionCall call = ParseArguments(name) with { IsStored = _grammar.IsStored };
         if (_tokens.Current.Kind == TokenKind.String && call is { IsStar: false, IsDistinct: false, IsVariadic: false, OrderBy.Count: 0 })
-            return ParseLiteralOf(new TypeReference(name.Position, name, ToModifiers(call), 0));
+            return ParseLiteralOf(new TypeReference(name.Position, name, ToModifiers(call), 0) { IsStored = _grammar.IsStored });
 
         if (_tokens.Accept("within", "group"))
         {

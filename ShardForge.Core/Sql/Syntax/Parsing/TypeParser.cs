@@ -66,7 +66,7 @@ internal sealed class TypeParser(Grammar grammar)
         // A keyword that starts a special expression cannot be a type name unless it is schema-qualified.
         string first = TokenReader.IsFunctionName(_tokens.Current) ? _tokens.Take().Text : throw _tokens.Unexpected();
         ObjectName name = _tokens.QualifiedName(position, first);
-        return new TypeReference(position, name, ParseModifiers(), 0);
+        return new TypeReference(position, name, ParseModifiers(), 0) { IsStored = grammar.IsStored };
     }
 
     private TypeReference? ParseBuiltIn(int position)

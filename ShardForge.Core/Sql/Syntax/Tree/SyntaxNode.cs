@@ -43,6 +43,9 @@ internal sealed record TypeReference(int Position, ObjectName Name, IReadOnlyLis
     /// <summary>Whether <c>%type</c> was written, so that the name refers to a column.</summary>
     public bool IsOfColumn { get; init; }
 
+    /// <summary>Whether the name comes from an expression in the catalog, whose author needed the privilege on its schema.</summary>
+    internal bool IsStored { get; init; }
+
     public static TypeReference BuiltIn(int position, string name, params int[] modifiers) =>
         new(position, ObjectName.BuiltIn(position, name), modifiers, 0);
 }

@@ -107,7 +107,8 @@ internal sealed class DeferredConstraints : IDeferredChecks
     }
 
     private static IEnumerable<(long, int, ConstraintTiming)> Find(ObjectName name, CatalogImage catalog, EvaluationContext context) =>
-        catalog.Tables.Where(table => name.Schema is { } schema ? table.Schema == schema : context.SearchPath.Contains(table.Schema))
+        catalog.Links.Named(name.Name).Select(catalog.FindTable).OfType<Table>()
+            .Where(table => name.Schema is { } schema ? table.Schema == schema : context.SearchPath.Contains(table.Schema))
             .SelectMany(table => table.ForeignKeys.Where(key => key.Name == name.Name).Select(key => (table.Id, key.Id, key.Timing))
                 .Concat(table.Indexes.Where(index => index.IsConstraint && index.Name == name.Name)
                     .Select(index => (table.Id, index.Id, index.Timing))));
