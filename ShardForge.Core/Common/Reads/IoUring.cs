@@ -47,6 +47,8 @@ internal sealed unsafe class IoUring : IDisposable
 
     private ref uint CompletionTail => ref Word(21);
 
+    private int Queued => (int)(SubmissionTail - Volatile.Read(ref SubmissionHead));
+
     /// <summary>Creates a ring for up to this many operations in flight. Returns null if the kernel refuses or is too old.</summary>
     public static IoUring? TryCreate(int entries)
     {
@@ -69,12 +71,15 @@ internal sealed unsafe class IoUring : IDisposable
     /// <summary>Queues an operation that completes when a descriptor becomes readable (<c>POLLIN</c>).</summary>
     public void AddPoll(int tag, int descriptor) => Add(PollOperation, tag, descriptor, 0, null, 0, events: 1);
 
+    /// <summary>Submits the queued operations without waiting. After an error they stay queued for the next call.</summary>
+    public void Submit() => _ = LinuxCalls.EnterRing(_descriptor, Queued, waits: false);
+
     /// <summary>
     /// Submits the queued operations and waits for a completion. It may return early. False means that the ring is unusable.
     /// </summary>
     public bool TrySubmitAndWait()
     {
-        if (LinuxCalls.EnterRing(_descriptor, (int)(SubmissionTail - Volatile.Read(ref SubmissionHead))) >= 0)
+        if (LinuxCalls.EnterRing(_descriptor, Queued, waits: true) >= 0)
             return true;
         int error = Marshal.GetLastPInvokeError();
         if (error is LinuxCalls.TryAgain or LinuxCalls.Busy)

@@ -1,5 +1,4 @@
 using System.Diagnostics;
-using System.Runtime.InteropServices;
 
 namespace ShardForge.Common;
 
@@ -16,7 +15,12 @@ internal sealed unsafe class IoUringReader
     private const string Variable = "SHARDFORGE_IO_URING";
 
     /// <summary>The most reads in flight. One more entry of the ring is for the eventfd.</summary>
-    private const int DepthMax = 255, WakeTag = DepthMax;
+    private const int DepthMax = RingBuffers.Slots - 1, WakeTag = DepthMax;
+
+    /// <summary>
+    /// The kernel prepares all reads of a submission before it starts the first. With small ones, the device works in the meantime.
+    /// </summary>
+    private const int ReadsPerSubmission = 8;
 
     /// <summary>How long reader threads are used after a refusal, which may have been a passing lack of memory or descriptors.</summary>
     private static readonly TimeSpan s_refusalLife = TimeSpan.FromMinutes(1);
@@ -29,10 +33,11 @@ internal sealed unsafe class IoUringReader
 
     private readonly IoUring _ring;
     private readonly int _event;
+    private readonly RingBuffers _buffers = new();
     private readonly Request[] _inFlight = new Request[DepthMax];
     private readonly Stack<int> _freeTags = new(Enumerable.Range(0, DepthMax));
     private readonly List<int> _newTags = new(DepthMax);
-    private bool _isPolling;
+    private bool _isPolling, _hasGivenUp;
     private bool _needsWake;      // guarded by the gate
 
     private IoUringReader(IoUring ring, int wakeEvent) => (_ring, _event) = (ring, wakeEvent);
@@ -107,8 +112,13 @@ internal sealed unsafe class IoUringReader
     {
         while (TryTakeWaiting())
         {
-            foreach (int tag in _newTags)
-                Submit(tag);
+            for (int index = 0; index < _newTags.Count; index++)
+            {
+                if (index > 0 && index % ReadsPerSubmission == 0)
+                    _ring.Submit();
+                Add(_newTags[index]);
+            }
+
             if (_freeTags.Count == DepthMax)
                 continue;
             if (!_isPolling)
@@ -150,7 +160,7 @@ internal sealed unsafe class IoUringReader
         }
     }
 
-    private void Submit(int tag)
+    private void Add(int tag)
     {
         ref Request request = ref _inFlight[tag];
         try
@@ -160,7 +170,7 @@ internal sealed unsafe class IoUringReader
             FileRead read = request.Reads[request.Index];
             (long offset, int bytes) = request.File.Align(read.Offset, read.Buffer.Length);
             request.Skipped = (int)(read.Offset - offset);
-            request.Buffer = NativeFileReader.Allocate(bytes);
+            request.Buffer = _buffers.Rent(tag, bytes);
             _ring.AddRead(tag, (int)request.File.Handle.DangerousGetHandle(), offset, request.Buffer, bytes);
         }
         catch (Exception error) when (error is ObjectDisposedException or OutOfMemoryException or OverflowException)
@@ -197,7 +207,7 @@ internal sealed unsafe class IoUringReader
         bool isWhole = (long)result - request.Skipped >= target.Length;
         if (isWhole)
             new ReadOnlySpan<byte>(request.Buffer + request.Skipped, target.Length).CopyTo(target);
-        NativeMemory.AlignedFree(request.Buffer);
+        _buffers.Return(tag, request.Buffer);
         if (request.HoldsHandle)
             request.File.Handle.DangerousRelease();
         if (isWhole)
@@ -209,6 +219,7 @@ internal sealed unsafe class IoUringReader
     /// <summary>Hands all reads to the reader threads, after the ring has failed.</summary>
     private void GiveUp()
     {
+        _hasGivenUp = true;
         lock (s_gate)
         {
             s_running = null;
@@ -222,7 +233,7 @@ internal sealed unsafe class IoUringReader
             if (_inFlight[tag].Reads is null)
                 continue;
 
-            // The kernel may still write into this buffer, so it is never freed.
+            // The kernel may still write into this buffer, so it is never freed or unmapped.
             _inFlight[tag].Buffer = null;
             Complete(tag, result: -1);
         }
@@ -231,6 +242,8 @@ internal sealed unsafe class IoUringReader
     private void Close()
     {
         _ring.Dispose();
+        if (!_hasGivenUp)
+            _buffers.Unmap();
         if (_event >= 0)
             _ = LinuxCalls.Close(_event);
     }

@@ -12,7 +12,7 @@ internal static unsafe partial class LinuxCalls
     public const int Interrupted = 4, TryAgain = 11, Busy = 16;
 
     private const int CloseOnExec = 0x80000, NonBlocking = 0x800, GetFlags = 3, SetFlags = 4, ReadNoWait = 8;
-    private const int ReadAndWrite = 3, SharedAndPopulated = 0x8001;
+    private const int ReadAndWrite = 3, SharedAndPopulated = 0x8001, PrivateAndAnonymous = 0x22, HugePages = 14;
 
     /// <summary>Whether the numbers in this class are those of the platform.</summary>
     public static bool AreKnown { get; } =
@@ -40,14 +40,22 @@ internal static unsafe partial class LinuxCalls
     /// <summary><c>io_uring_setup</c>.</summary>
     public static int SetUpRing(int entries, uint* parameters) => (int)Call(425, entries, (nint)parameters, 0, 0, 0, 0);
 
-    /// <summary><c>io_uring_enter</c> with <c>IORING_ENTER_GETEVENTS</c>: submits entries, and waits for one completion.</summary>
-    public static int EnterRing(int ring, int submissions) => (int)Call(426, ring, submissions, 1, 1, 0, 0);
+    /// <summary><c>io_uring_enter</c>: submits entries, and may wait for one completion (<c>IORING_ENTER_GETEVENTS</c>).</summary>
+    public static int EnterRing(int ring, int submissions, bool waits) =>
+        (int)Call(426, ring, submissions, waits ? 1 : 0, waits ? 1 : 0, 0, 0);
 
     public static int CreateEvent() => EventDescriptor(0, CloseOnExec | NonBlocking);
 
     /// <summary>Maps a part of a ring. Returns null if that fails.</summary>
     public static byte* Map(int ring, nuint bytes, long offset) =>
         MapMemory(0, bytes, ReadAndWrite, SharedAndPopulated, ring, offset) is var address and not -1 ? (byte*)address : null;
+
+    /// <summary>Maps zeroed memory. Returns null if that fails.</summary>
+    public static byte* MapAnonymous(nuint bytes) =>
+        MapMemory(0, bytes, ReadAndWrite, PrivateAndAnonymous, -1, 0) is var address and not -1 ? (byte*)address : null;
+
+    /// <summary><c>madvise</c> with <c>MADV_HUGEPAGE</c>, which the kernel is free to ignore.</summary>
+    public static void AskForHugePages(byte* address, nuint bytes) => _ = Advise(address, bytes, HugePages);
 
     [LibraryImport("libc", EntryPoint = "munmap")]
     public static partial int Unmap(byte* address, nuint bytes);
@@ -69,6 +77,9 @@ internal static unsafe partial class LinuxCalls
 
     [LibraryImport("libc", EntryPoint = "mmap", SetLastError = true)]
     private static partial nint MapMemory(nint address, nuint bytes, int protection, int flags, int descriptor, long offset);
+
+    [LibraryImport("libc", EntryPoint = "madvise")]
+    private static partial int Advise(byte* address, nuint bytes, int advice);
 
     [LibraryImport("libc", EntryPoint = "fcntl", SetLastError = true)]
     private static partial int Control(SafeFileHandle file, int command, int argument);
