@@ -27,6 +27,13 @@ internal static class TiKvBenchmark
         LoadResult.PrintHead();
         foreach (Operation operation in new[] { Operation.Put, Operation.Get })
         {
+            // The JIT compiler optimizes nothing while new code is still being reached, so every way runs before the first is measured.
+            foreach ((string name, Load load) in ways)
+            {
+                ours.IsBatched = name == "stream";
+                await load.RunAsync(operation, callers, seconds / 4, seconds / 4);
+            }
+
             List<(string Name, LoadResult Result)> results = [];
             for (int run = 0; run < runs; run++)
             {

@@ -26,6 +26,8 @@ internal sealed class GatewayHost : IAsyncDisposable
 
     public Action<WebApplication> Map { get; init; } = static app => app.MapShardForgeTiKv();
 
+    public Action<IServiceCollection> AddServices { get; init; } = static _ => { };
+
     public ShardForgeCluster Node => _app.Services.GetRequiredService<ShardForgeCluster>();
 
     /// <summary>The URL of the last endpoint.</summary>
@@ -49,7 +51,7 @@ internal sealed class GatewayHost : IAsyncDisposable
             builder.Services.AddShardForge(new ShardForgeConfig { ShardCount = 2, OperationTimeout = TimeSpan.FromMinutes(2) });
         else
             builder.Services.AddSingleton(SharedNode);
-        builder.Services.AddShardForgeTiKv();
+        AddServices(builder.Services.AddShardForgeTiKv());
         _app = builder.Build();
         Map(_app);
         await _app.StartAsync();

@@ -1,6 +1,9 @@
 using System.Collections.Concurrent;
 using System.Diagnostics.Metrics;
+using System.Globalization;
 using Grpc.Core;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.Extensions.DependencyInjection;
 using ShardForge.TiKv.Protocol;
 using static ShardForge.Tests.TiKv.RawClient;
 using static ShardForge.Tests.TiKv.Waits;
@@ -142,6 +145,50 @@ public sealed class ProtocolTests
         Assert.That(answer.RegionError?.RaftEntryTooLarge, language == Language.Java ? Is.Not.Null : Is.Null);
     }
 
+    [TestCase("10S", 8)]
+    [TestCase("5000m", 4)]
+    [TestCase("20000000u", 16)]
+    [TestCase("1M", 20)]
+    [TestCase("99999999H", 20)]
+    [TestCase("soon", 20)]
+    public async Task The_time_for_a_swap_is_counted_on_the_clock_of_the_application(string timeout, int seconds)
+    {
+        StoppedTime time = new();
+        await using GatewayHost host =
+            await new GatewayHost { SharedNode = _host.Node, AddServices = services => services.AddSingleton<TimeProvider>(time) }
+                .StartAsync();
+        using Connection connection = new(host.Url, headers: ("grpc-timeout", timeout));
+
+        // The web server enforces the deadline in real time, which a stalled machine can exceed before the swap starts.
+        await UntilAsync(async () =>
+        {
+            await StatusOfAsync(connection.Store.RawCompareAndSwapAsync(new() { Key = Bytes("k"), PreviousNotExist = true }));
+            return time.Timers.Contains(TimeSpan.FromSeconds(seconds));
+        }, "the wait is limited");
+    }
+
+    [Test]
+    public async Task Contended_swaps_each_succeed_exactly_once()
+    {
+        const int Callers = 24, Swaps = 5;
+        ConcurrentBag<int> written = [];
+        await Task.WhenAll(Enumerable.Range(0, Callers).Select(async _ =>
+        {
+            for (int done = 0, seen = 0; done < Swaps;)
+            {
+                RawCasResponse answer = await _connection.Store.RawCompareAndSwapAsync(new()
+                { Key = Bytes("n"), PreviousNotExist = seen == 0, PreviousValue = Bytes($"{seen}"), Value = Bytes($"{seen + 1}") });
+                Assert.That(answer is { Error: "", RegionError: null }, $"{answer}");
+                seen = answer.Succeed ? seen + 1 : int.Parse(answer.PreviousValue.Span, CultureInfo.InvariantCulture);
+                if (!answer.Succeed)
+                    continue;
+                written.Add(seen);
+                done++;
+            }
+        })).WaitAsync(Limit);
+        Assert.That(written, Is.EquivalentTo(Enumerable.Range(1, Callers * Swaps)));
+    }
+
     [Test]
     public async Task Commands_are_counted_with_their_failures()
     {
@@ -167,5 +214,37 @@ public sealed class ProtocolTests
         await _host.StopAsync(dropsConnections: false);
         await stream.Ended.WaitAsync(Limit);
         Assert.That((await StatusOfAsync(oracle.ResponseStream.MoveNext())).StatusCode, Is.Not.EqualTo(StatusCode.OK));
+    }
+
+    [Test]
+    public async Task Streams_end_before_the_web_server_begins_to_stop()
+    {
+        WebApplication application = null!;
+        await using GatewayHost host =
+            await new GatewayHost { SharedNode = _host.Node, Map = app => (application = app).MapShardForgeTiKv() }.StartAsync();
+        using Connection connection = new(host.Url);
+        BatchConnection stream = connection.Batches;
+        await stream.RunAsync(new() { RawGet = new() });
+
+        // The host stops the web server only after this callback has returned.
+        bool hasEnded = false;
+        application.Lifetime.ApplicationStopping.Register(() => hasEnded = stream.Ended.Wait(Limit / 2));
+        await host.StopAsync(dropsConnections: false);
+
+        Assert.That(hasEnded);
+    }
+
+    /// <summary>A clock that stands still, and records the timers that are asked of it.</summary>
+    private sealed class StoppedTime : TimeProvider
+    {
+        public ConcurrentQueue<TimeSpan> Timers { get; } = new();
+
+        public override long GetTimestamp() => 1;
+
+        public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
+        {
+            Timers.Enqueue(dueTime);
+            return base.CreateTimer(callback, state, Timeout.InfiniteTimeSpan, period);
+        }
     }
 }

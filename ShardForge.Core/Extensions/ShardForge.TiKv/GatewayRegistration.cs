@@ -11,8 +11,8 @@ namespace ShardForge.TiKv;
 
 /// <summary>Finds the gateway's address once the web server has started, and reports it with the gateway's problems to the node.</summary>
 internal sealed class GatewayRegistration(
-    ShardForgeCluster node, IServer server, ShardForgeTiKvOptions options, GatewayMethods methods, GatewayMemory memory)
-    : IHostedLifecycleService, IGateway, IDisposable
+    ShardForgeCluster node, IServer server, ShardForgeTiKvOptions options, GatewayMethods methods, GatewayMemory memory,
+    OpenStreams streams) : IHostedLifecycleService, IGateway, IDisposable
 {
     private static readonly TimeSpan s_probeLimit = TimeSpan.FromSeconds(30);
 
@@ -56,7 +56,7 @@ internal sealed class GatewayRegistration(
 
     public Task StartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
-    public Task StoppingAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+    public Task StoppingAsync(CancellationToken cancellationToken) => streams.EndAsync(cancellationToken);
 
     public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 

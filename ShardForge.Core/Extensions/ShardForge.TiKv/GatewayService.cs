@@ -1,7 +1,5 @@
 using Grpc.Core;
-using Microsoft.AspNetCore.Connections.Features;
 using Microsoft.AspNetCore.Http.Features;
-using Microsoft.Extensions.Hosting;
 using ShardForge.TiKv.Calls;
 using ShardForge.TiKv.Driver;
 using ShardForge.TiKv.Protocol;
@@ -10,12 +8,8 @@ using ShardForge.TiKv.Store;
 namespace ShardForge.TiKv;
 
 /// <summary>The one object behind all of the gateway's gRPC methods, which <see cref="GatewayMethods"/> binds.</summary>
-internal sealed class GatewayService(
-    PlacementDriver driver, CommandRunner runner, ShardForgeTiKvOptions options, IHostApplicationLifetime lifetime)
+internal sealed class GatewayService(PlacementDriver driver, CommandRunner runner, ShardForgeTiKvOptions options, OpenStreams streams)
 {
-    /// <summary>How long a connection may stay open after the stopping application has ended one of its streams.</summary>
-    private static readonly TimeSpan s_closeWait = TimeSpan.FromSeconds(5);
-
     public PlacementDriver Driver => driver;
 
     /// <summary>Runs a command that is a call of its own. Its memory is released when the call ends.</summary>
@@ -25,43 +19,19 @@ internal sealed class GatewayService(
         runner.RunAsync(method, request, new Command(call, MemoryOf(call), options.MessageBytesMax), isBatched: false).AsTask();
 
     public Task RunBatchesAsync(
-        IAsyncStreamReader<BatchCommandsRequest> requests, IServerStreamWriter<BatchCommandsResponse> responses, ServerCallContext call) =>
-        ServeAsync(call, new CommandStream(runner, options, call, MemoryOf(call)).RunAsync(ReadAllAsync(requests), responses));
+        IAsyncStreamReader<BatchCommandsRequest> requests, IServerStreamWriter<BatchCommandsResponse> responses, ServerCallContext call)
+    {
+        streams.Add(call);
+        return new CommandStream(runner, options, call, MemoryOf(call)).RunAsync(ReadAllAsync(requests), responses);
+    }
 
     /// <summary>Serves a stream whose requests are answered one at a time.</summary>
-    public Task AnswerEachAsync<TRequest, TResponse>(IAsyncStreamReader<TRequest> requests, IServerStreamWriter<TResponse> responses,
+    public async Task AnswerEachAsync<TRequest, TResponse>(IAsyncStreamReader<TRequest> requests, IServerStreamWriter<TResponse> responses,
         ServerCallContext call, Func<TRequest, Task<TResponse>> answer)
     {
-        return ServeAsync(call, AnswerAsync());
-
-        async Task AnswerAsync()
-        {
-            await foreach (TRequest request in ReadAllAsync(requests).ConfigureAwait(false))
-                await responses.WriteAsync(await answer(request).ConfigureAwait(false), CancellationToken.None).ConfigureAwait(false);
-        }
-    }
-
-    private static async Task CloseLaterAsync(IConnectionLifetimeFeature connection)
-    {
-        CancellationToken closed = connection.ConnectionClosed;
-        await Task.Delay(s_closeWait, closed).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        if (!closed.IsCancellationRequested)
-            connection.Abort();
-    }
-
-    // The web server sometimes keeps waiting for a connection whose streams have all ended, and that would hold up the application's stop.
-    private async Task ServeAsync(ServerCallContext call, Task stream)
-    {
-        try
-        {
-            await stream.ConfigureAwait(false);
-        }
-        finally
-        {
-            if (lifetime.ApplicationStopping.IsCancellationRequested
-                && call.GetHttpContext().Features.Get<IConnectionLifetimeFeature>() is { } connection)
-                _ = CloseLaterAsync(connection);
-        }
+        streams.Add(call);
+        await foreach (TRequest request in ReadAllAsync(requests).ConfigureAwait(false))
+            await responses.WriteAsync(await answer(request).ConfigureAwait(false), CancellationToken.None).ConfigureAwait(false);
     }
 
     private static CallMemory MemoryOf(ServerCallContext call) => call.GetHttpContext().Features.GetRequiredFeature<CallMemory>();
@@ -69,7 +39,7 @@ internal sealed class GatewayService(
     /// <summary>Reads a stream until the application stops. Clients never close their streams, and the server would wait for it.</summary>
     private async IAsyncEnumerable<T> ReadAllAsync<T>(IAsyncStreamReader<T> requests)
     {
-        CancellationToken stopping = lifetime.ApplicationStopping;
+        CancellationToken stopping = streams.Stopping;
         while (true)
         {
             try

@@ -27,11 +27,12 @@ public static class ShardForgeTiKvEndpointExtensions
         ArgumentNullException.ThrowIfNull(endpoints);
         GatewayMemory memory = endpoints.ServiceProvider.GetService<GatewayMemory>()
             ?? throw new InvalidOperationException("Call builder.Services.AddShardForgeTiKv() before MapShardForgeTiKv().");
+        CallDeadline deadline = endpoints.ServiceProvider.GetRequiredService<CallDeadline>();
         IEndpointConventionBuilder gateway = endpoints.MapGrpcService<GatewayService>();
         gateway.Add(endpoint =>
         {
             RequestDelegate next = endpoint.RequestDelegate!;
-            endpoint.RequestDelegate = context => CallAdmission.InvokeAsync(context, next, memory);
+            endpoint.RequestDelegate = context => CallAdmission.InvokeAsync(context, next, memory, deadline);
         });
         return gateway;
     }

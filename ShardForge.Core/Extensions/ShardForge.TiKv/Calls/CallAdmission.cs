@@ -10,9 +10,7 @@ namespace ShardForge.TiKv.Calls;
 /// <summary>Decides whether a call is served, before its body is read, and accounts for the memory of one that is.</summary>
 internal static class CallAdmission
 {
-    private static readonly string[] s_proxyHeaders = ["Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP"];
-
-    public static async Task InvokeAsync(HttpContext context, RequestDelegate next, GatewayMemory gateway)
+    public static async Task InvokeAsync(HttpContext context, RequestDelegate next, GatewayMemory gateway, CallDeadline deadline)
     {
         if (!IsAdmitted(context))
         {
@@ -31,6 +29,7 @@ internal static class CallAdmission
         // MessageBytesMax takes the place of the web server's limit.
         if (context.Features.Get<IHttpMaxRequestBodySizeFeature>() is { IsReadOnly: false } body)
             body.MaxRequestBodySize = null;
+        deadline.NoteArrival(context);
         using CallMemory memory = new(gateway);
         context.Features.Set<IRequestBodyPipeFeature>(new CountingReader(context.Request.BodyReader, memory));
         context.Features.Set(memory);
@@ -43,12 +42,15 @@ internal static class CallAdmission
     /// </remarks>
     private static bool IsAdmitted(HttpContext context)
     {
+        if (context.Connection.RemoteIpAddress is { } caller && IPAddress.IsLoopback(caller) && !IsForwarded(context.Request.Headers))
+            return true;
         EndpointMetadataCollection? metadata = context.GetEndpoint()?.Metadata;
         return (metadata?.GetMetadata<IAuthorizeData>() is not null && metadata.GetMetadata<IAllowAnonymous>() is null)
-            || context.Connection.ClientCertificate is not null
-            || (context.Connection.RemoteIpAddress is { } caller && IPAddress.IsLoopback(caller)
-                && !s_proxyHeaders.Any(context.Request.Headers.ContainsKey));
+            || context.Connection.ClientCertificate is not null;
     }
+
+    private static bool IsForwarded(IHeaderDictionary headers) => headers.ContainsKey("Forwarded") || headers.ContainsKey("X-Forwarded-For")
+        || headers.ContainsKey("X-Forwarded-Host") || headers.ContainsKey("X-Real-IP");
 
     private static void Refuse(HttpContext context, StatusCode code, string message)
     {

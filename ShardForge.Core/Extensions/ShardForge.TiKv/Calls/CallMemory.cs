@@ -12,7 +12,6 @@ internal sealed class CallMemory(GatewayMemory gateway) : IDisposable
 
     private const long FreeBytes = 1024 * 1024;
 
-    private readonly Lock _gate = new();
     private long _bytes;
 
     public long Bytes => Volatile.Read(ref _bytes);
@@ -20,13 +19,17 @@ internal sealed class CallMemory(GatewayMemory gateway) : IDisposable
     /// <summary>Takes memory, or gives it back if the number is negative, which always succeeds.</summary>
     public bool TryAdd(long bytes)
     {
-        lock (_gate)
+        while (true)
         {
-            long before = Math.Max(0, _bytes - FreeBytes), after = Math.Max(0, _bytes + bytes - FreeBytes);
-            if (after != before && (after > gateway.BytesMax / 2 || !gateway.TryAdd(after - before)))
+            // The gateway's memory is taken before the call's count rises, and given back after it has fallen.
+            long held = Bytes, after = Math.Max(0, held + bytes - FreeBytes), shared = after - Math.Max(0, held - FreeBytes);
+            if (shared > 0 && (after > gateway.BytesMax / 2 || !gateway.TryAdd(shared)))
                 return false;
-            _bytes += bytes;
-            return true;
+            bool isCounted = Interlocked.CompareExchange(ref _bytes, held + bytes, held) == held;
+            if (isCounted ? shared < 0 : shared > 0)
+                gateway.TryAdd(-Math.Abs(shared));
+            if (isCounted)
+                return true;
         }
     }
 

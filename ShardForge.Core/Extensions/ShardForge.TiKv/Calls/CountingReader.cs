@@ -14,8 +14,11 @@ internal sealed class CountingReader(PipeReader body, CallMemory memory) : PipeR
 
     public PipeReader Reader => this;
 
-    public override async ValueTask<ReadResult> ReadAsync(CancellationToken cancellationToken = default) =>
-        Charge(await body.ReadAsync(cancellationToken).ConfigureAwait(false));
+    public override ValueTask<ReadResult> ReadAsync(CancellationToken cancellationToken = default)
+    {
+        ValueTask<ReadResult> read = body.ReadAsync(cancellationToken);
+        return read.IsCompletedSuccessfully ? new(Charge(read.Result)) : ChargeAsync(read);
+    }
 
     public override bool TryRead(out ReadResult result)
     {
@@ -37,6 +40,8 @@ internal sealed class CountingReader(PipeReader body, CallMemory memory) : PipeR
     public override void CancelPendingRead() => body.CancelPendingRead();
 
     public override void Complete(Exception? exception = null) => body.Complete(exception);
+
+    private async ValueTask<ReadResult> ChargeAsync(ValueTask<ReadResult> read) => Charge(await read.ConfigureAwait(false));
 
     private ReadResult Charge(ReadResult result)
     {

@@ -7,7 +7,8 @@ using ShardForge.TiKv.Protocol;
 namespace ShardForge.TiKv.Driver;
 
 /// <summary>Answers the calls with which a client finds the members, stores and regions of a cluster, and checks their health.</summary>
-internal sealed class PlacementDriver(ShardForgeCluster node, GatewayDirectory directory, ShardForgeTiKvOptions options)
+internal sealed class PlacementDriver(
+    ShardForgeCluster node, GatewayDirectory directory, ShardForgeTiKvOptions options, CallDeadline deadline)
 {
     /// <summary>Clients choose features by the version. TiKV had TTL and compare-and-swap in this one, and got API V2 later.</summary>
     private const string StoreVersion = "5.4.0";
@@ -147,7 +148,7 @@ internal sealed class PlacementDriver(ShardForgeCluster node, GatewayDirectory d
     private async ValueTask<View> LookAsync(RequestHeader? header, ServerCallContext call)
     {
         ResponseHeader answer = Check(header);
-        using CancellationTokenSource patience = CallDeadline.EndEarlier(call, s_refreshLimit);
+        using CallDeadline.Patience patience = deadline.EndEarlier(call, s_refreshLimit);
         ClusterStatus? status = await directory.GetFreshStatusAsync(patience.Token).ConfigureAwait(false);
         NodeStatus own = status?.Nodes.FirstOrDefault(static member => member.IsLocal) ?? throw Unavailable();
         NodeStatus[] gateways = [own, .. GatewayDirectory.OthersOf(status)];

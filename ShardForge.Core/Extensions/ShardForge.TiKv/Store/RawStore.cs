@@ -6,7 +6,7 @@ using ShardForge.TiKv.Protocol;
 namespace ShardForge.TiKv.Store;
 
 /// <summary>Carries out RawKV commands on the cluster's keys. <see cref="CommandRunner"/> turns the exceptions into answers.</summary>
-internal sealed class RawStore(ShardForgeCluster node)
+internal sealed class RawStore(ShardForgeCluster node, CallDeadline deadline)
 {
     private const ulong TtlSecondsMax = 36_500UL * 24 * 60 * 60;
     private const int FirstPageKeys = 16, PageKeysMax = 1024, PageBytes = 4 * 1024 * 1024;
@@ -159,7 +159,7 @@ internal sealed class RawStore(ShardForgeCluster node)
     public async ValueTask<RawCasResponse> CompareAndSwapAsync(RawCasRequest request, Command command)
     {
         byte[]? expected = request.PreviousNotExist ? null : request.PreviousValue.ToByteArray();
-        using CancellationTokenSource patience = CallDeadline.EndEarlier(command.Call, s_outcomeLimit);
+        using CallDeadline.Patience patience = deadline.EndEarlier(command.Call, s_outcomeLimit);
         while (!await TrySwapAsync(request, expected, patience.Token).ConfigureAwait(false))
         {
             // The node does not say which value it found. If the key has the expected value again by now, the swap is tried again.
@@ -209,7 +209,7 @@ internal sealed class RawStore(ShardForgeCluster node)
         }
     }
 
-    private static async ValueTask<WriteResponse> AwaitWriteAsync(ValueTask write, Command command)
+    private async ValueTask<WriteResponse> AwaitWriteAsync(ValueTask write, Command command)
     {
         try
         {
@@ -217,7 +217,7 @@ internal sealed class RawStore(ShardForgeCluster node)
         }
         catch (OutcomeUnknownException unknown)
         {
-            using CancellationTokenSource patience = CallDeadline.EndEarlier(command.Call, s_outcomeLimit);
+            using CallDeadline.Patience patience = deadline.EndEarlier(command.Call, s_outcomeLimit);
             if (!await ResolveAsync(unknown, patience.Token).ConfigureAwait(false))
                 throw new ShardUnavailableException("The write was not answered in time, and was cancelled. Nothing was written.", unknown);
         }
@@ -227,7 +227,7 @@ internal sealed class RawStore(ShardForgeCluster node)
 
     /// <summary>Returns whether the write has committed. If it has not, it never will.</summary>
     /// <exception cref="OutcomeUnknownException">That could not be determined in time.</exception>
-    private static async Task<bool> ResolveAsync(OutcomeUnknownException unknown, CancellationToken patience)
+    private async Task<bool> ResolveAsync(OutcomeUnknownException unknown, CancellationToken patience)
     {
         while (!patience.IsCancellationRequested)
         {
@@ -237,7 +237,7 @@ internal sealed class RawStore(ShardForgeCluster node)
             }
             catch (ShardForgeException error) when (error.IsTransient)
             {
-                await Task.Delay(s_outcomePause, patience).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await Task.Delay(s_outcomePause, deadline.Time, patience).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
             catch (Exception)
             {
