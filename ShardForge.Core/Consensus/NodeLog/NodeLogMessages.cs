@@ -42,7 +42,7 @@ internal static partial class NodeLogMessages
     public static partial void ListenerFailed(ILogger logger, string directory, Exception error);
 
     [LoggerMessage(
-        3107, LogLevel.Warning, "Disk of {Directory}: the disk is full, so puts are refused; deletes still work. Free disk space")]
+        3107, LogLevel.Warning, "Disk of {Directory}: the disk is full, so puts are refused; deletes may still work. Free disk space")]
     public static partial void RefusesPuts(ILogger logger, string directory);
 
     [LoggerMessage(3108, LogLevel.Information, "Disk of {Directory}: there is room again, puts are admitted")]

@@ -141,7 +141,7 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
         {
             yield return HealthProblem.Unhealthy(HealthProblemKinds.WritesRefused, node: null,
                 $"{ProblemText.Subject(refusing, "refuses", "refuse")} writes, because no majority of replicas has disk space.",
-                "Free space on the full disks. Reads and deletes still work.") with
+                "Free space on the full disks. Reads still work, and deletes may.") with
             { Shards = refusing };
         }
 

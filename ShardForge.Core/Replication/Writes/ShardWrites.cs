@@ -170,7 +170,7 @@ internal sealed class ShardWrites(
         Exception? stalledBy = stall.Cause;
         if (write.OnlyDeletes || write.Request.MayUseReserve)
             return stalledBy is not null && stall.Count > StallsForDeletesMax ? NoRoom(stalledBy.Message) : null;
-        return stalledBy is not null || !Core.Group!.HasRoom ? NoRoom(stalledBy?.Message ?? "deletes still work") : null;
+        return stalledBy is not null || !Core.Group!.HasRoom ? NoRoom(stalledBy?.Message ?? "deletes may still work") : null;
     }
 
     private ShardResponse NoRoom(string reason) => Options.IsLeadershipMoving?.Invoke() == true ? NotLeader() : Responses.DiskFull(reason);
