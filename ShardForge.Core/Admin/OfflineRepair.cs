@@ -44,6 +44,7 @@ internal static class OfflineRepair
                 continue;
             }
 
+            LoadEngine(files, generation);
             try
             {
                 StorageVerification found = await StorageEngines.VerifyAsync(
@@ -156,6 +157,7 @@ internal static class OfflineRepair
     private static async Task<StorageVerification> TryVerifyAsync(
         OverlayFileSystem files, string generation, StorageResources resources, CancellationToken cancellationToken)
     {
+        LoadEngine(files, generation);
         try
         {
             return await StorageEngines.VerifyAsync(
@@ -166,6 +168,13 @@ internal static class OfflineRepair
         {
             return new StorageVerification();
         }
+    }
+
+    /// <summary>Throws if a replica's engine is not installed, so that files which nobody has read do not pass as intact.</summary>
+    private static void LoadEngine(OverlayFileSystem files, string generation)
+    {
+        if (EngineMarker.FindName(files, generation) is AddOnEngines.RocksDbName)
+            AddOnEngines.RocksDbFor(generation).Load();
     }
 
     private static void CopyFiles(string source, string target, CancellationToken cancellationToken)

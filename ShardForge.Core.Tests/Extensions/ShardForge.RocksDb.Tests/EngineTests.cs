@@ -108,6 +108,7 @@ public sealed class EngineTests : IDisposable
                 Repeat(() => engine.CompactAsync().AsTask().GetAwaiter().GetResult()),
                 Repeat(() => engine.CheckpointAsync(Path.Combine(_folder, $"{Guid.NewGuid()}")).AsTask().GetAwaiter().GetResult()),
                 Repeat(() => engine.GetStatistics()),
+                Repeat(() => engine.Scrub(static _ => { })),
             ];
             int goal = round * 300;
             await UntilAsync(() => Volatile.Read(ref calls) >= goal, s_limit, "calls");
@@ -250,6 +251,92 @@ public sealed class EngineTests : IDisposable
         Assert.That(async () => await corrupt.CompactAsync(), Throws.Exception.With.InnerException.InstanceOf<CorruptionException>());
         Assert.That(() => FillAsync(corrupt, 0, 1), Throws.InstanceOf<ShardForgeException>().With.Property("IsTransient").False);
         Assert.That(await corrupt.GetAsync(Key(0)), Is.EqualTo(Value(0)), "reads of intact data continue");
+    }
+
+    [Test]
+    public async Task A_scrub_finds_a_corrupt_or_lost_file_that_no_read_needs(
+        [Values("*.sst", "MANIFEST-*", "CURRENT", "ENGINE")] string pattern, [Values] bool isLost)
+    {
+        await using IStorageEngine engine = await RocksDbEngines.RocksDb().OpenAsync(_folder);
+        await FillAsync(engine, 0, 1_000);
+        await engine.CompactAsync(KeyRange.Between(Key(0), Key(0)));
+        long bytes = 0;
+        engine.Scrub(step => bytes += step);
+        Assert.That(bytes, Is.GreaterThan(100_000));
+        string file = Directory.GetFiles(_folder, pattern, SearchOption.AllDirectories).Single();
+
+        if (isLost)
+            File.Delete(file);
+        else
+            Flip(file, new FileInfo(file).Length - 3);
+
+        Assert.That(Count(engine), Is.EqualTo(1_000));
+        Assert.That(Assert.Throws<CorruptionException>(() => engine.Scrub(static _ => { }))!.Path, Is.EqualTo(file));
+    }
+
+    [Test]
+    public async Task A_scrub_passes_over_files_that_are_replaced_meanwhile([Values] bool hasDirectory)
+    {
+        // The manifest has the first and last key of each SSTable, so long keys give it records that span several blocks.
+        await using IStorageEngine engine = await s_small.OpenAsync(hasDirectory ? (string)_folder : null);
+        for (int table = 0; table < 3; table++)
+        {
+            for (byte key = 0; key < 2; key++)
+                await engine.PutAsync(Enumerable.Repeat(key, 8_000).ToArray(), Value(table));
+            await engine.CompactAsync(KeyRange.Between(Key(0), Key(0)));
+        }
+
+        int steps = 0;
+        engine.Scrub(_ =>
+        {
+            if (steps++ == 0)
+                engine.CompactAsync().AsTask().GetAwaiter().GetResult();
+        });
+
+        Assert.That(steps, Is.GreaterThan(2));
+        Assert.Throws<ObjectDisposedException>(() => engine.Scrub(_ => engine.DisposeAsync().AsTask().GetAwaiter().GetResult()));
+    }
+
+    [Test]
+    [NonParallelizable]
+    public async Task A_stalled_write_resumes_after_a_flush_and_is_refused_after_a_minute([Values] bool isRefused)
+    {
+        // While RocksDB's flush thread is held in the callback, the memtables fill up.
+        using ManualResetEventSlim mayFlush = new();
+        using StorageResources resources = new() { JobEnded = _ => mayFlush.Wait(s_limit) };
+        StoppedTime time = new();
+        await using IStorageEngine engine = await s_small.OpenAsync(
+            new StorageEngineContext { Directory = _folder, Resources = resources, WriteAheadLog = false, TimeProvider = time });
+        int written = 0;
+        Task write;
+        try
+        {
+            while ((write = FillAsync(engine, written, 100)).IsCompletedSuccessfully)
+                Assert.That(written += 100, Is.LessThan(100_000), "no write has stalled");
+            while (isRefused && write.Status != TaskStatus.Faulted)
+            {
+                // An early stall can end by itself, before the first flush has reached the callback.
+                if (write.IsCompletedSuccessfully)
+                    write = FillAsync(engine, written += 100, 100);
+                Assert.That(written, Is.LessThan(100_000), "no write was refused");
+                time.Advance(TimeSpan.FromSeconds(61));
+                await Task.WhenAny(write, Task.Delay(10));
+            }
+        }
+        finally
+        {
+            mayFlush.Set();
+        }
+
+        if (isRefused)
+        {
+            OverloadedException refusal = Assert.ThrowsAsync<OverloadedException>(() => write)!;
+            Assert.That((refusal.Reason, Count(engine)), Is.EqualTo((OverloadReason.StorageEngine, written)));
+            write = FillAsync(engine, written, 100);
+        }
+
+        await write.WaitAsync(s_limit);
+        Assert.That(Count(engine), Is.EqualTo(written + 100));
     }
 
     [Test]
@@ -439,6 +526,17 @@ public sealed class EngineTests : IDisposable
                 // The link is there already.
             }
         }
+    }
+
+    private sealed class StoppedTime : TimeProvider
+    {
+        private long _ticks;
+
+        public override long TimestampFrequency => TimeSpan.TicksPerSecond;
+
+        public void Advance(TimeSpan time) => Interlocked.Add(ref _ticks, time.Ticks);
+
+        public override long GetTimestamp() => Interlocked.Read(ref _ticks);
     }
 
     private sealed class ThrowingLog : ILoggerFactory, ILogger

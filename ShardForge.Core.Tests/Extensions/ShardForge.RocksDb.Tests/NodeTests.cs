@@ -136,6 +136,22 @@ public sealed class NodeTests : IDisposable
         await RunToolAsync(1, Path.GetFileName(LargestTable()), "verify", "--data", Data);
     }
 
+    [Test]
+    public async Task Without_the_native_library_the_command_names_the_file_and_passes_nothing_as_intact()
+    {
+        await using (ShardForgeCluster node = await ShardForgeCluster.OpenAsync(Config))
+            await node.PutAsync("key", "value");
+        string home = Directory.CreateDirectory(Path.Combine(_folder, "tool")).FullName, copy = Path.Combine(_folder, "copy");
+        foreach (string file in Directory.GetFiles(AppContext.BaseDirectory, "*.dll")
+            .Concat(Directory.GetFiles(AppContext.BaseDirectory, "ShardForge.Cli.*.json")))
+            File.Copy(file, Path.Combine(home, Path.GetFileName(file)));
+
+        foreach (string[] command in (string[][])[["get", "key"], ["verify"], ["repair", copy]])
+            await RunToolInAsync(home, 2, "from the NuGet package RocksDB", [.. command, "--data", Data]);
+
+        Assert.That(copy, Does.Not.Exist);
+    }
+
     private static async Task FillAsync(ShardForgeCluster node, int keys)
     {
         WriteBatch batch = new();
@@ -144,10 +160,13 @@ public sealed class NodeTests : IDisposable
         await node.WriteAsync(batch);
     }
 
-    private static async Task RunToolAsync(int exitCode, string text, params string[] arguments)
+    private static Task RunToolAsync(int exitCode, string text, params string[] arguments) =>
+        RunToolInAsync(AppContext.BaseDirectory, exitCode, text, arguments);
+
+    private static async Task RunToolInAsync(string home, int exitCode, string text, string[] arguments)
     {
         using Process tool = Process.Start(new ProcessStartInfo(
-            NodeProcess.DotnetPath(), [Path.Combine(AppContext.BaseDirectory, "ShardForge.Cli.dll"), .. arguments, "--timeout", "170"])
+            NodeProcess.DotnetPath(), [Path.Combine(home, "ShardForge.Cli.dll"), .. arguments, "--timeout", "170"])
         {
             UseShellExecute = false,
             RedirectStandardOutput = true,

@@ -37,8 +37,11 @@ internal static unsafe class RocksDbCheck
             List<(string Path, long Bytes, uint? Crc)> live = ListFiles(db, path);
             foreach ((string file, _, uint? stored) in live)
             {
-                if (stored is not null && ComputeCrc(files, file, cancellationToken) is var computed && computed != stored)
-                    damage.Add(new StorageDamage(file, 0, $"CRC-32C of the whole file stored {stored:x8}, computed {computed:x8}."));
+                if (stored is null)
+                    continue;
+                using IFile table = files.Open(file, FileOpenMode.Read);
+                if (CompareCrc(table, stored.Value, _ => cancellationToken.ThrowIfCancellationRequested()) is { } reason)
+                    damage.Add(new StorageDamage(file, 0, reason));
             }
 
             if (damage.Count > 0)
@@ -64,7 +67,8 @@ internal static unsafe class RocksDbCheck
         }
     }
 
-    private static List<(string Path, long Bytes, uint? Crc)> ListFiles(nint db, string path)
+    /// <summary>Lists the files that a database needs. Only SSTables have a checksum.</summary>
+    public static List<(string Path, long Bytes, uint? Crc)> ListFiles(nint db, string path)
     {
         nint options = rocksdb_livefiles_storage_info_options_create(), error = 0;
         rocksdb_livefiles_storage_info_options_set_include_checksum_info(options, 1);
@@ -87,18 +91,18 @@ internal static unsafe class RocksDbCheck
         return files;
     }
 
-    private static uint ComputeCrc(IFileSystem files, string path, CancellationToken cancellationToken)
+    /// <summary>Compares a whole file with its checksum, and returns null or the description of the difference.</summary>
+    public static string? CompareCrc(IFile file, uint stored, Action<long> progress)
     {
-        using IFile file = files.Open(path, FileOpenMode.Read);
         byte[] buffer = new byte[BufferBytes];
         uint crc = 0;
         for (long offset = 0; file.Read(buffer, offset) is > 0 and int count; offset += count)
         {
-            cancellationToken.ThrowIfCancellationRequested();
             crc = Crc32C.Append(crc, buffer.AsSpan(0, count));
+            progress(count);
         }
 
-        return crc;
+        return crc == stored ? null : $"CRC-32C of the whole file stored {stored:x8}, computed {crc:x8}.";
     }
 
     /// <summary>Lets RocksDB check its blocks, which gives the offset of the first corrupt one.</summary>

@@ -1,4 +1,5 @@
 using System.Buffers;
+using ShardForge.Common;
 using ShardForge.Storage;
 using static ShardForge.RocksDb.RocksDbNative;
 
@@ -75,7 +76,7 @@ internal sealed class RocksDbEngine : ITransactionalEngine, ITombstoneEngine, IR
         {
             if (!isNew && !File.Exists(Path.Combine(path, "CURRENT")))
                 throw new CorruptionException(Path.Combine(path, "CURRENT"), 0, "it is missing. Nothing was changed.");
-            RocksDbEvents events = new(context, path);
+            RocksDbEvents events = new(context, path, resources.SignalProgress);
             return new RocksDbHandle(tuning.Open(path, isNew, events), path, events);
         }
     }
@@ -204,6 +205,17 @@ internal sealed class RocksDbEngine : ITransactionalEngine, ITombstoneEngine, IR
         return _jobs.CheckpointAsync(directory, cancellationToken);
     }
 
+    public void Scrub(Action<long> progress, CancellationToken cancellationToken = default)
+    {
+        ThrowIfDisposed();
+        ArgumentNullException.ThrowIfNull(progress);
+        cancellationToken.ThrowIfCancellationRequested();
+        if (!_folder.IsTemporary)
+            RocksDbFolder.CheckMarker(_context.FileSystem, _context.Directory!);
+        new RocksDbScrub(_database, _folder.IsTemporary ? PhysicalFileSystem.Instance : _context.FileSystem, progress, cancellationToken)
+            .Run();
+    }
+
     public StorageStatistics GetStatistics()
     {
         using RocksDbHandle.Call call = _database.Enter();
@@ -252,6 +264,7 @@ internal sealed class RocksDbEngine : ITransactionalEngine, ITombstoneEngine, IR
     private async Task CloseAsync()
     {
         await _database.RefuseAsync().ConfigureAwait(false);
+        _resources.SignalProgress();
         await _writer.DisposeAsync().ConfigureAwait(false);
         StorageThreads closing = new();
         await using (closing.ConfigureAwait(false))

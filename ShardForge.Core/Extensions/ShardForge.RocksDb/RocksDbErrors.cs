@@ -30,7 +30,8 @@ internal static partial class RocksDbErrors
 
     public static OverloadedException DiskFull(string message, string directory)
     {
-        string text = $"The disk of {directory} is full: {message}. Nothing was written; try again when there is room.";
+        string text = $"The disk of {directory} is full: {message}. RocksDB takes neither puts nor deletes until there is room for one "
+            + "memtable. Nothing was written; free some space and try again.";
         return new(text, Translate(message, directory)) { Reason = OverloadReason.DiskFull };
     }
 

@@ -14,7 +14,7 @@ namespace ShardForge.RocksDb;
 /// <para>RocksDB calls the listener on its own threads, where an exception would end the process. So <see cref="Deliver"/> catches all of
 /// them, and each handler updates the state before it calls anything that can throw, such as the application's logger.</para>
 /// </remarks>
-internal sealed unsafe class RocksDbEvents(StorageEngineContext context, string path)
+internal sealed unsafe class RocksDbEvents(StorageEngineContext context, string path, Action wakeWriters)
 {
     /// <summary>RocksDB's <c>BackgroundErrorReason::kCompaction</c>. The other reasons come from flushes and writes.</summary>
     private const uint CompactionReason = 1;
@@ -31,6 +31,7 @@ internal sealed unsafe class RocksDbEvents(StorageEngineContext context, string 
         Flush,
         Compaction,
         Error,
+        Stall,
     }
 
     /// <summary>Called on RocksDB's thread after each successful flush or compaction.</summary>
@@ -92,7 +93,7 @@ internal sealed unsafe class RocksDbEvents(StorageEngineContext context, string 
             partEnded: ignore,
             ingested: ignoreJob,
             failed: (delegate* unmanaged[Cdecl]<nint, uint, nint, void>)&OnFailed,
-            stallChanged: ignore,
+            stallChanged: (delegate* unmanaged[Cdecl]<nint, nint, void>)&OnStallChanged,
             memtableSealed: ignore);
     }
 
@@ -107,6 +108,23 @@ internal sealed unsafe class RocksDbEvents(StorageEngineContext context, string 
         context.Resources?.JobEnded?.Invoke(error);
         LsmLog.Failed(_logger, error, context.Name);
         return error;
+    }
+
+    private void Note(Notice notice, nint details, uint reason)
+    {
+        try
+        {
+            if (notice == Notice.Flush)
+                NoteFlush(details);
+            else if (notice == Notice.Compaction)
+                NoteCompaction(details);
+            else if (notice == Notice.Error)
+                NoteError(details, ref reason == CompactionReason ? ref _compactionHindrance : ref _flushHindrance);
+        }
+        finally
+        {
+            wakeWriters();
+        }
     }
 
     private void NoteFlush(nint info)
@@ -165,13 +183,7 @@ internal sealed unsafe class RocksDbEvents(StorageEngineContext context, string 
     {
         try
         {
-            RocksDbEvents events = (RocksDbEvents)GCHandle.FromIntPtr(state).Target!;
-            if (notice == Notice.Flush)
-                events.NoteFlush(details);
-            else if (notice == Notice.Compaction)
-                events.NoteCompaction(details);
-            else
-                events.NoteError(details, ref reason == CompactionReason ? ref events._compactionHindrance : ref events._flushHindrance);
+            ((RocksDbEvents)GCHandle.FromIntPtr(state).Target!).Note(notice, details, reason);
         }
         catch (Exception)
         {
@@ -187,6 +199,9 @@ internal sealed unsafe class RocksDbEvents(StorageEngineContext context, string 
 
     [UnmanagedCallersOnly(CallConvs = [typeof(CallConvCdecl)])]
     private static void OnFailed(nint state, uint reason, nint status) => Deliver(state, Notice.Error, status, reason);
+
+    [UnmanagedCallersOnly(CallConvs = [typeof(CallConvCdecl)])]
+    private static void OnStallChanged(nint state, nint info) => Deliver(state, Notice.Stall, info);
 
     [UnmanagedCallersOnly(CallConvs = [typeof(CallConvCdecl)])]
     private static void OnDestroyed(nint state) => GCHandle.FromIntPtr(state).Free();

@@ -26,6 +26,9 @@ internal sealed class RocksDbFolder : IDisposable
     /// <summary>The full path of the database.</summary>
     public string Path { get; }
 
+    /// <summary>Whether the database is in a private directory, which has no marker.</summary>
+    public bool IsTemporary => _lock is null;
+
     public static string DatabaseIn(string directory) =>
         System.IO.Path.Combine(System.IO.Path.GetFullPath(directory), AddOnEngines.RocksDbName);
 
@@ -46,6 +49,15 @@ internal sealed class RocksDbFolder : IDisposable
             create(path);
         });
         return new RocksDbFolder(path, held);
+    }
+
+    /// <exception cref="CorruptionException">The marker of an engine's directory is corrupt or missing.</exception>
+    public static void CheckMarker(IFileSystem files, string directory)
+    {
+        string marker = System.IO.Path.Combine(directory, EngineMarker.FileName);
+        if (!files.FileExists(marker))
+            throw new CorruptionException(marker, 0, "it is missing.");
+        EngineMarker.Check(files, directory, AddOnEngines.RocksDbName, Version);
     }
 
     /// <summary>Creates a private directory that is deleted when the engine closes.</summary>

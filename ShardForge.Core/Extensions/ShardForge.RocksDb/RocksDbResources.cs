@@ -17,11 +17,12 @@ internal sealed class RocksDbResources : IAddOnResources
     private const uint CacheMissTicker = 0, CacheHitTicker = 1;
 
     private readonly Lock _gate = new(), _makingRoom = new();
+    private readonly object _progress = new();      // a monitor: stalled writers wait on it
     private readonly nint _cache, _writeBuffers, _limiter;
     private readonly long _cacheCapacity;
     private RocksDbHandle[] _databases = [];
     private (long Hits, long Misses) _taken;
-    private int _references = 1;
+    private int _references = 1, _progressCount;
 
     public RocksDbResources(StorageResourceOptions options)
     {
@@ -62,6 +63,9 @@ internal sealed class RocksDbResources : IAddOnResources
     /// <summary>Whether a write may proceed without <see cref="TryMakeRoom"/>.</summary>
     public bool HasRoom => UsedBytes < WriteBufferBytes && ActiveBytes < WriteBufferBytes / 4 * 3;
 
+    /// <summary>A number that changes with each <see cref="SignalProgress"/>.</summary>
+    public int ProgressCount => Volatile.Read(ref _progressCount);
+
     private long UsedBytes => (long)rocksdb_write_buffer_manager_memory_usage(_writeBuffers);
 
     /// <summary>The size of the memtables that are not being flushed.</summary>
@@ -95,6 +99,26 @@ internal sealed class RocksDbResources : IAddOnResources
     {
         lock (_gate)
             _databases = Array.FindAll(_databases, other => other != database);
+    }
+
+    /// <summary>Wakes the stalled writers of all engines, because a flush of one makes room for the others.</summary>
+    public void SignalProgress()
+    {
+        lock (_progress)
+        {
+            _progressCount++;
+            Monitor.PulseAll(_progress);
+        }
+    }
+
+    /// <summary>Blocks until <see cref="ProgressCount"/> differs from a value that was read earlier, or for at most a while.</summary>
+    public void WaitForProgress(int seen, TimeSpan limit)
+    {
+        lock (_progress)
+        {
+            if (_progressCount == seen)
+                Monitor.Wait(_progress, limit);
+        }
     }
 
     /// <summary>Starts a flush if the write buffers are nearly full.</summary>

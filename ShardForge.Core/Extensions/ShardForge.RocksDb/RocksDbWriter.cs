@@ -17,6 +17,12 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
     /// <summary>The headers of a batch and of its record in RocksDB's log.</summary>
     private const int LogRecordBytes = 12 + 7;
 
+    /// <summary>How long a group of writes waits for room before the rest of it is refused.</summary>
+    private static readonly TimeSpan s_stallLimit = TimeSpan.FromMinutes(1);
+
+    /// <summary>How often a stalled write looks at the clock if no flush or compaction wakes it.</summary>
+    private static readonly TimeSpan s_stallCheck = TimeSpan.FromMilliseconds(250);
+
     private readonly RocksDbHandle _database;
     private readonly RocksDbResources _resources;
     private readonly StorageEngineContext _context;
@@ -107,11 +113,12 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
     public void Commit(IReadOnlyList<StorageWrite> group)
     {
         bool syncs = false;
+        long begun = _context.TimeProvider.GetTimestamp();
         foreach (StorageWrite write in group)
         {
             try
             {
-                WriteWhenThereIsRoom(write);
+                WriteWhenThereIsRoom(write, begun);
                 syncs |= write.Durability == StorageDurability.Flushed;
             }
             catch (Exception error) when (error is ShardForgeException or ObjectDisposedException)
@@ -157,8 +164,9 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
         }
     }
 
-    private void WriteWhenThereIsRoom(StorageWrite write)
+    private void WriteWhenThereIsRoom(StorageWrite write, long groupBegun)
     {
+        int seen = _resources.ProgressCount;
         if (_resources.TryMakeRoom() && TryWrite(write.Encoded.Span, write.Start))
             return;
         long from = Stopwatch.GetTimestamp();
@@ -168,7 +176,15 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
             {
                 _database.ThrowIfClosing();
                 _database.Events.ThrowIfHindered();
-                Thread.Sleep(1);
+                if (_context.TimeProvider.GetElapsedTime(groupBegun) > s_stallLimit)
+                {
+                    throw new OverloadedException($"{_context.Name} has stalled writes for {s_stallLimit.TotalSeconds:N0} seconds, because "
+                        + "its flushes and compactions are behind. Nothing was written; try again later.")
+                    { Reason = OverloadReason.StorageEngine };
+                }
+
+                _resources.WaitForProgress(seen, s_stallCheck);
+                seen = _resources.ProgressCount;
             }
             while (!_resources.TryMakeRoom() || !TryWrite(write.Encoded.Span, write.Start));
         }
