@@ -78,6 +78,8 @@ public sealed class ScheduleTests
         long begun = Stopwatch.GetTimestamp();
         foreach (int seed in seeds.TakeWhile(_ => differing.Count < differencesMax))
         {
+            if (seed % 500 == 0)
+                Report($"-- At the seed {seed} after {Stopwatch.GetElapsedTime(begun).TotalSeconds:0} s.");
             List<Step> schedule = ScheduleGenerator.Generate(seed, workloads);
             ScheduleRecorder recorded = await ScheduleRecorder.RecordAsync(reference, schedule);
             if (recorded.InternalError is { } error)
