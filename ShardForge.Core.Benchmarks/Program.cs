@@ -4,6 +4,7 @@ using ShardForge.Benchmarks.Backup;
 using ShardForge.Benchmarks.Disks;
 using ShardForge.Benchmarks.Replication;
 using ShardForge.Benchmarks.Sql;
+using ShardForge.Benchmarks.Sql.Oltp;
 using ShardForge.Benchmarks.Sql.Servers;
 using ShardForge.Benchmarks.Startup;
 using ShardForge.Benchmarks.Telemetry;
@@ -29,14 +30,12 @@ if (args is ["versions", .. string[] versionArgs])
     return await CollectionBenchmark.RunAsync(versionArgs);
 if (args is ["backup", .. string[] backupArgs])
     return await BackupBenchmark.RunAsync(backupArgs);
-if (args is ["sql", .. string[] sqlArgs])
-    return await (OwnProgram.IsProfileChosen ? SqlBenchmark.RunAsync(sqlArgs) : OwnProgram.RunWithProfileAsync(args));
 if (args is ["bulk", .. string[] bulkArgs])
     return await BulkBenchmark.RunAsync(bulkArgs);
 if (args is ["schema", .. string[] schemaArgs])
     return await SchemaBenchmark.RunAsync(schemaArgs);
-if (args is ["pgbench", .. string[] pgbenchArgs])
-    return await PgbenchBenchmark.RunAsync(pgbenchArgs);
+if (args is ["oltp", .. string[] oltpArgs])
+    return await new OltpBenchmark(oltpArgs).RunAsync();
 if (args is [NodeProcesses.Argument])
     return await NodeProcesses.ServeAsync();
 if (args is [FirstWriteProcess.Argument, string directory])

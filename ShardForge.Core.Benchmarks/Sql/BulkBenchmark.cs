@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using Npgsql;
+using ShardForge.Benchmarks.Sql.Servers;
 using ShardForge.Sql;
 
 namespace ShardForge.Benchmarks.Sql;
@@ -28,7 +29,8 @@ internal static class BulkBenchmark
                 int.Parse(parts.Length > 1 ? parts[1] : "1", CultureInfo.InvariantCulture), StringComparer.Ordinal);
         int rows = options.GetValueOrDefault("rows", 1_000_000), runs = options.GetValueOrDefault("runs", 3);
         string folder = Directory.CreateTempSubdirectory("shardforge-bulk-").FullName;
-        SqlDatabase? postgres = options.ContainsKey("alone") ? null : SqlDatabase.TryStartPostgres();
+        using PostgresProcesses? postgres = options.ContainsKey("alone") ? null
+            : PostgresProcesses.TryStart(count: 1, "shared_buffers=2GB", "work_mem=64MB", "maintenance_work_mem=512MB");
         List<(double Answered, double Done)[]> own = [], theirs = [];
         try
         {
@@ -42,7 +44,9 @@ internal static class BulkBenchmark
             await using NpgsqlConnection session = new(
                 $"Host=127.0.0.1;Port={((IPEndPoint)node.PostgresEndPoint!).Port};Username=shardforge;Database=postgres;Command Timeout=0");
             await session.OpenAsync();
-            await using NpgsqlConnection? peer = postgres is null ? null : (NpgsqlConnection)await postgres.OpenAsync();
+            await using NpgsqlConnection? peer = postgres is null ? null : new(postgres.ConnectionString());
+            if (peer is not null)
+                await peer.OpenAsync();
             for (int run = 0; run < runs; run++)
             {
                 own.Add(await MeasureAsync(session, $"bulk{run}", rows, () => UntilPublishedAsync(node)));
@@ -52,8 +56,6 @@ internal static class BulkBenchmark
         }
         finally
         {
-            if (postgres is not null)
-                await postgres.Owner.DisposeAsync();
             Directory.Delete(folder, recursive: true);
         }
 

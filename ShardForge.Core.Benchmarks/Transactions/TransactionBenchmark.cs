@@ -9,14 +9,13 @@ namespace ShardForge.Benchmarks.Transactions;
 /// Measures durable transfers (two reads and two writes) within a shard, across shards and under contention, optionally beside etcd.
 /// </summary>
 /// <remarks><code>
-/// transactions [--etcd[=BINARY] | --sql] [--seconds=3] [--warm=8] [--callers=1,16,64] [--cases=one,over,contended]
+/// transactions [--etcd[=BINARY]] [--seconds=3] [--warm=8] [--callers=1,16,64] [--cases=one,over,contended]
 /// </code>
-/// Each case runs once. With <c>--sql</c>, SQL and key-value transfers across shards alternate 15 times. The sum of all balances is checked
-/// after each run.
+/// Each case runs once. The sum of all balances is checked after each run.
 /// </remarks>
 internal static class TransactionBenchmark
 {
-    private const int Accounts = 2_000, ContendedAccounts = 10, ShardCount = 8, Turns = 15, WarmingRounds = 4;
+    private const int Accounts = 2_000, ContendedAccounts = 10, ShardCount = 8, WarmingRounds = 4;
     private static readonly byte[][] s_accounts = [.. Enumerable.Range(0, Accounts).Select(
         static account => Encoding.UTF8.GetBytes(string.Create(CultureInfo.InvariantCulture, $"account{account:00000}")))];
     private static readonly int[][] s_byShard = [.. Enumerable.Range(0, ShardCount).Select(
@@ -36,8 +35,6 @@ internal static class TransactionBenchmark
             + $"{Accounts:N0} accounts, {ContendedAccounts} where contended");
         Console.WriteLine(
             $"{"",-22} {"callers",8} {"commits/s",10} {"runs/commit",12} {"p50 ms",8} {"p99 ms",8} {"max ms",8} {"CPU us",7}");
-        if (options.ContainsKey("sql"))
-            return await CompareWithSqlAsync(callers, warmUp, length);
         Dictionary<(string Case, int Callers), double> ours = [];
         await using (ShardForgeTransfers cluster = new(ShardCount))
             await MeasureAsync(cluster, cases, callers, warmUp, length, (name, count, perSecond) => ours[(name, count)] = perSecond);
@@ -51,26 +48,6 @@ internal static class TransactionBenchmark
             Console.WriteLine(
                 string.Create(CultureInfo.InvariantCulture, $"{name,-22} {count,8} "
                 + $"{perSecond / theirs[(name == "one" && !theirs.ContainsKey((name, count)) ? "over" : name, count)],14:0.00}"));
-        return 0;
-    }
-
-    // The two alternate, because the machine's speed drifts within a minute by more than they differ.
-    private static async Task<int> CompareWithSqlAsync(int[] callers, TimeSpan warmUp, TimeSpan length)
-    {
-        await using ShardForgeTransfers keys = new(ShardCount);
-        await using SqlTransfers sql = new(ShardCount);
-        await WarmAsync(keys, ["over"], warmUp);
-        await WarmAsync(sql, ["over"], warmUp);
-        foreach (int count in callers)
-        {
-            List<double> ratios = [];
-            for (int turn = 0; turn < Turns; turn++)
-                ratios.Add(await MeasureOnceAsync(sql, "over", count, length) / await MeasureOnceAsync(keys, "over", count, length));
-            ratios.Sort();
-            Console.WriteLine(string.Create(CultureInfo.InvariantCulture,
-                $"SQL / keys, {count} callers: {ratios[Turns / 2]:0.00} ({ratios[0]:0.00} to {ratios[^1]:0.00})"));
-        }
-
         return 0;
     }
 

@@ -33,8 +33,6 @@ internal sealed class PostgresPeer : IDisposable
 
     public int Port { get; }
 
-    public string SocketFolder => _folder;
-
     public int ProcessId => int.Parse(File.ReadLines(Path.Combine(Data, "postmaster.pid")).First(), CultureInfo.InvariantCulture);
 
     public string DumpFile => Path.Combine(_folder, "dump");

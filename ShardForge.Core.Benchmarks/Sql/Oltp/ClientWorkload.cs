@@ -1,0 +1,48 @@
+using System.Diagnostics;
+using Npgsql;
+using ShardForge.Benchmarks.Sql.Servers;
+
+namespace ShardForge.Benchmarks.Sql.Oltp;
+
+/// <summary>A workload whose clients are threads of this process.</summary>
+internal sealed record ClientWorkload(
+    string Name, string Schema, Action<Client> Load, Action<Client> Transaction, Action<Client>? Verify = null) : IWorkload
+{
+    public Task LoadAsync(SqlServers servers)
+    {
+        using Client client = new(servers, number: 0);
+        Load(client);
+        client.Script("vacuum analyze");
+        return Task.CompletedTask;
+    }
+
+    public async Task<Throughput> RunAsync(SqlServers servers, int clients, int seconds)
+    {
+        Client[] connected = [.. Enumerable.Range(0, clients).Select(number => new Client(servers, number))];
+        long count = 0, retries = 0;
+        Stopwatch watch = Stopwatch.StartNew();
+        await Task.WhenAll(connected.Select(client => Task.Factory.StartNew(() =>
+        {
+            using Client closing = client;
+            while (watch.Elapsed.TotalSeconds < seconds)
+            {
+                try
+                {
+                    Transaction(client);
+                    Interlocked.Increment(ref count);
+                }
+                catch (PostgresException error) when (error.SqlState is "40001" or "40P01")
+                {
+                    Interlocked.Increment(ref retries);
+                }
+            }
+        }, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default)));
+        return new Throughput(count, count / watch.Elapsed.TotalSeconds, retries);
+    }
+
+    public void Check(SqlServers servers)
+    {
+        using Client client = new(servers, number: 0);
+        Verify?.Invoke(client);
+    }
+}
