@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.IO.Pipelines;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
@@ -10,7 +11,7 @@ namespace ShardForge.Network;
 /// <para>The pump uses the connection's lock, which also guards the pending calls. Nothing is written under it.</para>
 /// <para>Invariants: at most one pump runs at a time. Only the pump clears the queue, or the closing thread if no pump is running.</para>
 /// </remarks>
-internal sealed class FramePump : IThreadPoolWorkItem
+internal sealed class FramePump : IThreadPoolWorkItem, DeferredWakes.IWakeable
 {
     /// <summary>
     /// The approximate size of one write: large enough to amortize the system call, and small enough not to delay an urgent frame.
@@ -84,6 +85,14 @@ internal sealed class FramePump : IThreadPoolWorkItem
     /// Ensures that the queued frames get written: by a running pump, by this thread until a write would wait, or by the thread pool.
     /// </summary>
     public void Flush(bool isUrgent = false)
+    {
+        if (isUrgent || !DeferredWakes.TryDefer(this))
+            Start(isUrgent);
+    }
+
+    void DeferredWakes.IWakeable.WakeForWork() => Start(isUrgent: false);
+
+    private void Start(bool isUrgent)
     {
         bool isBusy;
         lock (_gate)

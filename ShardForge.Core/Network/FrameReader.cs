@@ -2,6 +2,7 @@ using System.Buffers;
 using System.Diagnostics;
 using System.IO.Pipelines;
 using System.Text;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
@@ -61,6 +62,8 @@ internal sealed class FrameReader(
     /// <returns>The close cause if the peer sent a goodbye; otherwise null.</returns>
     private CloseCause? Process(ref ReadOnlySequence<byte> buffer)
     {
+        // Requests that arrive together share a timestamp request, an fsync and a write to each node.
+        using DeferredWakes together = DeferredWakes.Begin(isOfOneWriter: false);
         long bytes = buffer.Length;
         int frames = 0;
         CloseCause? goodbye = null;

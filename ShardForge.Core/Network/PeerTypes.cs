@@ -53,6 +53,9 @@ internal enum PeerService : ushort
     /// <summary>Revokes a node's lease on the catalog version.</summary>
     CatalogLease = 16,
 
+    /// <summary>Requests and revokes read leases on tables.</summary>
+    TableLeases = 17,
+
     /// <summary>A node's statement statistics, slow statements, table sizes and events.</summary>
     SqlMonitor = 20,
 

@@ -12,7 +12,8 @@ namespace ShardForge.Node;
 /// A new leader does not know the holders, so it asks all nodes and sends their names along, one on each line. A node that knows of a
 /// further member answers 0 instead of 1, and the leader then waits until every earlier lease has expired.
 /// </remarks>
-internal sealed class CatalogLeaseRevocation(KeyLease lease, PeerBroadcast peers) : IKeyLeaseHolders, IPeerRequestHandler
+internal sealed class CatalogLeaseRevocation(KeyLease lease, TableLeaseService tables, PeerBroadcast peers)
+    : IKeyLeaseHolders, IPeerRequestHandler
 {
     public byte[] Key => lease.Key;
 
@@ -25,14 +26,20 @@ internal sealed class CatalogLeaseRevocation(KeyLease lease, PeerBroadcast peers
         byte[] request = isOfAll ? Encoding.UTF8.GetBytes(string.Join('\n', holders)) : [];
         if (holders.Contains(peers.NodeId, StringComparer.Ordinal))
             lease.Revoke();
+        if (isOfAll)
+            tables.Leases.RevokeAll();
         byte[]?[] answers = await Task.WhenAll(holders.Except([peers.NodeId], StringComparer.Ordinal)
             .Select(holder => peers.AskAsync(holder, PeerService.CatalogLease, request))).ConfigureAwait(false);
         return Array.TrueForAll(answers, static answer => answer is [1]);
     }
 
+    public Task<bool> RevokeTableAsync(string node, KeyRange rows) => tables.RevokeAsync(node, rows);
+
     public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
         lease.Revoke();
+        if (!request.Payload.IsEmpty)
+            tables.Leases.RevokeAll();
         string[] asked = Encoding.UTF8.GetString(request.Payload.Span).Split('\n');
         bool isComplete = request.Payload.IsEmpty
             || peers.State.NodesExcept(peers.NodeId).All(node => asked.Contains(node.NodeId, StringComparer.Ordinal));

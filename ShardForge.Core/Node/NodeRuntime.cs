@@ -337,7 +337,7 @@ internal sealed class NodeRuntime
         _core.Network.Register(PeerService.RowLocks, _replicas.RowLockRecovery = new RowLockRecovery(Transactions, broadcast));
     }
 
-    /// <summary>Wires the read barriers and the catalog lease, and returns the handler for changes of the cluster's state.</summary>
+    /// <summary>Wires the read barriers and the leases, and returns the handler for changes of the cluster's state.</summary>
     private Action<ClusterState> StartLocalReads(PeerBroadcast broadcast)
     {
         MetadataService metadata = _core.Metadata;
@@ -347,9 +347,17 @@ internal sealed class NodeRuntime
         _replicas.FindOutcome = transaction => Transactions.Known.Find(transaction)?.Commit;
 
         KeyLease lease = Sql.Catalogs.Version.Lease = new KeyLease(Transactions, Sql.Catalogs.VersionKey, Config.NodeId);
-        _core.Network.Register(PeerService.CatalogLease, _replicas.CatalogLeases = new CatalogLeaseRevocation(lease, broadcast));
-        return state => lease.Enable(state.Nodes.Count > 1
-            && state.NodesExcept(Config.NodeId).All(static node => node.SupportedFeatureLevel >= FeatureLevels.Locks));
+        TableLeaseService tables = new(Transactions, broadcast, _replicas.FindShard);
+        Sql.TableLeases = tables.Leases;
+        _core.Network.Register(PeerService.TableLeases, tables);
+        _core.Network.Register(PeerService.CatalogLease, _replicas.CatalogLeases = new CatalogLeaseRevocation(lease, tables, broadcast));
+        return state =>
+        {
+            bool mayLease = state.Nodes.Count > 1
+                && state.NodesExcept(Config.NodeId).All(static node => node.SupportedFeatureLevel >= FeatureLevels.Locks);
+            lease.Enable(mayLease);
+            tables.Leases.Enable(mayLease && state.HistoryWindow >= TableLeases.HistoryWindowMin);
+        };
     }
 
     private Deadline StartCall(TimeSpan limit, TimeSpan longest, CancellationToken cancellationToken) =>

@@ -15,13 +15,14 @@ internal sealed class RowLockRecovery(TransactionContext context, PeerBroadcast 
 {
     public bool IsOpenHere(OperationId transaction) => context.RowLocks.Contains(transaction);
 
-    public async Task<IReadOnlyList<ReportedRowLock>> CollectAsync(SlotRange slots)
+    public async Task<IReadOnlyList<ReportedRowLock>> CollectAsync(SlotRange slots, bool isRecovery)
     {
-        List<ReportedRowLock> locks = context.RowLocks.Report(slots);
+        List<ReportedRowLock> locks = context.RowLocks.Report(slots, isRecovery);
         if (!context.Features.AreKnown(FeatureLevels.Locks))
             return locks;
         ArrayBufferWriter<byte> question = new();
         new ShardWriter(question).Slots(slots);
+        new ShardWriter(question).Byte(isRecovery ? (byte)1 : (byte)0);
         foreach (byte[]? answer in await peers.AskAsync(PeerService.RowLocks, question.WrittenSpan.ToArray()).ConfigureAwait(false))
             OpenRowLocks.Decode(answer, locks);
         return locks;
@@ -32,7 +33,8 @@ internal sealed class RowLockRecovery(TransactionContext context, PeerBroadcast 
         if (request.Peer.Purpose != HandshakePurpose.Link)
             return PeerReply.Empty;
         SlotRange slots = new ShardReader(request.Payload.Span).Slots();
+        bool isRecovery = request.Payload.Span is not [.., 0];
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-        return PeerReply.Copy(OpenRowLocks.Encode(context.RowLocks.Report(slots)));
+        return PeerReply.Copy(OpenRowLocks.Encode(context.RowLocks.Report(slots, isRecovery)));
     }
 }

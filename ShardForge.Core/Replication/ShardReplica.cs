@@ -101,6 +101,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _validator = new ReadValidator(_core, _locks, hints, _vacant, _changes);
         _closedReads = new FollowerReads(_core, _pointReads, _scanReads);
         _keyLeases = new KeyLeaseGrants(_core, _pointReads);
+        TableLeases = new TableLeaseGrants(_core, _locks);
         Barrier = new ReplicaBarrier(_core, hints);
         _feed = new ShardFeed(_core, _locks, _changes);
 
@@ -110,7 +111,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         WriteConflicts conflicts = new(_core, _locks, hints);
         CommitSteps steps = new(_core, _locks, _ended, conflicts);
         WriteEvaluation evaluation = new(_core, _locks, _ended, conflicts, steps, _validator);
-        _writes = new ShardWrites(_core, _locks, evaluation, _lockEnds, _proposals, stall, _keyLeases);
+        _writes = new ShardWrites(_core, _locks, evaluation, _lockEnds, _proposals, stall, _keyLeases, TableLeases);
         Joint = new OnePhaseParticipant(_core, _writes, evaluation, conflicts, _proposals);
         _pessimisticLocks = new PessimisticLocks(_core, _pointReads);
         _rowLocks = new RowLockService(_core, _pointReads, new StagedRowLocks(_core, _locks.Staged));
@@ -153,6 +154,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     /// <summary>This shard's part of read barriers.</summary>
     public ReplicaBarrier Barrier { get; }
+
+    /// <summary>This shard's part of the leases on tables.</summary>
+    public TableLeaseGrants TableLeases { get; }
 
     /// <summary>Whether the engine is refusing to apply an entry, and why.</summary>
     public EngineStall Stall { get; }

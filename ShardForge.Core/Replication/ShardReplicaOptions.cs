@@ -68,6 +68,9 @@ internal sealed record ShardReplicaOptions
     /// <summary>Collects from all nodes the row locks that they hold in some slots (R60). If null, no locks are recovered.</summary>
     public Func<SlotRange, Task<IReadOnlyList<ReportedRowLock>>>? FindRowLocks { get; init; }
 
+    /// <summary>Like <see cref="FindRowLocks"/>, for a leader that keeps its lock table and wants to know who has written (R94).</summary>
+    public Func<SlotRange, Task<IReadOnlyList<ReportedRowLock>>>? ListRowLocks { get; init; }
+
     /// <summary>
     /// How long a request that meets a prewrite lock waits at the leader before its sender is told to ask the lock's primary.
     /// </summary>

@@ -50,11 +50,24 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         since = new Timestamp(1);
         if (maps.Current?.Find(key) is not { } route || findReplica(route.Shard) is not { } replica)
             return true;
-        Timestamp closed = replica.ClosedTimestamp;
-        if (!replica.TryPeek(key, route.Epoch, out VersionRead version) || version.Value is not null)
-            return false;
-        since = Timestamp.Later(since, Timestamp.Later(closed, version.Timestamp));
-        return true;
+        return TryPeek(replica, route, key, out VersionRead version, out since) && version.Value is null;
+    }
+
+    /// <summary>Reads the newest version that a local follower has. Any later version is above <paramref name="since"/>.</summary>
+    public bool TryPeekAtFollower(ReadOnlySpan<byte> key, out VersionRead version, out Timestamp since)
+    {
+        (version, since) = (default, default);
+        return maps.Current?.Find(key) is { } route && findReplica(route.Shard) is { IsServing: false } replica
+            && TryPeek(replica, route, key, out version, out since) && version.Header.Expiry.IsZero;
+    }
+
+    private static bool TryPeek(
+        ShardReplica replica, ShardRoute route, ReadOnlySpan<byte> key, out VersionRead version, out Timestamp since)
+    {
+        Timestamp closed = replica.ClosedTimestamp is var at && at > replica.HistoryLimit ? at : new Timestamp(1);
+        bool isRead = replica.TryPeek(key, route.Epoch, out version);
+        since = Timestamp.Later(closed, version.Timestamp);
+        return isRead;
     }
 
     /// <summary>Reads the keys of a batch, shard by shard. Keys that cannot be read locally without waiting stay unknown.</summary>

@@ -465,7 +465,10 @@ internal sealed class ClientTransaction
 
             using Deadline deadline = StartDeadline(cancellationToken);
             calls = await EnterAsync(bytes, deadline).ConfigureAwait(false);
-            commit = new ShardCommit(_context, spec);
+            commit = new ShardCommit(_context, spec)
+            {
+                OnValidated = _rows is null || !spec.HasReads || _staging is { HasSent: true } ? null : _rows.End,
+            };
             Committed = await commit.RunAsync(deadline.Remaining, cancellationToken).ConfigureAwait(false);
             committed = spec.Writes;
             if (_staging is { HasSent: true })
@@ -481,7 +484,7 @@ internal sealed class ClientTransaction
             Cleanup = commit?.Cleanup ?? Task.CompletedTask;
             _locks.Release(committed);
             _staging?.End();
-            _rows?.End(commit?.CommittedIn);
+            _rows?.End(_staging is { HasSent: true } ? null : commit?.ReleasedIn);
             _memory.Release();
 
             // A large array is allocated in the oldest generation. Even when unreachable, it would keep all keys and values alive through

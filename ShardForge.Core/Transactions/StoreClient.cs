@@ -455,10 +455,13 @@ internal sealed class StoreClient
     }
 
     /// <summary>Starts a transaction without asking the oracle. Its snapshot may be out of date, and must not be read (R82).</summary>
-    public ClientTransaction BeginAtLastKnown(TransactionOptions options, long begun)
+    public ClientTransaction BeginAtLastKnown(TransactionOptions options, long begun) =>
+        BeginAt(_context.Timestamps.LastKnown, options, begun);
+
+    /// <summary>Starts a transaction at a timestamp that the oracle has issued a moment ago.</summary>
+    public ClientTransaction BeginAt(Timestamp start, TransactionOptions options, long begun)
     {
         _context.ThrowIfDisposed();
-        Timestamp start = _context.Timestamps.LastKnown;
         return new ClientTransaction(_context, options, start, start, begun, _context.Snapshots.Open(start));
     }
 

@@ -3,12 +3,14 @@ using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Types;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Tests.Sql.RoundTrips;
 
-/// <summary>Read barriers (R80) and the catalog lease (R81) under partitions, silent nodes, leader changes and splits.</summary>
+/// <summary>Read barriers (R80) and leases (R81, R96) under partitions, silent nodes, leader changes and splits.</summary>
 public sealed class LocalReadFaultTests
 {
     public enum Fault
@@ -25,7 +27,7 @@ public sealed class LocalReadFaultTests
     {
         await using ShardForgeTestCluster cluster = await StartAsync();
         await RetryAsync(cluster[0], "create table if not exists t (id int primary key)");
-        int leader = await FindLeaderAsync(cluster), holder = (leader + 1) % 3, changer = (leader + 2) % 3;
+        int leader = await FindLeaderAsync(cluster, CatalogRows.VersionKey), holder = (leader + 1) % 3, changer = (leader + 2) % 3;
         CatalogImage before = await cluster[holder].UntilLeasedAsync();
         if (fault == Fault.LeaderKilled)
             await cluster.KillAsync(leader);
@@ -57,6 +59,29 @@ public sealed class LocalReadFaultTests
 
         Assert.That(cluster[holder].Node.Sql.Catalogs.Version.Lease!.TryGet(Timestamp.Max, out byte[]? row)
             && SystemTables.Version.Storage.Read(CatalogRows.VersionKey, row)[1].Uuid == before.Version, Is.False);
+    }
+
+    [Test]
+    public async Task R96_No_node_uses_its_table_lease_after_a_row_was_written(
+        [Values(Fault.HolderCutOff, Fault.LeaderTransferred)] Fault fault)
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        await RetryAsync(cluster[0], "create table if not exists t (id int primary key)");
+        Table table = (await cluster[0].UntilLeasedAsync()).Tables.Single(static each => each.Name == "t");
+        KeyRange[] rows = [RowSnapshot.RowsOf(table).Keys];
+        byte[] key = table.Storage.KeyOf([SqlValue.From(1L)]);
+
+        // The holder must not be the oracle's node, or its lease would be over before the write has a timestamp.
+        int leader = await FindLeaderAsync(cluster, key), holder = (leader + 1) % 3;
+        holder = cluster[holder].Node.Client.Context.Timestamps.NextAtOnce().IsZero ? holder : (leader + 2) % 3;
+        TableLeases leases = cluster[holder].Node.Sql.TableLeases!;
+        await SqlCalls.UntilAsync(
+            () => Task.FromResult(Enumerable.Range(0, 16).Count(_ => !leases.FindSnapshot(rows).IsZero) > 0), "the lease");
+        cluster.Partition([holder]);
+        if (fault == Fault.LeaderTransferred)
+            await cluster[leader].Node.TransferLeadershipAsync();
+        await RetryAsync(cluster[leader], "insert into t values (1) on conflict do nothing");
+        Assert.That(leases.FindSnapshot(rows).IsZero);
     }
 
     [Test]
@@ -200,11 +225,11 @@ public sealed class LocalReadFaultTests
         return cluster;
     }
 
-    private static async Task<int> FindLeaderAsync(ShardForgeTestCluster cluster)
+    private static async Task<int> FindLeaderAsync(ShardForgeTestCluster cluster, byte[] key)
     {
         int leader = -1;
         await SqlCalls.UntilAsync(() => Task.FromResult((leader = Enumerable.Range(0, cluster.Count)
-            .FirstOrDefault(node => cluster[node].Node.FindLeadership(CatalogRows.VersionKey) is not null, -1)) >= 0), "a leader");
+            .FirstOrDefault(node => cluster[node].Node.FindLeadership(key) is not null, -1)) >= 0), "a leader");
         return leader;
     }
 

@@ -5,7 +5,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.RoundTrips;
 
-/// <summary>Statements that take no snapshot (R82) or take their locks ahead (R83) block and answer as they do in PostgreSQL.</summary>
+/// <summary>Statements that take no snapshot (R82) or save other round trips block and answer as they do in PostgreSQL.</summary>
 public sealed class LocksWithoutSnapshotTests
 {
     private ShardForgeTestCluster _cluster = null!;
@@ -71,6 +71,80 @@ public sealed class LocksWithoutSnapshotTests
             Assert.That(await first.RunAsync($"delete from {table} where id = 100 returning n"), Is.EqualTo("2"));
             Assert.That(await second.RunAsync($"update {table} set n = n + 1 where id = 100 returning n"), Is.Empty);
         }
+    }
+
+    [Test]
+    public async Task R93_A_guess_from_a_lagging_replica_changes_no_answer()
+    {
+        string table = await CreateAsync();
+        string upsert = $"insert into {table} values (1, 0) on conflict (id) do update set n = {table}.n + 1 returning n";
+        string take = $"update {table} set n = n - 1 where id = 1 returning n", delete = $"delete from {table} where id = 1 returning n";
+        (string Text, string Answer)[] steps =
+            [(upsert, "0"), (upsert, "1"), (take, "0"), (upsert, "1"), (delete, "1"), (take, ""), (delete, "")];
+        await _cluster[0].RunAsync(delete);
+        for (int step = 0; step < 40 * steps.Length; step++)
+        {
+            // Two steps in a row run on one node. It guesses again some statements after a miss.
+            ShardForgeCluster node = _cluster[step / 2 % 3];
+            await node.UntilLeasedAsync();
+            (string text, string answer) = steps[step % steps.Length];
+            Assert.That(await node.RunAsync(text), Is.EqualTo(answer), $"step {step}");
+        }
+    }
+
+    [Test]
+    public async Task R52_An_insert_that_is_retried_with_locks_keeps_its_identity_value()
+    {
+        string table = $"t{Interlocked.Increment(ref _tableCount)}", insert = $"insert into {table} (name) values ('a') returning id";
+        await _cluster[0].RunAsync($"create table {table} (id serial primary key, name text unique); insert into {table} values (1, 'b')");
+        Assert.That(await _cluster[1].RunAsync(insert).StateAsync(), Is.EqualTo("23505"));
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync($"begin; insert into {table} values (99, 'a')");
+        await using ShardForgeConnection waiter = await _cluster[1].Sql.OpenConnectionAsync();
+        (int waiterId, int holderId) = (await waiter.PidAsync(), await holder.PidAsync());
+        Task<string> waiting = waiter.RunAsync(insert);
+        await _cluster[0].UntilBlockedAsync(waiterId, holderId);
+        await holder.RunAsync("rollback");
+        Assert.That(await waiting, Is.EqualTo("2"));
+    }
+
+    [Test]
+    public async Task R94_An_insert_waits_for_a_holder_only_while_that_has_written_the_row([Range(0, 2)] int node)
+    {
+        string table = await CreateAsync(), insert = $"insert into {table} values (1, 7)";
+        await using ShardForgeConnection holder = await _cluster[node].OpenAsync($"begin; select from {table} where id = 1 for update");
+        await using ShardForgeConnection other = await _cluster[1].Sql.OpenConnectionAsync();
+        (int otherId, int holderId) = (await other.PidAsync(), await holder.PidAsync());
+        Assert.That(await other.RunAsync(insert).StateAsync(), Is.EqualTo("23505"));
+        await holder.RunAsync($"savepoint s; delete from {table} where id = 1");
+        Task<string> waiting = other.RunAsync(insert).StateAsync();
+        await _cluster[0].UntilBlockedAsync(otherId, holderId);
+        await holder.RunAsync("rollback to s");
+        Assert.That(await waiting, Is.EqualTo("23505"));
+
+        await holder.RunAsync($"delete from {table} where id = 1");
+        waiting = other.RunAsync(insert).StateAsync();
+        await _cluster[0].UntilBlockedAsync(otherId, holderId);
+        await holder.RunAsync("commit");
+        Assert.That(await waiting, Is.EqualTo("done"));
+    }
+
+    [Test]
+    public async Task R94_A_write_that_the_leader_was_not_told_of_commits_beside_a_key_share_lock()
+    {
+        string table = await CreateAsync();
+        await using ShardForgeConnection sharer = await _cluster[0].OpenAsync($"begin; select from {table} where id = 1 for key share");
+        Assert.That(await _cluster[1].RunAsync(
+            $"begin; select from {table} where id = 1 for no key update; update {table} set n = 11 where id = 1; commit").StateAsync(),
+            Is.EqualTo("done"));
+    }
+
+    [Test]
+    public async Task R95_All_locks_are_free_when_a_commit_returns([Values("update", "key share")] string mode)
+    {
+        string table = await CreateAsync();
+        await _cluster[0].RunAsync($"insert into {table} select generate_series(5, 20), 10");
+        await _cluster[1].RunAsync($"begin; select from {table} where id = 1 for {mode}; update {table} set n = 11 where id > 1; commit");
+        Assert.That(await _cluster[2].RunAsync($"select sum(n) from (select n from {table} for update nowait) t"), Is.EqualTo("219"));
     }
 
     [Test]

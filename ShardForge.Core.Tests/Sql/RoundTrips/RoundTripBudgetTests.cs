@@ -29,6 +29,7 @@ public sealed class RoundTripBudgetTests
                 product int references product);
             create index on sale (customer);
             create table item (id int primary key, n int);
+            create table note (id int generated always as identity primary key, body text);
             create table job (id int primary key, state text);
             insert into customer select i, 'c' || i from generate_series(1, 20) i;
             insert into product select i, i from generate_series(1, 20) i;
@@ -49,9 +50,10 @@ public sealed class RoundTripBudgetTests
     [TestCase("select id from sale where customer = 3", 1.7)]
     [TestCase("select name, (select count(*) from sale where customer = c.id) from customer c order by id limit 10", 1.7)]
     [TestCase("select name, price from sale s join customer c on c.id = s.customer join product p on p.id = s.product", 1.7)]
-    [TestCase("update item set n = n + 1 where id = 7", 1.7)]
-    [TestCase("insert into item values (7, 0) on conflict (id) do update set n = 1", 1.7)]
-    [TestCase("insert into sale (customer, product) values (20, 20)", 5.7)]
+    [TestCase("update item set n = n + 1 where id = 7", 1)]
+    [TestCase("insert into item values (7, 0) on conflict (id) do update set n = 1", 1)]
+    [TestCase("insert into note (body) values ('a')", 1.7)]
+    [TestCase("insert into sale (customer, product) values (20, 20)", 4.7)]
     public Task A_statement(string text, double bound) => RequireAsync(bound, connection => connection.RunAsync(text));
 
     [Test]
@@ -59,16 +61,16 @@ public sealed class RoundTripBudgetTests
         RequireAsync(1, connection => connection.RunAsync("insert into item values (100, 0)"), "delete from item where id >= 100");
 
     [Test]
-    public Task An_autocommit_delete() => RequireAsync(1.7, connection => connection.RunAsync("delete from item where id = 50"),
+    public Task An_autocommit_delete() => RequireAsync(1, connection => connection.RunAsync("delete from item where id = 50"),
         "insert into item values (50, 0) on conflict do nothing");
 
     [Test]
-    public Task Ten_inserts_in_one_batch_with_the_commit() => RequireAsync(4.4,
+    public Task Ten_inserts_in_one_batch_with_the_commit() => RequireAsync(2.7,
         connection => connection.RunBatchAsync("insert into item values (@id, 0)", Enumerable.Range(100, 10)),
         "delete from item where id >= 100");
 
     [Test]
-    public Task Ten_selects_for_update_with_the_commit() => RequireAsync(8.4, async connection =>
+    public Task Ten_selects_for_update_with_the_commit() => RequireAsync(7.7, async connection =>
     {
         await connection.RunAsync("begin");
         for (int id = 1; id <= 10; id++)
@@ -77,7 +79,7 @@ public sealed class RoundTripBudgetTests
     });
 
     [Test]
-    public Task A_job_is_added_taken_updated_and_committed() => RequireAsync(5.4, async connection =>
+    public Task A_job_is_added_taken_updated_and_committed() => RequireAsync(4.4, async connection =>
     {
         await connection.RunAsync("insert into job values (1, 'new')");
         await connection.RunAsync("begin");

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Consensus.Entries;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Network;
@@ -16,7 +17,7 @@ namespace ShardForge.Consensus.Messages;
 /// as many entries.
 /// <para>Any thread may add work, and one pass runs at a time. Nothing is sent or read from the log under the lock.</para>
 /// </remarks>
-internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IThreadPoolWorkItem
+internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IThreadPoolWorkItem, DeferredWakes.IWakeable
 {
     /// <summary>The size limit of a message. The link would split a longer one into frames, and let small messages overtake it.</summary>
     private const int MessageBytesMax = 60 * 1024;
@@ -101,8 +102,11 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
             _isQueued = true;
         }
 
-        ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+        if (!DeferredWakes.TryDefer(this))
+            WakeForWork();
     }
+
+    public void WakeForWork() => ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
 
     /// <summary>Adds entries for a follower to the current pass.</summary>
     public void Write(string nodeId, in RaftHeader header, in RaftAppendHead head, ReadOnlySpan<ReplicaLogEntry> entries) =>

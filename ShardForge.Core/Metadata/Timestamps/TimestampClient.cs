@@ -14,7 +14,8 @@ namespace ShardForge.Metadata.Timestamps;
 /// <para>There is no timeout here, because every caller's token has a deadline.</para>
 /// <para>The class is thread-safe. A single loop runs while there are waiters.</para>
 /// </remarks>
-internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> oldestOpenSnapshot) : ITimestampSource, IAsyncDisposable
+internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> oldestOpenSnapshot)
+    : ITimestampSource, IAsyncDisposable, DeferredWakes.IWakeable
 {
     /// <summary>
     /// After a batch of up to this size, the next request is sent at once for low latency. After a larger one, the loop yields to collect
@@ -96,11 +97,13 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
             _running ??= new(TaskCreationOptions.RunContinuationsAsynchronously);
         }
 
-        if (start)
+        if (start && !DeferredWakes.TryDefer(this))
             _ = RunAsync();
 
         return waiter.Answered.WaitAsync(cancellationToken);
     }
+
+    void DeferredWakes.IWakeable.WakeForWork() => _ = RunAsync();
 
     /// <summary>The request loop. The task never faults, and <see cref="DisposeAsync"/> waits for it through <c>_running</c>.</summary>
     private async Task RunAsync()

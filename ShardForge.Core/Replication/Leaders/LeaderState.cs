@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Reads;
 using ShardForge.Replication.RowLocks;
 
 namespace ShardForge.Replication.Leaders;
@@ -63,6 +64,9 @@ internal sealed class LeaderState(
     /// entry for the leases of earlier leaders. Guarded by the gate.
     /// </summary>
     public Dictionary<string, long> KeyLeases { get; } = new(StringComparer.Ordinal) { [UnknownHolders] = Stopwatch.GetTimestamp() };
+
+    /// <summary>The leases on tables that nodes may hold (R96). The array is replaced under the gate, and never changed.</summary>
+    public TableLease[] TableLeases { get; set; } = [new(UnknownHolders, Rows: null, Stopwatch.GetTimestamp())];
 
     /// <summary>
     /// Returns the time since a leadership transfer was first delayed by pessimistic locks. The first call starts the clock.
@@ -258,6 +262,15 @@ internal sealed class LeaderState(
 
     /// <summary>Whether any write is registered on a key.</summary>
     public bool IsRegisteredLocked(ulong keyHash) => _latches.Contains(keyHash);
+
+    /// <summary>Whether any write is registered in a range.</summary>
+    public bool IsRegisteredLocked(KeyRange range)
+    {
+        RegisteredWrite? write = _first;
+        while (write is not null && !Meets(write, range))
+            write = write.Next;
+        return write is not null;
+    }
 
     /// <summary>
     /// Checks for a registered write without the gate, with false positives. A read that sees false is ordered before all later writes.
@@ -462,7 +475,8 @@ internal sealed class LeaderState(
     private static bool IsFixedAtOrBelow(RegisteredWrite write, Timestamp readAt) =>
         !write.CommitTimestamp.IsZero && write.CommitTimestamp <= readAt;
 
-    private static bool Meets(RegisteredWrite write, KeyRange range)
+    /// <summary>Whether a write has a key in a range.</summary>
+    public static bool Meets(RegisteredWrite write, KeyRange range)
     {
         if (write.Request.Packed is { } packed)
             return packed.Meets(range);

@@ -640,6 +640,9 @@ internal sealed record ShardResponse
     /// </summary>
     public bool HasMore { get; init; }
 
+    /// <summary>For a prewrite: whether its transaction has no row lock left in the shard (R95).</summary>
+    public bool HasReleasedRowLocks { get => HasMore; init => HasMore = value; }
+
     /// <summary>
     /// The lock, without its value, for <see cref="ShardStatus.Locked"/>, <see cref="ShardStatus.PessimisticallyLocked"/> and
     /// <see cref="ShardStatus.Expired"/>. For a feed, the lock that holds it back.

@@ -30,6 +30,9 @@ internal readonly record struct RowLockLevel(RowLockMode Mode, bool Writes = fal
 
     public bool IsNone => this == default;
 
+    /// <summary>Whether the mode keeps out all other updates and deletes, so that the holder may write without telling (R94).</summary>
+    public bool IsExclusive => Mode >= RowLockMode.NoKeyUpdate;
+
     public byte Encoded => (byte)((byte)Mode | (Writes ? WritesFlag : 0) | (FollowsUpdate ? FollowsUpdateFlag : 0));
 
     public static RowLockLevel Decode(byte encoded) => (encoded & ~Flags) <= (byte)RowLockMode.Update
@@ -40,6 +43,9 @@ internal readonly record struct RowLockLevel(RowLockMode Mode, bool Writes = fal
     public bool ConflictsWith(RowLockLevel other) => (int)Mode + (int)other.Mode > (int)RowLockMode.Update || (Writes && other.Writes);
 
     public bool Covers(RowLockLevel other) => Mode >= other.Mode && (Writes || !other.Writes);
+
+    /// <summary>Whether the holder may have another level without having asked the leader for it.</summary>
+    public bool Allows(RowLockLevel other) => Mode >= other.Mode && (Writes || IsExclusive || !other.Writes);
 
     public RowLockLevel With(RowLockLevel other) => new(Mode > other.Mode ? Mode : other.Mode, Writes || other.Writes)
     {

@@ -96,6 +96,8 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
             }
 
             table.Sweep();
+            if (Options.ListRowLocks is { } list && table.FindSilentWriters(request) is { } slots)
+                table.NoteWriters(await list(slots).WaitAsync(cancellationToken).ConfigureAwait(false));
             if (request.Step is RowLockStep.Try or RowLockStep.Wait or RowLockStep.Peek)
                 return await LockAsync(leader, table, request, cancellationToken).ConfigureAwait(false);
             if (request.Step == RowLockStep.Lower)

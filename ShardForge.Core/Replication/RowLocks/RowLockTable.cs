@@ -1,3 +1,5 @@
+using ShardForge.Replication.Protocol;
+
 namespace ShardForge.Replication.RowLocks;
 
 /// <summary>The row locks of one shard, in the memory of its leader (R59). Safe for concurrent use.</summary>
@@ -199,7 +201,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             foreach (RowLockItem item in items)
             {
                 if (_keys.TryGetValue(item.Key, out LockedKey? key) && FindGrant(key, owner.Id) is { } grant
-                    && grant.Level.Covers(item.Held))
+                    && grant.Level.Allows(item.Held))
                 {
                     LowerLocked(grant, item.Held, ref woken);
                 }
@@ -289,6 +291,62 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             _owners.GetValueOrDefault(transaction)?.HeardAt = timeProvider.GetTimestamp();
     }
 
+    /// <summary>Releases the locks of a transaction if its prewrite has taken over from each of them (R95).</summary>
+    public bool TryEnd(WriteRequest prewrite)
+    {
+        lock (_gate)
+        {
+            int left = _owners.GetValueOrDefault(prewrite.Id)?.Grants.Count(static grant => !grant.Level.IsNone) ?? 0;
+            for (int i = 0; i < prewrite.Writes.Length && left > 0; i++)
+            {
+                if (_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(prewrite.Writes[i].Key.Span, out LockedKey? key)
+                    && FindGrant(key, prewrite.Id) is not null)
+                {
+                    left--;
+                }
+            }
+
+            if (left > 0)
+                return false;
+        }
+
+        End(prewrite.Id);
+        return true;
+    }
+
+    /// <summary>Returns the slots in which a request would pass a holder that may have written its row without telling (R94).</summary>
+    public SlotRange? FindSilentWriters(RowLockRequest request)
+    {
+        SlotRange? slots = null;
+        lock (_gate)
+        {
+            foreach ((byte[] key, RowLockLevel level, _) in request.Items)
+            {
+                if (level == RowLockLevel.Writer && _keys.TryGetValue(key, out LockedKey? locked)
+                    && FindConflict(locked, request.Transaction, new(RowLockMode.Share)) is { Level.Writes: false })
+                {
+                    ushort slot = NamespaceKey.SlotOf(key).Value;
+                    slots = slots is null ? new SlotRange(slot, slot) : shape.Slots;
+                }
+            }
+        }
+
+        return slots;
+    }
+
+    /// <summary>Marks the exclusive locks whose holders report that they have written the row.</summary>
+    public void NoteWriters(IReadOnlyList<ReportedRowLock> locks)
+    {
+        lock (_gate)
+        {
+            foreach (ReportedRowLock held in locks.Where(static each => each is { WaitingSince.IsZero: true, Level.Writes: true }))
+            {
+                if (_keys.GetValueOrDefault(held.Key) is { } key && FindGrant(key, held.Transaction) is { Level.IsExclusive: true } grant)
+                    grant.Level = grant.Level.With(RowLockLevel.Writer);
+            }
+        }
+    }
+
     /// <summary>Restores the locks that the nodes have reported: first the held ones, then the queues.</summary>
     public void Restore(IReadOnlyList<ReportedRowLock> locks)
     {
@@ -336,7 +394,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         lock (_gate)
         {
             if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out LockedKey? locked)
-                || FindGrant(locked, writer) is { Level.Writes: true })
+                || FindGrant(locked, writer)?.Level.Allows(RowLockLevel.Writer) == true)
             {
                 return null;
             }

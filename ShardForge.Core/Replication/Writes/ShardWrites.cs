@@ -17,7 +17,7 @@ namespace ShardForge.Replication.Writes;
 /// </remarks>
 internal sealed class ShardWrites(
     ReplicaCore core, ReplicaLocks locks, WriteEvaluation evaluation, DeferredResolutions lockEnds, Proposals proposals,
-    EngineStall stall, KeyLeaseGrants leases) : ReplicaPart(core)
+    EngineStall stall, KeyLeaseGrants leases, TableLeaseGrants tableLeases) : ReplicaPart(core)
 {
     private const int StallsForDeletesMax = 6;
 
@@ -69,6 +69,8 @@ internal sealed class ShardWrites(
             isRegistered = true;
             if (leases.MustRevokeFor(write))
                 await leases.RevokeAsync(write, cancellationToken).ConfigureAwait(false);
+            if (tableLeases.MustRevokeFor(write))
+                await tableLeases.RevokeAsync(write, cancellationToken).ConfigureAwait(false);
             Timestamp answer = before ?? await AskAsync(request, cancellationToken).ConfigureAwait(false);
             if (!hasLatches && !await write.WaitForLatchesAsync(cancellationToken).ConfigureAwait(false))
                 return NotLeader();
@@ -117,7 +119,7 @@ internal sealed class ShardWrites(
         RegisteredWrite write = new(request, awaited) { ChargedBytes = CheckWrites(request), Leader = leader, IsShared = false };
         if (CheckKeys(request, shape, epoch) is not null || TryRegister(write, out bool hasLatches) is not null)
             return null;
-        if (hasLatches && !leases.MustRevokeFor(write))
+        if (hasLatches && !leases.MustRevokeFor(write) && !tableLeases.MustRevokeFor(write))
             return write;
         Release(write);
         return null;
@@ -206,6 +208,9 @@ internal sealed class ShardWrites(
         {
             CommandOutcome.Applied when write.ChangedValue is not null =>
                 Responses.Value(write.ChangedValue, write.CommitTimestamp, shape.Epoch),
+            CommandOutcome.Applied when write.Request.Step == WriteStep.Prewrite && write.Leader.RowLocks?.TryEnd(write.Request) == true =>
+                Responses.Written(Timestamp.Later(write.CommitTimestamp, write.EarlierTimestamp), shape.Epoch)
+                    with { HasReleasedRowLocks = true },
             CommandOutcome.Applied =>
                 write.Answer ?? Responses.Written(Timestamp.Later(write.CommitTimestamp, write.EarlierTimestamp), shape.Epoch),
             CommandOutcome.NotWritten when Core.Shape != shape => Responses.WrongShard(Core.Shape.Epoch),

@@ -97,6 +97,10 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
 
         ReadOnlySpan<byte> key = write.Request.Writes[at].Key.Span;
         Timestamp newest = MvccReader.ReadHeader(engine, key, Timestamp.Max).Timestamp;
+
+        // A version that was read from a lagging replica may have been deleted since, and its tombstone collected (R93).
+        if (newest.IsZero && start.Value > 1 && start < Core.Applied.HistoryLimit && start < write.Request.Start)
+            return Responses.Conflict(key, $"no version, and was read at {start}, which is below the history limit");
         return newest > start ? Responses.Conflict(key, $"a version at {newest}, above the transaction's start at {start}") : null;
     }
 

@@ -35,8 +35,8 @@ internal static class FastPathPlanner
     /// <para>Applies when: the plan reads one range of one index with pure expressions, and is reused from the cache.</para>
     /// <para>Saves: the registered snapshot and the batches. The rows are read from the local engines on the caller's thread.</para>
     /// <para>Correct because: all rows and the catalog version are read at one fresh timestamp, before the call returns.</para>
-    /// <para>Falls back when: another node leads one of the shards or issues the timestamps, the range has more than 256 rows or is being
-    /// written, the transaction has written anything, or the catalog has changed. Nothing has been done by then.</para>
+    /// <para>Falls back when: another node leads one of the shards or issues the timestamps and the table is not leased, the range has more
+    /// than 256 rows or is being written, the transaction has written, or the catalog has changed. Nothing has been done by then.</para>
     /// </remarks>
     /// <returns>The scan of such a plan, which may also be a point read, or null for any other plan.</returns>
     public static TableScanNode? FindPureScan(StatementPlan plan)

@@ -73,7 +73,11 @@ internal sealed class FromBinder(PlanContext plan)
         if (source.Name.Schema is null && scope.FindCte(source.Name.Name, source.Position) is CteEntry common)
             return common.Refer(plan, source);
         if (TryBindSystemRelation(plan, source) is { } system)
+        {
+            plan.ReadsSystemRelation = true;
             return system;
+        }
+
         if (plan.FindView(source.Name) is { } view)
             return ViewExpander.Bind(plan, view, source, Locks);
         if (SequenceCall.TryPlanState(plan, source.Name) is { } state)

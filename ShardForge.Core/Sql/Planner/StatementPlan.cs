@@ -7,6 +7,7 @@ using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -50,6 +51,9 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
 
     /// <summary>See <see cref="BindContext.TableLocks"/>. Only a statement that <see cref="Writes"/> takes these locks.</summary>
     public TableLock[] TableLocks { get; private init; } = [];
+
+    /// <summary>For a query that reads only tables: the ranges of their rows, which a node may lease (R96). Otherwise null.</summary>
+    public KeyRange[]? LeasableRows { get; private set; }
 
     public Estimates Estimates { get; private init; } = new(cache: null);
 
@@ -112,6 +116,12 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             Estimates = plan.Estimates,
         };
         planned.FastPaths = FastPathPlanner.Choose(planned, plan);
+        if (!planned.Writes && plan is { SideEffects: 0, CalledRoutines: [], ReadsSystemRelation: false, TableLocks: [_, ..] })
+        {
+            planned.LeasableRows = [.. plan.TableLocks.Select(each => plan.Catalog.FindTable(each.Id)).OfType<Table>()
+                .Select(static table => RowSnapshot.RowsOf(table).Keys)];
+        }
+
         return planned;
     }
 

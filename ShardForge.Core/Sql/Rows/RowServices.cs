@@ -6,6 +6,7 @@ using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Types.Times;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Rows;
 
@@ -22,6 +23,11 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
     public CatalogReader Catalogs { get; } = new();
 
     public ClusterSequences Sequences { get; } = new(client, broadcast);
+
+    /// <summary>This node's leases on tables, or null if it takes none. Set once, before the first statement.</summary>
+    public TableLeases? TableLeases { get; set; }
+
+    public RowGuesses Guesses { get; } = new();
 
     public ShardLocality Locality { get; } = new(client.Context.Router.Maps, broadcast.NodeId);
 

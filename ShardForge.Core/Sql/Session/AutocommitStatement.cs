@@ -23,6 +23,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
     private readonly long _lockClock = session.Engine.Locks.Local.Clock;
     private TransactionStore? _store;
     private bool _startsAtLastKnown;
+    private byte[]? _guessedRow;
 
     // All attempts of a DDL statement share one job, so that an index built by one attempt only has to catch up in the next.
     private SchemaJob? _job;
@@ -43,12 +44,15 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
             StatementResult result = await retry.RunAsync(AttemptAsync, script.Cancellation).ConfigureAwait(false);
             if (_store!.SkipsLocks)
                 _store.Instruments.Count(FastPaths.OptimisticAutocommit);
+            if (_store.SkipsLocks && _store.Rows.Guessed is { } guessed)
+                session.Engine.Guesses.NoteCommitted(guessed.Item.Key, _guessedRow, _store.Transaction.Committed!.Value);
             if (session.HasChannelWork)
                 await session.Channels.CompleteCommitAsync(_store).ConfigureAwait(false);
             return result;
         }
         finally
         {
+            session.Sequences.EndAttempt(drawsAgain: false);
             if (_job is not null)
                 await _job.EndAsync().ConfigureAwait(false);
         }
@@ -59,6 +63,9 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         await session.Released.ConfigureAwait(false);
         if (_store is not null)
             session.Tally.Retries++;
+        if (_store?.Rows.Guessed is { } missed)
+            session.Engine.Guesses.NoteMiss(missed.Table);
+        session.Sequences.EndAttempt(drawsAgain: _store is { SkipsLocks: true });
         bool isFresh = _store is not null || !_startsAtLastKnown;
         if (isFresh && session.Engine.Monitor.HasPeers)
             session.Engine.RecentStart.Note(_lockClock);
@@ -74,6 +81,8 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         try
         {
             StatementResult result = await session.RunInAsync(script, index, store, cancellationToken).ConfigureAwait(false);
+            if (store.SkipsLocks && store.Rows.Guessed is { } guessed && !transaction.Writes.TryGet(guessed.Item.Key, out _guessedRow))
+                throw new TransactionConflictException("The statement has to read its row at the leader. Nothing was written.");
             await session.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
             return result;
         }
@@ -83,9 +92,9 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
             throw new TransactionConflictException("The schema change deadlocked with a concurrent writer. Nothing was written.", error);
         }
         catch (SqlException error) when (store.SkipsLocks && error.SqlState != SqlState.Cancelled
-            && (error.SqlState == SqlState.UniqueViolation || transaction.Writes.Count > 0))
+            && (error.SqlState == SqlState.UniqueViolation || transaction.Writes.Count > 0 || store.Rows.Guessed is not null))
         {
-            // The duplicate row may be about to be deleted, or an earlier row may be locked. Only a retry with locks can tell.
+            // The duplicate row may be about to be deleted, an earlier row locked, or a guess wrong. Only a retry with locks can tell.
             throw new TransactionConflictException("The statement has to be run with locks. Nothing was written.", error);
         }
     }

@@ -86,10 +86,13 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 
     /// <summary>
     /// Returns the store for the next statement. If the statement <paramref name="beginsNow"/>, it may use a new transaction's start
-    /// timestamp as its snapshot.
+    /// timestamp as its snapshot. If it <paramref name="mayNeedNoTimestamp"/>, a new transaction does not ask for one (R82).
     /// </summary>
-    public async ValueTask<TransactionStore> GetStoreAsync(bool beginsNow, CancellationToken cancellationToken)
+    public async ValueTask<TransactionStore> GetStoreAsync(
+        bool beginsNow, CancellationToken cancellationToken, bool mayNeedNoTimestamp = false)
     {
+        if (Store is null && mayNeedNoTimestamp)
+            OpenAtLastKnown();
         bool isNew = Store is null;
         TransactionStore store = await OpenAsync(cancellationToken).ConfigureAwait(false);
         if (isNew)
@@ -109,9 +112,27 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
             ClientTransaction transaction = await client.BeginTransactionAsync(session.Settings.View.Transactions, cancellationToken)
                 .ConfigureAwait(false);
             Store = new TransactionStore(transaction, session, lockClock) { Level = Level };
+            if (session.Engine.Monitor.HasPeers)
+                session.Engine.RecentStart.Note(lockClock);
         }
 
         return Store;
+    }
+
+    // This is like a transaction that began up to a second ago and has been idle since. A temporary table is read without a lock, and must
+    // show what the session has written in that second.
+    private void OpenAtLastKnown()
+    {
+        long lockClock = session.Engine.Locks.Local.Clock;
+        if (Level is SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable || session.HasTemporarySchema
+            || !session.Engine.RecentStart.IsValid(lockClock) || session.Locks.HoldsAny)
+        {
+            return;
+        }
+
+        ClientTransaction transaction =
+            client.BeginAtLastKnown(session.Settings.View.Transactions, client.Context.TimeProvider.GetTimestamp());
+        Store = new TransactionStore(transaction, session, lockClock) { Level = Level, HasTakenNoTimestamp = true };
     }
 
     /// <summary>Turns the open transaction, which must be unused, into an AS OF SYSTEM TIME transaction.</summary>

@@ -263,8 +263,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
         if (FastPathRunner.TryRunWithoutTables(this, script, index, s_reading) is { } computed)
             return computed;
-        ClientTransaction transaction = await Engine.Client.BeginReadingAsync(s_reading, script.Cancellation)
-            .ConfigureAwait(false);
+        ClientTransaction transaction = LeasedSnapshot.Find(this, script, index) is (_, Timestamp leased)
+            ? Engine.Client.BeginAt(leased, s_reading, Engine.Client.Context.TimeProvider.GetTimestamp())
+            : await Engine.Client.BeginReadingAsync(s_reading, script.Cancellation).ConfigureAwait(false);
         try
         {
             TransactionStore store = new(transaction, Engine.Client);
@@ -285,7 +286,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         // LOCK TABLE takes no snapshot, so the isolation level can still be set after it.
         TransactionStore store = script.Text.Statements[index].Statement is LockTable
             ? await Transaction.OpenAsync(script.Cancellation).ConfigureAwait(false)
-            : await Transaction.GetStoreAsync(beginsNow: true, script.Cancellation).ConfigureAwait(false);
+            : await Transaction.GetStoreAsync(beginsNow: true, script.Cancellation,
+                mayNeedNoTimestamp: script.Text is { RowChange: not null } or { KeyQuery: not null }).ConfigureAwait(false);
         script.Cancellation.ThrowIfCancellationRequested();
         if (script.ComputeParameters is not null
             || await FastPathRunner.TryQueryAsync(this, script).ConfigureAwait(false) is not { } result)
@@ -297,6 +299,12 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     public ValueTask<StatementResult> RunInAsync(ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
     {
         store.Tables?.BeginStatement();
+        if (store.HasCommittedCatalog && LeasedSnapshot.Find(this, script, index) is ({ } plan, Timestamp leased)
+            && store.TryBeginAtLeased(Engine.Catalogs, plan.Catalog, leased))
+        {
+            return RunAsync(script, index, store, cancellationToken);
+        }
+
         return script is { ComputeParameters: null, Text.RowChange: { } change } && change.Fits(this, script.Parameters, store)
             ? change.RunAsync(this, script, store) : RunUntilCurrentAsync(script, index, store, cancellationToken);
     }

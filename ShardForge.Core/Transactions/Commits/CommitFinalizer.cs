@@ -106,6 +106,7 @@ internal sealed class CommitFinalizer(TransactionContext context, CommitSpec spe
     // in its own entry. A lost message therefore causes no error.
     private Task PostResolutionsAsync(List<CommitPart> parts, DecidedTransaction decided, Deadline deadline)
     {
+        using DeferredWakes together = DeferredWakes.Begin();
         Task posting = Task.CompletedTask;
         foreach (CommitPart part in parts)
         {
@@ -127,6 +128,7 @@ internal sealed class CommitFinalizer(TransactionContext context, CommitSpec spe
     // so nobody waits for them.
     private void Hint(List<CommitPart> parts, Timestamp commit)
     {
+        using DeferredWakes together = DeferredWakes.Begin();
         foreach (CommitPart part in parts)
         {
             ReadOnlyMemory<byte> first = part.Writes[0].Key;

@@ -26,8 +26,12 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
             Dictionary<ShardRoute, (List<ReadOnlyMemory<byte>> Keys, List<KeyRange> Ranges)> byShard = GroupReads(map);
             Task[] validating = new Task[byShard.Count];
             int count = 0;
-            foreach ((ShardRoute shard, (List<ReadOnlyMemory<byte>> keys, List<KeyRange> ranges)) in byShard)
-                validating[count++] = ValidateAsync(shard, keys, ranges, deadline);
+            using (_spec.ReadRanges.Count == 0 ? DeferredWakes.Begin() : default)
+            {
+                foreach ((ShardRoute shard, (List<ReadOnlyMemory<byte>> keys, List<KeyRange> ranges)) in byShard)
+                    validating[count++] = ValidateAsync(shard, keys, ranges, deadline);
+            }
+
             try
             {
                 await Task.WhenAll(validating).ConfigureAwait(false);

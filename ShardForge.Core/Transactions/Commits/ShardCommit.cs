@@ -44,6 +44,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     private CommitPlan _plan = null!;
     private CommitFinalizer _ending = null!;
     private TimeSpan _keptForAsking;
+    private ShardId[]? _releasedIn;
 
 #if RULE_SWITCHES
     private TransactionRules Rules => context.Rules;
@@ -54,10 +55,11 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     /// </summary>
     public Task Cleanup { get; private set; } = Task.CompletedTask;
 
-    /// <summary>
-    /// The shard of a single-shard commit, which has released the transaction's row locks in the same step. Otherwise null.
-    /// </summary>
-    public ShardId? CommittedIn { get; private set; }
+    /// <summary>The shards that have released the transaction's row locks together with its write (R95), or null if none has.</summary>
+    public IReadOnlyList<ShardId>? ReleasedIn => Volatile.Read(ref _releasedIn);
+
+    /// <summary>Called when only the decision is missing, so that the transaction needs no row lock any more (R95).</summary>
+    public Action<IReadOnlyList<ShardId>?>? OnValidated { get; init; }
 
     /// <summary>
     /// After the commit, whether nothing references <see cref="CommitSpec.Writes"/> any more, so that the array may be cleared.
@@ -145,7 +147,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         Func<WriteRequest, ShardMap, ShardRoute> find = spec.ReadRanges.Count == 0 ? SingleShard.Find
             : (_, map) => SingleShard.Find(spec, map);
         ShardResponse response = await context.Router.WriteAsync(request, find, deadline).ConfigureAwait(false);
-        CommittedIn = context.Router.Maps.Current!.Find(spec.Writes[0].Key.Span).Shard;
+        _releasedIn = [context.Router.Maps.Current!.Find(spec.Writes[0].Key.Span).Shard];
         return response.Timestamp;
     }
 
@@ -215,6 +217,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             return await FailAsync(error, attempt).ConfigureAwait(false);
         }
 
+        OnValidated?.Invoke(ReleasedIn);
         if (await _ending.DecideAsync(commit, attempt.Deadline).ConfigureAwait(false) is not { } decided)
         {
             NoteDoubt();
@@ -260,6 +263,13 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
                 request = request with { ReadKeys = FenceBeside(request.Writes[0]) };
             ShardResponse response = await context.Router.WriteAsync(request, SingleShard.Find, deadline).ConfigureAwait(false);
             part.PrewrittenCount++;
+            if (response.HasReleasedRowLocks)
+            {
+                ShardId shard = context.Router.Maps.Current!.Find(request.Writes[0].Key.Span).Shard;
+                lock (_gate)
+                    _releasedIn = [.. _releasedIn ?? [], shard];
+            }
+
             return response.Timestamp;
         }
         catch (SpansShardsException)

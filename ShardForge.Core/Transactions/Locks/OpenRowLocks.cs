@@ -34,9 +34,10 @@ internal sealed class OpenRowLocks
             locks.SendHeartbeats(young);
     }
 
-    public List<ReportedRowLock> Report(SlotRange slots)
+    public List<ReportedRowLock> Report(SlotRange slots, bool isRecovery)
     {
-        Interlocked.Increment(ref _recoveries);
+        if (isRecovery)
+            Interlocked.Increment(ref _recoveries);
         List<ReportedRowLock> found = [];
         foreach ((_, TransactionRowLocks locks) in _open)
             locks.Report(slots, found);

@@ -11,6 +11,9 @@ namespace ShardForge.Transactions.Locks;
 internal sealed class RowLockCalls(
     TransactionContext context, ClientTransaction transaction, TransactionRowLocks owner, TransactionLocks pessimistic)
 {
+    // With more keys, other nodes should begin their part while this one still works on its own.
+    private const int SharedWriteKeysMax = 64;
+
     private readonly bool _isLegacy = !context.Features.AreKnown(FeatureLevels.Locks);
     private readonly long _created = context.TimeProvider.GetTimestamp();
 
@@ -56,9 +59,15 @@ internal sealed class RowLockCalls(
                 continue;
             }
 
-            await Task.WhenAll([.. Enumerable.Range(0, results.Length).Where(i => results[i].Outcome == RowLockOutcome.Postponed)
-                .GroupBy(i => map.IndexOf(request.Items[i].Key)).ToArray()
-                .Select(group => SendAsync(request, map.Shards[group.Key], [.. group], results, deadline).AsTask())]).ConfigureAwait(false);
+            Task[] sent;
+            using (results.Length <= SharedWriteKeysMax ? DeferredWakes.Begin() : default)
+            {
+                sent = [.. Enumerable.Range(0, results.Length).Where(i => results[i].Outcome == RowLockOutcome.Postponed)
+                    .GroupBy(i => map.IndexOf(request.Items[i].Key)).ToArray()
+                    .Select(group => SendAsync(request, map.Shards[group.Key], [.. group], results, deadline).AsTask())];
+            }
+
+            await Task.WhenAll(sent).ConfigureAwait(false);
         }
         while (Array.Exists(results, static result => result.Outcome == RowLockOutcome.Postponed));
     }
@@ -121,7 +130,7 @@ internal sealed class RowLockCalls(
         context.Background.Track(Released = RunQuietlyAsync(Released, deadline => SendAllAsync(request, results, deadline)));
     }
 
-    public void End(ShardId? committedIn)
+    public void End(IReadOnlyList<ShardId>? releasedIn)
     {
         if (_hasEnded)
             return;
@@ -130,9 +139,9 @@ internal sealed class RowLockCalls(
         if (_asked.Length == 0)
             return;
 
-        // The commit has released the locks in its own shard. Tell that shard anyway if a leader has rebuilt its lock table meanwhile,
-        // because it may have restored the locks after the commit.
-        ShardId? done = context.RowLocks.Recoveries == _recoveriesAtFirst && !_mayBeOvertaken ? committedIn : null;
+        // The commit has released the locks in some shards. Tell those anyway if a leader has rebuilt its lock table meanwhile, because it
+        // may have restored the locks after the commit.
+        IReadOnlyList<ShardId>? done = context.RowLocks.Recoveries == _recoveriesAtFirst && !_mayBeOvertaken ? releasedIn : null;
         RowLockRequest request = NewRelease(RowLockStep.End, _mayBeOvertaken);
         context.Background.Track(Released = RunQuietlyAsync(Released, deadline => TellAllAsync(request, done, deadline)));
     }
@@ -151,18 +160,19 @@ internal sealed class RowLockCalls(
     private RowLockRequest NewRelease(RowLockStep step, bool mayBeOvertaken) =>
         new() { Step = step, Transaction = transaction.Id, Number = ++_number, MayBeOvertaken = mayBeOvertaken };
 
-    private async ValueTask TellAllAsync(RowLockRequest request, ShardId? except, Deadline deadline)
+    private async ValueTask TellAllAsync(RowLockRequest request, IReadOnlyList<ShardId>? except, Deadline deadline)
     {
         List<Task<RowLockAnswer?>> sent = [];
         do
         {
+            using DeferredWakes together = DeferredWakes.Begin();
             sent.Clear();
             ShardMap map = context.Router.Maps.Current!;
             foreach (SlotRange slots in _asked)
             {
                 foreach (ShardRoute route in map.FindAll(slots))
                 {
-                    if (route.Shard != except)
+                    if (except?.Contains(route.Shard) != true)
                         sent.Add(TrySendAsync(request, route, deadline).AsTask());
                 }
             }

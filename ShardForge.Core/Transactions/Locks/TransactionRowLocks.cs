@@ -89,6 +89,18 @@ internal sealed class TransactionRowLocks
         RowLockItem[] items, Timestamp snapshot, bool knowsValues, CancellationToken cancellationToken) =>
         LockAsync(RowLockStep.Try, items, snapshot, knowsValues, TimeSpan.Zero, cancellationToken);
 
+    /// <summary>Records a write of a row that has been locked exclusively since a timestamp. Its leader is not told (R94).</summary>
+    public bool TryBecomeWriter(RowLockItem item, Timestamp moment)
+    {
+        _transaction.CheckWritable();
+        KeyClaim before = Find(item.Key);
+        if (!before.Level.Allows(item.Level) || before.Moment != moment)
+            return false;
+        lock (_gate)
+            SetLocked(item.Key, before, before with { Level = before.Level.With(item.Level) });
+        return true;
+    }
+
     /// <summary>Tells which keys other transactions have locked, and locks none.</summary>
     public ValueTask<RowLockResult[]> PeekAsync(RowLockItem[] items, CancellationToken cancellationToken) =>
         LockAsync(RowLockStep.Peek, items, Timestamp.Max, knowsValues: true, TimeSpan.Zero, cancellationToken);
@@ -258,8 +270,8 @@ internal sealed class TransactionRowLocks
         _transaction.ReleaseUnusedMemory();
     }
 
-    /// <summary>Releases all locks. <paramref name="committedIn"/> names a shard whose commit has already released them, if any.</summary>
-    public void End(ShardId? committedIn = null) => _calls.End(committedIn);
+    /// <summary>Releases all locks. <paramref name="releasedIn"/> has the shards in which the commit has already done that.</summary>
+    public void End(IReadOnlyList<ShardId>? releasedIn = null) => _calls.End(releasedIn);
 
     // ---- staged writes, which stand for their keys' locks (R85)
 

@@ -56,6 +56,12 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public bool NeedsNoSnapshot => Checks is null && OnConflict?.Update?.Steps is null;
 
+    /// <summary>Whether an autocommit execution has to take its locks from the start (R52).</summary>
+    /// <remarks>A single row gets the same numbers in a retry. An upsert that always writes its primary key is validated there.</remarks>
+    public bool NeedsLocks => OnConflict is null ? NextValues.Length > 0 && !IsSingleRow
+        : !IsSingleRow || OnConflict.Update is not { Condition: null, Steps: null, AssignsKey: false }
+            || Table.Storage.UniqueIndexes.Length > 0;
+
     // The OIDs of the sequences from which every row draws a value.
     private uint[] NextValues => field ??= [.. Sequences.Where((sequence, i) => sequence is not null && Values[i] is null)
         .Select(static sequence => Oids.Of(sequence!.Id))];

@@ -55,9 +55,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         (RowConstraints rules, AsyncChecks? checks) = _changes.BindRules(table, target.Item.Names);
         Scope scope = new(around);
         scope.Tables.Add(target.Names);
-        plan.NeedsLocks |= insert.OnConflict is not null
-            || table.Columns.Index().Any(each => each.Item.SequenceId is not null && values[each.Index] is null);
-        PlanNode node = new InsertNode
+        InsertNode node = new InsertNode
         {
             Source = SubqueryBinder.Apply(source, defaults),
             Table = table,
@@ -69,6 +67,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             Checks = checks,
             OnConflict = insert.OnConflict is null ? null : new ConflictBinder(plan, insert.OnConflict, target, scope).Bind(rules, checks),
         };
+        plan.NeedsLocks |= node.NeedsLocks;
         return _changes.AddReturning(target.Finish(node, hasNewRows: true), insert.Returning, scope);
     }
 

@@ -31,8 +31,12 @@ internal sealed class RowLocker(TransactionStore store)
     // What the locks that were taken ahead have read. Each result is used at most once.
     private Dictionary<byte[], RowLockResult>? _ahead;
     private bool _hasFailedAhead;
+    private UnwrittenRows? _unwritten;
 
     public RowTraces Traces { get; set; }
+
+    /// <summary>The row that an autocommit statement has taken from <see cref="RowGuesses"/>, or null if it has guessed none.</summary>
+    public KeyToLock? Guessed { get; private set; }
 
     private TransactionRowLocks Locks => store.Transaction.Rows;
 
@@ -87,11 +91,12 @@ internal sealed class RowLocker(TransactionStore store)
 
         RowLockResult[] results = new RowLockResult[keys.Count];
         List<int> open = await AnswerWithoutLocksAsync(keys, results, knowsValues, cancellationToken).ConfigureAwait(false);
-        for (int i = _ahead is { Count: > 0 } ? open.Count - 1 : -1; i >= 0; i--)
+        for (int i = _ahead is { Count: > 0 } || _unwritten is not null ? open.Count - 1 : -1; i >= 0; i--)
         {
-            if (TakeAhead(keys[open[i]].Item, knowsValues) is not { } ahead || snapshot != Timestamp.Max)
+            RowLockResult? ahead = TakeAhead(keys[open[i]].Item, knowsValues);
+            if (((snapshot == Timestamp.Max ? ahead : null) ?? _unwritten?.TryLock(keys[open[i]].Item, snapshot)) is not { } known)
                 continue;
-            results[open[i]] = ahead;
+            results[open[i]] = known;
             open.RemoveAt(i);
         }
 
@@ -119,6 +124,12 @@ internal sealed class RowLocker(TransactionStore store)
 
         if (store.Snapshot.IsZero && store.Session is not null)
             await RequireStorageKeptAsync(keys, results, cancellationToken).ConfigureAwait(false);
+        for (int i = 0; i < results.Length; i++)
+        {
+            if (keys[i].Item.Level is { IsExclusive: true, Writes: false })
+                (_unwritten ??= new(store.Transaction)).Note(keys[i], results[i]);
+        }
+
         return results;
     }
 
@@ -177,14 +188,15 @@ internal sealed class RowLocker(TransactionStore store)
 
     // The result holds while the lock does, and until the transaction writes the key. KEY SHARE only keeps the row in existence.
     private RowLockResult? TakeAhead(RowLockItem item, bool knowsValue) =>
-        _ahead!.Remove(item.Key, out RowLockResult result) && Locks.Find(item.Key).Level is var held && held.Covers(item.Level)
-            && (knowsValue || held.Mode != RowLockMode.KeyShare) && item.IsKeptFor(result.IsPresent)
+        _ahead is not null && _ahead.Remove(item.Key, out RowLockResult result) && Locks.Find(item.Key).Level is var held
+            && held.Covers(item.Level) && (knowsValue || held.Mode != RowLockMode.KeyShare) && item.IsKeptFor(result.IsPresent)
             && !store.Transaction.Writes.Contains(item.Key) ? result : null;
 
     /// <summary>Reads a key for an autocommit statement without a lock or a snapshot, and has the commit validate it (R82).</summary>
-    /// <remarks>A new key is only guessed to be absent. The statement then writes it, so the commit finds out.</remarks>
-    private async ValueTask<RowLockResult> ReadNewestAsync(RowLockItem item, CancellationToken cancellationToken)
+    /// <remarks>A new key, or a row to be changed, is only guessed. The statement then writes it, so the commit finds out.</remarks>
+    private async ValueTask<RowLockResult> ReadNewestAsync(KeyToLock key, CancellationToken cancellationToken)
     {
+        RowLockItem item = key.Item;
         TransactionContext context = store.Client.Context;
 
         // A key is validated from its first read. If the leader answered that one, the commit would not notice a wrong guess.
@@ -193,6 +205,16 @@ internal sealed class RowLocker(TransactionStore store)
         {
             Locks.ValidateFrom(item.Key, since, evenUnwritten: false);
             return new RowLockResult(RowLockOutcome.Absent);
+        }
+
+        if (item.Level is { IsExclusive: true, Writes: true } && Locks.Find(item.Key).Moment.IsZero && context.Local is { } replicas
+            && store.Session!.Engine.Guesses.Guess(key.Table, item.Key, replicas) is var (guess, guessedAt)
+            && item.IsKeptFor(isPresent: guess is not null))
+        {
+            Guessed = key;
+            Locks.ValidateFrom(item.Key, guessedAt, evenUnwritten: false);
+            store.NoteRowVersion(guessedAt);
+            return new RowLockResult(guess is null ? RowLockOutcome.Absent : RowLockOutcome.Present, guess, guessedAt);
         }
 
         (byte[]? value, Timestamp written) = await context.Reads.AskAsync(item.Key, readAt: null, cancellationToken).ConfigureAwait(false);
@@ -229,7 +251,7 @@ internal sealed class RowLocker(TransactionStore store)
             if (locks)
                 open.Add(i);
             else if (!knowsValues && store is { HasNoSnapshot: true, SkipsLocks: true })
-                results[i] = await ReadNewestAsync(item, cancellationToken).ConfigureAwait(false);
+                results[i] = await ReadNewestAsync(keys[i], cancellationToken).ConfigureAwait(false);
             else if (!knowsValues)
                 (unread ??= new(keys.Count)).Add(i);
         }

@@ -11,7 +11,12 @@ namespace ShardForge.Sql.Rows.Sequences;
 /// <summary>One session's access to sequences. It remembers the numbers that it returned, for <c>currval</c> and <c>lastval</c>.</summary>
 internal sealed class SessionSequences(IRowsSession session) : ISequences
 {
+    private const int RememberedDrawsMax = 8;
+
     private readonly Dictionary<long, long> _last = [];
+
+    // The first numbers of this attempt of an autocommit statement, and those of the attempt before, with the ids of their states.
+    private readonly List<(long StateId, long Number)> _drawn = [], _toDrawAgain = [];
 
     // The ids of the sequence states that the open transaction has created. No other session knows them yet.
     private readonly HashSet<long> _private = [];
@@ -30,6 +35,15 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
 
     public void EndBatch() => _expected.Clear();
 
+    /// <summary>Separates the attempts of autocommit statements. The retry of one that skipped its locks gets the same numbers.</summary>
+    public void EndAttempt(bool drawsAgain)
+    {
+        _toDrawAgain.Clear();
+        if (drawsAgain)
+            _toDrawAgain.AddRange(_drawn);
+        _drawn.Clear();
+    }
+
     public async ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken)
     {
         uint oid = Oids.Of(sequence.Id);
@@ -37,7 +51,8 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         if (numbers.Count == 0)
         {
             using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
-            numbers = await Cluster.TakeAsync(sequence, ScopeOf(sequence), Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
+            numbers = DrawAgain(sequence)
+                ?? await Cluster.TakeAsync(sequence, ScopeOf(sequence), Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
         }
 
         if (numbers.Count == 0)
@@ -50,7 +65,17 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         if (calls > 0)
             _expected[oid] = (calls - 1, numbers.Split(1).Left);
         (LastSequence, _last[sequence.Id]) = (sequence.Id, numbers.First);
+        if (_drawn.Count < RememberedDrawsMax)
+            _drawn.Add((sequence.StateId, numbers.First));
         return numbers.First;
+    }
+
+    private NumberRun? DrawAgain(Sequence sequence)
+    {
+        if (_toDrawAgain is not [var (stateId, number), ..] || stateId != sequence.StateId)
+            return null;
+        _toDrawAgain.RemoveAt(0);
+        return new NumberRun(number, sequence.Increment, 1);
     }
 
     /// <summary>Stores the state of a sequence that the transaction creates or restarts.</summary>

@@ -24,7 +24,7 @@ internal sealed class TransactionStore : StoreView
     private readonly OperationId _rowIds;
     private uint _rowCount;
     private int _openBatches;
-    private Timestamp _rowVersion;
+    private Timestamp _rowVersion, _oldestLeased = Timestamp.Max;
 
     /// <summary>Wraps a transaction that takes no locks, because it only reads or relies on validation alone.</summary>
     public TransactionStore(ClientTransaction transaction, StoreClient client)
@@ -80,6 +80,9 @@ internal sealed class TransactionStore : StoreView
     /// Whether the transaction was begun for the upcoming statement, which can then use its start timestamp instead of a new one.
     /// </summary>
     public bool IsFresh { get; set; }
+
+    /// <summary>Whether the transaction began at the last timestamp that its node knew, and has not refreshed it since (R82).</summary>
+    public bool HasTakenNoTimestamp { get; set; }
 
     /// <summary>Whether the transaction reads both rows and catalog at a past timestamp (AS OF SYSTEM TIME).</summary>
     public bool ReadsPast { get; init; }
@@ -162,6 +165,7 @@ internal sealed class TransactionStore : StoreView
         Tables?.NoteCatalogRead();
         Timestamp before = CatalogAt;
         CatalogAt = await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        HasTakenNoTimestamp = false;
         if (HasChangedCatalog)
             await Schema!.RebaseAsync(before, cancellationToken).ConfigureAwait(false);
     }
@@ -187,8 +191,20 @@ internal sealed class TransactionStore : StoreView
     {
         HasNoSnapshot = catalogs.IsLeased(planned, CatalogAt);
         if (HasNoSnapshot)
-            (IsFresh, Catalog) = (false, planned);
+            (IsFresh, Catalog, ReadAt) = (false, planned, Timestamp.Later(ReadAt, CatalogAt));
         return HasNoSnapshot;
+    }
+
+    /// <summary>Begins a query at READ COMMITTED at the snapshot of the leases on its tables (R96), if its catalog is current.</summary>
+    public bool TryBeginAtLeased(CatalogReader catalogs, CatalogImage planned, Timestamp leased)
+    {
+        if (!catalogs.IsLeased(planned, CatalogAt))
+            return false;
+        if (leased < Transaction.First && leased < _oldestLeased)
+            Transaction.OnEnd += Client.Context.Snapshots.Open(_oldestLeased = leased).Dispose;
+        ReadAt = leased;
+        IsFresh = HasNoSnapshot = ReadsOneRow = false;
+        return true;
     }
 
     /// <summary>Records the version of a row that was read without a lock or a snapshot. Its index entries are no newer.</summary>
@@ -290,11 +306,11 @@ internal sealed class TransactionStore : StoreView
         return true;
     }
 
-    /// <remarks><code>| timestamp of the transaction 8 | its id 4 | number of the row 4 |</code></remarks>
+    /// <remarks><code>| a timestamp of the transaction 8 | its id 4 | number of the row 4 |</code></remarks>
     public Guid TakeRowId()
     {
         Span<byte> bytes = stackalloc byte[16];
-        BinaryPrimitives.WriteUInt64BigEndian(bytes, Transaction.Start.Value);
+        BinaryPrimitives.WriteUInt64BigEndian(bytes, Timestamp.Later(Transaction.Start, CatalogAt).Value);
         BinaryPrimitives.WriteUInt32BigEndian(bytes[8..], Id);
         BinaryPrimitives.WriteUInt32BigEndian(bytes[12..], _rowCount++);
         return new Guid(bytes, bigEndian: true);

@@ -18,6 +18,7 @@ namespace ShardForge.Sql.Session.FastPath;
 /// newer schema, so the catalog version is requested once more.</para>
 /// <para>A short scan needs this node to lead the shards and to host the timestamp oracle. It reads all rows at a fresh timestamp before it
 /// returns, so no snapshot has to stay open.</para>
+/// <para>With a lease on the table, both read this node's replicas at the lease's snapshot (R96).</para>
 /// <para>In every other case the methods return null, and the statement takes the general path.</para>
 /// </remarks>
 internal sealed class KeyQuery
@@ -68,7 +69,8 @@ internal sealed class KeyQuery
             if (!_isOneRow)
                 return own?.Count > 0 ? null : TryReadRange(session, parameters);
             return !session.Engine.Catalogs.Version.SeemsElsewhere && TryBegin(session, parameters) is ({ } run, { } row, { } key)
-                && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value))
+                && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value)
+                    || (LeasedSnapshot.Find(session, _plan) is { IsZero: false } leased && context.Reads.TryGet(key, leased, out value)))
                 && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
                 ? Finish(session, run, row, key, value, room) : null;
         }
@@ -126,7 +128,8 @@ internal sealed class KeyQuery
             return null;
         TransactionContext context = session.Engine.Client.Context;
         CatalogReader catalogs = session.Engine.Catalogs;
-        if (context.Timestamps.NextAtOnce() is not { IsZero: false } now || !catalogs.IsCurrent(_plan.Catalog, context, now))
+        Timestamp now = LeasedSnapshot.Find(session, _plan);
+        if (now.IsZero && ((now = context.Timestamps.NextAtOnce()).IsZero || !catalogs.IsCurrent(_plan.Catalog, context, now)))
             return null;
         if (_range.TryRead(context.Reads, now, run, seed, out int rowsRead) is { } rows)
         {

@@ -54,6 +54,13 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
     /// <summary>Runs a statement for which the plan is valid.</summary>
     public async ValueTask<StatementResult> RunAsync(SqlSession session, ScriptRun script, TransactionStore store)
     {
+        // A hidden key takes its order from a timestamp, which must be above those of the rows that were committed before.
+        if (store.HasTakenNoTimestamp && _change.Table.PrimaryKey.IsHidden)
+        {
+            await store.RefreshCatalogAsync(script.Cancellation).ConfigureAwait(false);
+            store.IsFresh = true;
+        }
+
         CatalogReader catalogs = session.Engine.Catalogs;
         bool isCurrent = (_needsNoSnapshot && store.TryBeginWithoutSnapshot(catalogs, plan.Catalog))
             || store.TryBeginStatementNow(catalogs, plan.Catalog);

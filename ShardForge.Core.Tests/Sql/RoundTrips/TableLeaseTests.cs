@@ -1,0 +1,88 @@
+using ShardForge.Sql;
+using ShardForge.Testing;
+using ShardForge.Tests.Sql.Concurrency;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.RoundTrips;
+
+/// <summary>A table that is read often and written rarely is read without a message, and never out of date (R96).</summary>
+public sealed class TableLeaseTests
+{
+    private ShardForgeTestCluster _cluster = null!;
+    private int _tableCount;
+
+    [OneTimeSetUp]
+    public async Task StartAsync() => _cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);
+
+    [OneTimeTearDown]
+    public async Task StopAsync() => await _cluster.DisposeAsync();
+
+    [SetUp]
+    public void PrintSeed() => TestContext.Out.WriteLine($"seed {_cluster.Seed}");
+
+    [TestCase("select n from {0} where id = 1", "update {0} set n = 7 where id = 1", "7")]
+    [TestCase("select id from {0} where n = 7", "insert into {0} values (99, 7)", "99")]
+    [TestCase("select sum(a.n) from {0} a join {0}_other b using (id)", "delete from {0}_other where id > 2", "20")]
+    [TestCase("select sum(n) from {0}_view", "update {0} set n = 1", "12")]
+    [TestCase("select count(*) from {0}", "truncate {0}", "0")]
+    public async Task R96_A_query_sends_no_message_and_sees_the_next_write(string query, string change, string answer)
+    {
+        foreach (string begin in (string[])["select 1", "begin"])
+        {
+            string table = await CreateAsync(), text = query.Replace("{0}", table, StringComparison.Ordinal);
+            await using ShardForgeConnection first = await _cluster[0].OpenAsync(begin), second = await _cluster[1].OpenAsync(begin);
+            await Task.WhenAll(UntilLocalAsync(first, text), UntilLocalAsync(second, text));
+            await _cluster[2].RunAsync(change.Replace("{0}", table, StringComparison.Ordinal));
+            Assert.That(await first.RunAsync(text), Is.EqualTo(answer));
+            Assert.That(await second.RunAsync(text), Is.EqualTo(answer));
+        }
+    }
+
+    [Test]
+    public async Task R96_A_query_sees_the_commit_of_a_large_transaction_that_was_open_while_it_ran()
+    {
+        string table = await CreateAsync(), text = $"select count(*) from {table}";
+        await using ShardForgeConnection reader = await _cluster[1].Sql.OpenConnectionAsync();
+        await using ShardForgeConnection writer = await _cluster[2].OpenAsync($"begin; insert into {table} values (13, 1)");
+        Assert.That(await writer.Session.Transaction.Store!.TryStageAsync(default));
+        for (int i = 0; i < 200; i++)
+            Assert.That(await reader.RunAsync(text), Is.EqualTo("12"));
+        await writer.RunAsync("commit");
+        Assert.That(await reader.RunAsync(text), Is.EqualTo("13"));
+    }
+
+    [Test]
+    public async Task R96_A_function_that_reads_another_table_sees_its_newest_rows()
+    {
+        string table = await CreateAsync(), text = $"select {table}_total() from {table} where n > 0 limit 1";
+        await _cluster[0].RunAsync($"""
+            create function {table}_total() returns bigint stable language plpgsql
+                as 'begin return (select sum(n) from {table}_other); end'
+            """);
+        await using ShardForgeConnection reader = await _cluster[1].Sql.OpenConnectionAsync();
+        await reader.RunAsync(text);
+        await UntilLocalAsync(reader, $"select count(*) from {table}");
+        await _cluster[2].RunAsync($"update {table}_other set n = 1");
+        Assert.That(await reader.RunAsync(text), Is.EqualTo("12"));
+    }
+
+    // Without a lease, a scan needs a message on every node, and a point read on two of them.
+    private static Task UntilLocalAsync(ShardForgeConnection reader, string text) => SqlCalls.UntilAsync(async () =>
+    {
+        for (int i = 0; i < 16; i++)
+            await reader.RunAsync(text);
+        return await TripCalls.CountAsync(() => reader.RunAsync(text)) == 0;
+    }, "a read without a message");
+
+    private async Task<string> CreateAsync()
+    {
+        string table = $"t{Interlocked.Increment(ref _tableCount)}";
+        await _cluster[0].RunAsync($"""
+            create table {table} (id int primary key, n int); create index on {table} (n);
+            insert into {table} select generate_series(1, 12), 10;
+            create table {table}_other (id int primary key, n int); insert into {table}_other table {table};
+            create view {table}_view as table {table}
+            """);
+        return table;
+    }
+}

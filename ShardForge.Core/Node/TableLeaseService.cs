@@ -1,0 +1,101 @@
+using System.Buffers;
+using ShardForge.Network;
+using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
+using ShardForge.Routing;
+using ShardForge.Sql.Rows;
+using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
+
+namespace ShardForge.Node;
+
+/// <summary>Carries the requests for table leases to the leaders' nodes, and their revocations back (R96).</summary>
+/// <remarks><code>
+/// request      | 0 | snapshot 8 | ranges |   answer, for each shard that is led there   | shard 4 | epoch 8 | granted bits 8 |
+/// revocation   | 1 | range |                 answer                                     | 1 |
+/// </code></remarks>
+internal sealed class TableLeaseService : IPeerRequestHandler
+{
+    private const byte Request = 0, Revocation = 1;
+
+    private readonly Router _router;
+    private readonly PeerBroadcast _peers;
+    private readonly Func<ShardId, ShardReplica?> _findReplica;
+
+    public TableLeaseService(TransactionContext context, PeerBroadcast peers, Func<ShardId, ShardReplica?> findReplica) =>
+        (_router, _peers, _findReplica, Leases) = (context.Router, peers, findReplica, new TableLeases(context, RequestAsync));
+
+    public TableLeases Leases { get; }
+
+    public async Task<bool> RevokeAsync(string node, KeyRange rows)
+    {
+        ArrayBufferWriter<byte> message = new();
+        new ShardWriter(message).Byte(Revocation);
+        new ShardWriter(message).Range(rows);
+        return await AskAsync(node, message.WrittenSpan.ToArray()).ConfigureAwait(false) is [Revocation];
+    }
+
+    public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken) =>
+        new(request.Peer.Purpose == HandshakePurpose.Link ? PeerReply.Copy(Answer(request.From, request.Payload.Span)) : PeerReply.Empty);
+
+    private static Dictionary<(ShardId, Epoch), ulong> ReadGrants(byte[]?[] answers)
+    {
+        Dictionary<(ShardId, Epoch), ulong> grants = [];
+        foreach (byte[]? answer in answers)
+        {
+            for (ShardReader reader = new(answer); !reader.IsAtEnd;)
+                grants[(new ShardId(reader.Int32()), new Epoch(reader.UInt64()))] = reader.UInt64();
+        }
+
+        return grants;
+    }
+
+    private async Task<ulong> RequestAsync(Timestamp snapshot, KeyRange[] tables)
+    {
+        if (tables.Length == 0 || _router.Maps.Current is not { } map)
+            return 0;
+        ArrayBufferWriter<byte> message = new();
+        new ShardWriter(message).Byte(Request);
+        new ShardWriter(message).UInt64(snapshot.Value);
+        new ShardWriter(message).Ranges(tables);
+        Dictionary<(ShardId, Epoch), ulong> grants = ReadGrants(await Task.WhenAll(map.Shards
+            .Select(route => _router.GetLeader(route.Shard)).OfType<string>().Distinct(StringComparer.Ordinal)
+            .Select(node => AskAsync(node, message.WrittenSpan.ToArray()))).ConfigureAwait(false));
+
+        // Only the shards of one map are sure to cover all slots.
+        return map.Shards.Aggregate(ulong.MaxValue, (all, route) => all & grants.GetValueOrDefault((route.Shard, route.Epoch)));
+    }
+
+    private Task<byte[]?> AskAsync(string node, byte[] message) =>
+        node == _peers.NodeId ? Task.FromResult<byte[]?>(Answer(node, message)) : _peers.AskAsync(node, PeerService.TableLeases, message);
+
+    private byte[] Answer(string from, ReadOnlySpan<byte> message)
+    {
+        ShardReader reader = new(message);
+        if (reader.Byte() == Revocation)
+        {
+            Leases.Revoke(reader.Range());
+            return [Revocation];
+        }
+
+        (Timestamp snapshot, KeyRange[] tables) = (reader.Timestamp(), reader.Ranges());
+        if (tables.Length > TableLeases.LeasesMax)
+            throw new InvalidDataException($"A request asks for leases on {tables.Length} tables.");
+        ArrayBufferWriter<byte> answer = new();
+        ShardWriter writer = new(answer);
+        foreach (ShardRoute route in _router.Maps.Current?.Shards ?? [])
+        {
+            if (_findReplica(route.Shard) is not { } replica
+                || replica.TableLeases.Grant(from, snapshot, tables, out Epoch epoch) is not (> 0 and ulong granted))
+            {
+                continue;
+            }
+
+            writer.Int32(route.Shard.Value);
+            writer.UInt64(epoch.Value);
+            writer.UInt64(granted);
+        }
+
+        return answer.WrittenSpan.ToArray();
+    }
+}

@@ -1,0 +1,28 @@
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Session.FastPath;
+
+/// <summary>Finds the snapshot that a query can use without a message, because its node has leases on all that it reads (R96).</summary>
+internal static class LeasedSnapshot
+{
+    /// <returns>The snapshot, or zero if the query has to take one.</returns>
+    public static Timestamp Find(SqlSession session, StatementPlan plan) =>
+        plan.LeasableRows is { } tables && !session.HasTemporarySchema
+        && session.Engine.TableLeases?.FindSnapshot(tables) is { IsZero: false } snapshot
+        && session.Engine.Catalogs.IsLeased(plan.Catalog, snapshot) ? snapshot : default;
+
+    /// <summary>Finds the snapshot for a statement whose cached plan is the one that this session is going to run.</summary>
+    public static (StatementPlan Plan, Timestamp Snapshot)? Find(SqlSession session, ScriptRun script, int index)
+    {
+        if (script.Text.FindPlan(index) is not { } plan || script.ComputeParameters is not null
+            || script.Text.Statements[index].AsOf is not null || Find(session, plan) is not { IsZero: false } snapshot)
+        {
+            return null;
+        }
+
+        EvaluationContext evaluation = session.CreateContext(plan.Catalog).WithCancellation(script.Cancellation);
+        return ReferenceEquals(script.Text.GetPlan(index, plan.Catalog, script.Parameters, evaluation, session.Settings.View.Key), plan)
+            ? (plan, snapshot) : null;
+    }
+}
