@@ -6,6 +6,7 @@ using ShardForge.Benchmarks.Replication;
 using ShardForge.Benchmarks.Sql;
 using ShardForge.Benchmarks.Sql.Oltp;
 using ShardForge.Benchmarks.Sql.Servers;
+using ShardForge.Benchmarks.Sql.Tpch;
 using ShardForge.Benchmarks.Startup;
 using ShardForge.Benchmarks.Telemetry;
 using ShardForge.Benchmarks.TiKv;
@@ -38,6 +39,8 @@ if (args is ["oltp", .. string[] oltpArgs])
     return await new OltpBenchmark(oltpArgs).RunAsync();
 if (args is [NodeProcesses.Argument])
     return await NodeProcesses.ServeAsync();
+if (args is ["tpch", .. string[] tpchArgs])
+    return await new TpchBenchmark(tpchArgs).RunAsync();
 if (args is [FirstWriteProcess.Argument, string directory])
     return await FirstWriteProcess.RunAsync(directory);
 BenchmarkSwitcher.FromAssembly(typeof(StartupBenchmark).Assembly).Run(args);

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Globalization;
 using Microsoft.Extensions.Configuration;
 using ShardForge.Hosting;
 
@@ -11,13 +12,26 @@ internal sealed class NodeProcesses : SqlServers
 
     private const string Ready = "Ready.";
 
-    private readonly string _folder = Directory.CreateTempSubdirectory("shardforge-nodes-").FullName;
+    private readonly string _folder;
+    private readonly bool _keepsData;
     private readonly List<Process> _nodes = [];
     private readonly int[] _ports;
     private readonly int _count;
     private readonly string? _command;
+    private (string Name, string Value)[] _settings = [];
 
-    private NodeProcesses(int count, string? command) => (_ports, _count, _command) = (FindFreePorts(2 * count), count, command);
+    private NodeProcesses(int count, string? command, string? folder = null)
+    {
+        (_ports, _count, _command, _keepsData) = (FindFreePorts(2 * count), count, command, folder is not null);
+        _folder = (folder is null ? Directory.CreateTempSubdirectory("shardforge-nodes-") : Directory.CreateDirectory(folder)).FullName;
+
+        // A cluster remembers the addresses of its members.
+        string ports = Path.Combine(_folder, "ports");
+        if (File.Exists(ports))
+            _ports = Array.ConvertAll(File.ReadAllLines(ports), static port => int.Parse(port, CultureInfo.InvariantCulture));
+        else
+            File.WriteAllLines(ports, _ports.Select(static port => $"{port}"));
+    }
 
     public override string Name => "ShardForge";
 
@@ -29,9 +43,14 @@ internal sealed class NodeProcesses : SqlServers
 
     /// <param name="count">The number of nodes.</param>
     /// <param name="command">The path of the command <c>shardforge</c>, or null to run the nodes in copies of this program.</param>
-    public static async Task<NodeProcesses> StartAsync(int count, string? command = null)
+    public static Task<NodeProcesses> StartAsync(int count, string? command = null) => StartAsync(new NodeProcesses(count, command));
+
+    /// <summary>Starts nodes whose data stays in a folder, or is deleted if that is null. Settings are named as variables are.</summary>
+    public static Task<NodeProcesses> StartInAsync(string? folder, int count, params (string Name, string Value)[] settings) =>
+        StartAsync(new NodeProcesses(count, command: null, folder) { _settings = settings });
+
+    private static async Task<NodeProcesses> StartAsync(NodeProcesses cluster)
     {
-        NodeProcesses cluster = new(count, command);
         try
         {
             await cluster.RestartAsync();
@@ -72,7 +91,8 @@ internal sealed class NodeProcesses : SqlServers
     protected override void Stop()
     {
         Kill();
-        Directory.Delete(_folder, recursive: true);
+        if (!_keepsData)
+            Directory.Delete(_folder, recursive: true);
     }
 
     private ProcessStartInfo Describe(int node)
@@ -82,6 +102,8 @@ internal sealed class NodeProcesses : SqlServers
         start.Environment["ShardForge__DataDirectory"] = Path.Combine(_folder, $"n{node}");
         start.Environment["ShardForge__Postgres__EndPoint"] = $"127.0.0.1:{_ports[node]}";
         start.Environment["ShardForge__Postgres__TrustLocal"] = "true";
+        foreach ((string name, string value) in _settings)
+            start.Environment[$"ShardForge__{name}"] = value;
         if (_count == 1)
             return start;
         start.Environment["ShardForge__NodeId"] = $"n{node}";

@@ -9,18 +9,19 @@ internal sealed class PostgresPeer : IDisposable
     private const string Installed = "/usr/lib/postgresql";
     private readonly string _binaries, _folder;
     private readonly string[] _client;
+    private readonly bool _keepsData;
 
-    private PostgresPeer(string binaries, string[] settings, PostgresPeer? primary = null)
+    private PostgresPeer(string binaries, string[] settings, PostgresPeer? primary = null, string? folder = null)
     {
-        _binaries = binaries;
-        _folder = Directory.CreateTempSubdirectory("shardforge-postgres-").FullName;
+        (_binaries, _keepsData) = (binaries, folder is not null);
+        _folder = (folder is null ? Directory.CreateTempSubdirectory("shardforge-postgres-") : Directory.CreateDirectory(folder)).FullName;
         if (IsRoot)
             Start("chown", "postgres", _folder);
         Port = SqlServers.FindFreePorts(1)[0];
         _client = ["-h", _folder, "-p", $"{Port}", "-U", "bench"];
-        if (primary is null)
+        if (primary is null && !Directory.Exists(Data))
             Run("initdb", "-D", Data, "-U", "bench", "--auth=trust", "--encoding=UTF8", "--locale=C");
-        else
+        else if (primary is not null)
             Run("pg_basebackup", "-D", Data, "-h", "127.0.0.1", "-p", $"{primary.Port}", "-U", "bench", "-R", "--checkpoint=fast");
         string options = $"-p {Port} -c listen_addresses= -c unix_socket_directories={_folder}"
             + string.Concat(settings.Select(static set => $" -c {set}"));
@@ -38,13 +39,16 @@ internal sealed class PostgresPeer : IDisposable
     public string DumpFile => Path.Combine(_folder, "dump");
 
     /// <returns>The running server, or null if PostgreSQL is not installed.</returns>
-    public static PostgresPeer? TryStart(params string[] settings)
+    public static PostgresPeer? TryStart(params string[] settings) => TryStartIn(kept: null, settings);
+
+    /// <summary>The same with a folder in which the data stays, or null for a temporary one.</summary>
+    public static PostgresPeer? TryStartIn(string? kept, string[] settings)
     {
         string[] versions = Directory.Exists(Installed) ? Directory.GetDirectories(Installed) : [];
         string? binaries = Environment.GetEnvironmentVariable("SHARDFORGE_POSTGRES") ?? versions.OrderDescending(StringComparer.Ordinal)
             .Select(static version => Path.Combine(version, "bin"))
             .FirstOrDefault(static folder => File.Exists(Path.Combine(folder, "initdb")));
-        return binaries is null ? null : new PostgresPeer(binaries, settings);
+        return binaries is null ? null : new PostgresPeer(binaries, settings, folder: kept);
     }
 
     /// <summary>Starts a streaming standby of this server, which must listen on loopback.</summary>
@@ -59,8 +63,9 @@ internal sealed class PostgresPeer : IDisposable
 
     public void Dispose()
     {
-        Run("pg_ctl", "-D", Data, "-m", "immediate", "-w", "stop");
-        Directory.Delete(_folder, recursive: true);
+        Run("pg_ctl", "-D", Data, "-m", _keepsData ? "fast" : "immediate", "-w", "stop");
+        if (!_keepsData)
+            Directory.Delete(_folder, recursive: true);
     }
 
     // PostgreSQL refuses to run as root.

@@ -47,6 +47,10 @@ internal sealed class PostgresProcesses : SqlServers
         }
     }
 
+    /// <summary>Starts one server whose data stays in a folder, or is deleted if that is null.</summary>
+    public static PostgresProcesses? TryStartIn(string? folder, params string[] settings) =>
+        PostgresPeer.TryStartIn(folder, [.. s_settings, .. settings]) is { } server ? new PostgresProcesses(server) : null;
+
     protected override void Stop()
     {
         foreach (PostgresPeer server in Enumerable.Reverse(_servers))
