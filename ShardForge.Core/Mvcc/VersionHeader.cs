@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
 
 namespace ShardForge.Mvcc;
 
@@ -41,6 +42,7 @@ internal readonly record struct VersionHeader
     /// <summary>
     /// Whether a version has the most common header, which needs no parsing: complete, not a tombstone, and without an expiry.
     /// </summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static bool IsPlain(ReadOnlySpan<byte> version, out int headerBytes)
     {
         headerBytes = version is [Bare, ..] ? 1 : 1 + OperationId.Bytes;

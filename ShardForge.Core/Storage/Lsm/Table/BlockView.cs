@@ -141,6 +141,14 @@ internal readonly unsafe struct BlockView
             valueBytes = at[2];
             at += 3;
         }
+        else if (_trailers - at >= 4 && (at[0] | at[1] | at[3]) < 0x80)
+        {
+            // The value's length takes two bytes, as that of most table rows does.
+            shared = at[0];
+            own = at[1];
+            valueBytes = (at[2] & 0x7F) | (at[3] << 7);
+            at += 4;
+        }
         else
         {
             // Work on a copy: the JIT keeps the caller's pointer in a register only if its address is never passed to a call.

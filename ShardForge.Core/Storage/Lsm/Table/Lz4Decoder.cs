@@ -26,6 +26,23 @@ internal static unsafe class Lz4Decoder
             {
                 int token = *from++;
                 long count = token >> 4;
+
+                // Most sequences have few literals and a short match. Away from the ends they are copied without a loop.
+                if (count < NibbleMax && (token & NibbleMax) < NibbleMax && fromEnd - from > Step && toEnd - to >= 3 * Step)
+                {
+                    int back = from[count] | (from[count + 1] << 8);
+                    if (back >= Step && back <= to + count - start)
+                    {
+                        Vector128.Load(from).Store(to);
+                        to += count;
+                        from += count + sizeof(ushort);
+                        Vector128.Load(to - back).Store(to);
+                        Vector128.Load(to - back + Step).Store(to + Step);
+                        to += MatchMin + (token & NibbleMax);
+                        continue;
+                    }
+                }
+
                 if (count == NibbleMax)
                     count += ReadMore(ref from, fromEnd);
                 long room = Math.Min(fromEnd - from, toEnd - to);
@@ -49,6 +66,8 @@ internal static unsafe class Lz4Decoder
                     return false;
                 if (distance >= Step && count + Step <= toEnd - to)
                     CopyVectors(to - distance, to, count);
+                else if (distance == 1 && count <= 2 * Step && toEnd - to >= 2 * Step)
+                    Vector256.Create(to[-1]).Store(to);
                 else
                     Repeat(to - distance, to, count);
                 to += count;
