@@ -127,6 +127,16 @@ internal sealed class MvccCursor : IDisposable
         return false;
     }
 
+    /// <summary>Makes a forward cursor continue at a user key of its range, which may lie before the current one.</summary>
+    public void Seek(ReadOnlySpan<byte> userKey)
+    {
+        Invariant.Check(!_reverse);
+        if (_key.Length < MvccKey.BytesMax(userKey.Length))
+            _key = new byte[2 * MvccKey.BytesMax(userKey.Length)];
+        (_ahead, _absentCount) = (default, 0);
+        _state = _versions.Seek(_key.AsSpan(0, MvccKey.WritePrefix(_key, KeySpace.Version, userKey))) ? State.BeforeKey : State.AfterLast;
+    }
+
     public void Dispose()
     {
         _ahead.Clear();

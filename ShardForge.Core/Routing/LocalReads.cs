@@ -134,6 +134,72 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         }
     }
 
+    /// <summary>Reads many short ranges of a table or index with one cursor for each shard. They are sorted by their starts.</summary>
+    /// <returns>False if they cannot be read locally without waiting. The caller must then discard the result.</returns>
+    public bool TryScan(ReadOnlySpan<PlacedRange> ranges, Timestamp readAt, IRangesResult result)
+    {
+        if (maps.Current is not { } map)
+            return false;
+        try
+        {
+            List<int> own = [];
+            foreach (ShardRoute route in map.Shards)
+            {
+                own.Clear();
+                ReadOnlyMemory<byte> end = default;
+                for (int i = 0; i < ranges.Length; i++)
+                {
+                    SlotRange slots = ranges[i].SlotsBy(map.PartitionRule);
+                    if (slots.First > route.Slots.Last || slots.Last < route.Slots.First || !result.Wants(i))
+                        continue;
+                    own.Add(i);
+                    end = ranges[i].Keys.End.Span.SequenceCompareTo(end.Span) > 0 ? ranges[i].Keys.End : end;
+                }
+
+                if (own.Count == 0)
+                    continue;
+                KeyRange all = KeyRange.Between(ranges[own[0]].Keys.Start, end);
+                if (findReplica(route.Shard) is not { } replica
+                    || !replica.TryOpenRange(all, route.Epoch, readAt, reverse: false, out RangeReader? reader))
+                {
+                    return false;
+                }
+
+                using (reader)
+                    ReadRanges(reader, ranges, own, result);
+            }
+
+            return true;
+        }
+        catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
+        {
+            return false;        // the routed request meets the error again and reports it
+        }
+    }
+
+    private static void ReadRanges(RangeReader? reader, ReadOnlySpan<PlacedRange> ranges, List<int> own, IRangesResult result)
+    {
+        if (reader is null)
+            return;
+
+        // The reader has passed only entries below this key. If a range starts there or later, and not after the reader, it needs no seek.
+        ReadOnlySpan<byte> passed = [];
+        bool any = true;
+        foreach (int i in own)
+        {
+            ReadOnlySpan<byte> start = ranges[i].Keys.Start.Span, end = ranges[i].Keys.End.Span;
+            if (start.SequenceCompareTo(passed) < 0 || (any && reader.Key.SequenceCompareTo(start) < 0))
+                any = reader.Seek(start);
+            for (; any && reader.Key.SequenceCompareTo(end) < 0 && result.Wants(i); any = reader.MoveNext())
+            {
+                if (ranges[i].IsWanted(reader.Key))
+                    result.Add(i, reader.Key, reader.Value);
+            }
+
+            passed = end;
+        }
+    }
+
     // Collects the keys in the first key's shard. The loop is branch-free, because the CPU cannot predict a hashed key's shard.
     private static int TakeAllOfFirst(Span<int> shards, int firstPlace, Span<int> places)
     {

@@ -166,6 +166,9 @@ public sealed partial class PlanTests
     [TestCase("select * from a where id < 2000 and exists (select from b, generate_series(1, 3) g where b.k = a.k and b.id + g > a.id)")]
     [TestCase("select * from a where id < 2000 and not exists (select from b, generate_series(1, 3) g where b.k = a.k and b.n > g * 350)")]
     [TestCase("select k from a intersect select k from b")]
+    [TestCase("select * from a join b using (k)")]
+    [TestCase("select * from b left join (select a.id, k from a) v on v.k = b.k where b.id < 2500")]
+    [TestCase("select k, count(*), avg(id), max(s) from a group by k")]
     [TestCase("select * from a full join b using (k)")]
     [TestCase("select * from a left join b on a.id = b.id and b.k > 5")]
     [TestCase("select k, count(*), string_agg(s, ',' order by s) from a group by k")]
@@ -180,6 +183,11 @@ public sealed partial class PlanTests
         Assert.That(await AskAsync("set work_mem = 64", sorted), Is.EqualTo(expected));
         Assert.That(await AskAsync("set work_mem = 64", $"explain analyze {sorted}"), Does.Contain("Temporary Files"));
     }
+
+    [Test]
+    public async Task Grouping_counts_the_values_that_min_and_max_hold() => Assert.That(
+        await AskAsync("set work_mem = 64", "explain analyze select max(repeat('x', 2000) || i) from generate_series(1, 300) i group by i"),
+        Does.Contain("Temporary Files"));
 
     [Test]
     public async Task Memory_and_temporary_file_limits_fail_the_statement_and_leave_the_session_usable()

@@ -8,7 +8,7 @@ public sealed class PlanningGoldenTests
 {
     [Test]
     public async Task Statements_match_PostgreSQL(
-        [Values("Merge.txt", "Statistics.txt", "Rewrites.txt", "SemiJoins.txt", "LongLists.txt")] string file)
+        [Values("Merge.txt", "Statistics.txt", "Rewrites.txt", "SemiJoins.txt", "LongLists.txt", "Reports.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

@@ -1,3 +1,5 @@
+using ShardForge.Mvcc;
+
 namespace ShardForge.Replication.Reads;
 
 /// <summary>
@@ -12,7 +14,7 @@ internal interface IScanPushdown
     /// <summary>The program encoded for a remote leader, or null if it cannot be sent.</summary>
     byte[]? Encoded => null;
 
-    /// <summary>Whether the program needs the keys. If not, its results may be given empty keys.</summary>
+    /// <summary>Whether the program needs every key. If not, its results may be given the cursor, which decodes keys on demand.</summary>
     bool ReadsKeys => true;
 
     /// <summary>Whether the scan bypasses the engine's block cache, so that a one-time read does not evict frequently read data.</summary>
@@ -33,6 +35,9 @@ internal interface IScanResult
 
     /// <summary>Adds the next entry, in key order. The spans are valid only during the call.</summary>
     void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value);
+
+    /// <summary>Adds the cursor's current entry, whose value is <paramref name="value"/>.</summary>
+    void Add(MvccCursor entry, ReadOnlySpan<byte> value) => Add(entry.Key, value);
 
     /// <summary>Called on the client's node once the page is complete, for work that should run in parallel with other pages.</summary>
     void Complete()

@@ -20,6 +20,13 @@ internal sealed class RangeReader(EngineHandle engine, MvccCursor cursor, ShardS
 
     public bool MoveNext() => shape.MoveToOwn(cursor);
 
+    /// <summary>Moves a forward reader to the first entry at or after a key of its range.</summary>
+    public bool Seek(ReadOnlySpan<byte> key)
+    {
+        cursor.Seek(key);
+        return MoveNext();
+    }
+
     public void Dispose()
     {
         if (cursor.UnknownVacancy is { } place)

@@ -68,7 +68,7 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
             if (_turn.IsOver() && TryPauseBefore(cursor.Key))
                 return;
             _bytes += value.Length;
-            computed.Add([], value);
+            computed.Add(cursor, value);
         }
     }
 

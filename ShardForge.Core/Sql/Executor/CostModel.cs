@@ -37,7 +37,7 @@ internal static class CostModel
     public const double CorrelatedRuns = 100;
 
     /// <summary>The assumed size of a hash table entry, in bytes.</summary>
-    public const double RowBytes = 160;
+    public const double RowBytes = 80;
 
     /// <summary>Caps row estimates, so that the products of large joins stay finite.</summary>
     public const double RowsMax = 1e100;

@@ -31,7 +31,8 @@ internal sealed class HashedInList(JoinTable table, BoundExpression[] keys) : ID
         bool isComplete = JoinTable.TryEvaluate(keys, row, run, _key);
         if (isComplete && table.Find(_key).MoveNext())
             return SqlValue.From(true);
-        bool isUnknown = table.Count > 0 && (!isComplete || table.HasNullKey) && (keys.Length == 1 || table.Entries.Any(MayMatch));
+        bool isUnknown = table.Count > 0 && (!isComplete || table.HasNullKey)
+            && (keys.Length == 1 || table.ReadAll().Any(each => MayMatch(each.Entry)));
         return isUnknown ? SqlValue.Null : SqlValue.From(false);
     }
 

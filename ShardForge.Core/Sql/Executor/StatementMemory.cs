@@ -28,16 +28,16 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
     /// </summary>
     public long WorkBytes => space is null ? long.MaxValue : Math.Min(WorkSettings.WorkBytesOf(settings), bytesMax / 4);
 
-    /// <summary>Opens a memory account for one operator. Its bytes count until the share is disposed.</summary>
-    public Share Open() => new(this);
+    /// <summary>The same for a hash table, which gets <c>hash_mem_multiplier</c> times as much, because its spilling costs more.</summary>
+    public long HashBytes => space is null ? long.MaxValue
+        : (long)Math.Min(WorkSettings.WorkBytesOf(settings) * WorkSettings.HashMultiplierOf(settings), bytesMax / 4);
 
-    public static long SizeOf(SqlValue[] row)
-    {
-        long bytes = RowOverheadBytes;
-        foreach (SqlValue value in row)
-            bytes += 16 + value.HeapBytes;
-        return bytes;
-    }
+    /// <summary>Opens a memory account for one operator. Its bytes count until the share is disposed.</summary>
+    public Share Open() => new(this, isHashTable: false);
+
+    public Share OpenForHashTable() => new(this, isHashTable: true);
+
+    public static long SizeOf(SqlValue[] row) => RowOverheadBytes + ValueRows.SizeOf(row);
 
     public SpillFile CreateFile(int blockBytes)
     {
@@ -93,7 +93,7 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
 
     private static SqlException OutOfMemory(string detail) => new(SqlState.OutOfMemory, "out of memory") { Detail = detail };
 
-    internal sealed class Share(StatementMemory memory) : IDisposable
+    internal sealed class Share(StatementMemory memory, bool isHashTable) : IDisposable
     {
         private long _bytes;
         private long _reservedBytes;
@@ -115,7 +115,7 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
             _reservedBytes = _bytes;
             memory.Reserve(missing);
             if (_workBytes == 0)
-                _workBytes = memory.WorkBytes;
+                _workBytes = isHashTable ? memory.HashBytes : memory.WorkBytes;
             IsFull = IsFull || _bytes >= _workBytes || memory.IsScarce;
         }
 

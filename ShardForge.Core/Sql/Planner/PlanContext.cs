@@ -32,7 +32,7 @@ internal sealed class PlanContext : BindContext
     /// <summary>Whether a subquery has become a semi-join or an anti-join, which may leave columns of its select list unread.</summary>
     public bool HasSemiJoins { get; set; }
 
-    public long WorkBytes => field > 0 ? field : field = Evaluation.Server?.SessionAs<IPlannerSession>().Memory.WorkBytes ?? long.MaxValue;
+    public long HashBytes => field > 0 ? field : field = Evaluation.Server?.SessionAs<IPlannerSession>().Memory.HashBytes ?? long.MaxValue;
 
     /// <summary>The data-modifying CTEs, which run whether or not their rows are read.</summary>
     public List<PlanNode> ModifyingCtes { get; } = [];

@@ -59,6 +59,9 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     /// <summary>Whether the digits are in a BigInteger instead of <see cref="Bits"/>.</summary>
     public bool IsLarge => Reference is Large;
 
+    /// <summary>Whether the number is finite, and all its digits are in <see cref="Bits"/>.</summary>
+    public bool IsSmall => Reference is Scale;
+
     /// <summary>The scale: the number of digits after the decimal point.</summary>
     public int DecimalPlaces => Reference is Scale scale ? scale.Places : Reference is Large large ? large.Places : 0;
 
@@ -81,8 +84,11 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
             ? throw Overflow() : new SqlNumeric(0, new Large(digits, places));
     }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static SqlNumeric Create(long digits, int places) =>
-        places < SharedScaleCount ? new SqlNumeric(digits, s_scales[places]) : Create((BigInteger)digits, places);
+        places < SharedScaleCount ? new SqlNumeric(digits, s_scales[places]) : CreateLarge(digits, places);
+
+    private static SqlNumeric CreateLarge(long digits, int places) => Create((BigInteger)digits, places);
 
     public static SqlNumeric From(long value) => new(value, s_scales[0]);
 
@@ -90,10 +96,11 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
 
     // ---- arithmetic
 
-    public static SqlNumeric operator +(SqlNumeric left, SqlNumeric right)
+    public static SqlNumeric operator +(SqlNumeric left, SqlNumeric right) =>
+        TryAddSmall(left, right, out SqlNumeric sum) ? sum : AddAny(left, right);
+
+    private static SqlNumeric AddAny(SqlNumeric left, SqlNumeric right)
     {
-        if (TryAddSmall(left, right, out SqlNumeric sum))
-            return sum;
         if (!left.IsFinite || !right.IsFinite)
             return AddSpecial(left, right);
         int places = Math.Max(left.DecimalPlaces, right.DecimalPlaces);
@@ -152,6 +159,11 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     {
         if (value is { Reference: Scale, Bits: not long.MinValue })
             return new SqlNumeric(-value.Bits, value.Reference);
+        return NegateAny(value);
+    }
+
+    private static SqlNumeric NegateAny(SqlNumeric value)
+    {
         if (value.IsFinite)
             return Create(-value.Digits, value.DecimalPlaces);
         return value.IsNaN ? value : value.Sign > 0 ? NegativeInfinity : Infinity;
@@ -161,6 +173,11 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     {
         if (left.Reference is Scale first && right.Reference is Scale second && TryMultiply(left.Bits, right.Bits, out long product))
             return Create(product, first.Places + second.Places);
+        return MultiplyAny(left, right);
+    }
+
+    private static SqlNumeric MultiplyAny(SqlNumeric left, SqlNumeric right)
+    {
         if (left.IsFinite && right.IsFinite)
         {
             SqlNumeric exact = Create(left.Digits * right.Digits, left.DecimalPlaces + right.DecimalPlaces);
@@ -291,8 +308,11 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
     public int CompareTo(SqlNumeric other)
     {
         SqlNumeric self = this;
-        if (TryAlign(ref self, ref other))
-            return self.Bits.CompareTo(other.Bits);
+        return TryAlign(ref self, ref other) ? self.Bits.CompareTo(other.Bits) : CompareAny(other);
+    }
+
+    private int CompareAny(SqlNumeric other)
+    {
         if (!IsFinite || !other.IsFinite)
             return OrderOf(this).CompareTo(OrderOf(other));
         int places = Math.Max(DecimalPlaces, other.DecimalPlaces);

@@ -74,7 +74,7 @@ internal readonly struct SqlValue
     public TimeWithZone TimeWithZone => (TimeWithZone)_reference!;
 
     /// <summary>The estimated heap memory that the value uses in addition to its own 16 bytes.</summary>
-    public int HeapBytes => _reference is null || ReferenceEquals(_reference, s_inline) ? 0 : _reference switch
+    public int HeapBytes => _reference is null || ReferenceEquals(_reference, s_inline) || Numeric.IsSmall ? 0 : _reference switch
     {
         string text => 24 + (2 * text.Length),
         byte[] bytes => 24 + bytes.Length,

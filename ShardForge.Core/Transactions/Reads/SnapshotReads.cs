@@ -52,6 +52,10 @@ internal sealed class SnapshotReads(TransactionContext context)
         return context.Local?.TryScan(range, readAt, reverse, page, _settings.PageBytesMax, out hasMore) == true;
     }
 
+    /// <summary>Reads many short ranges locally, which are sorted by their starts. Returns false if that needs a request.</summary>
+    public bool TryScan(ReadOnlySpan<PlacedRange> ranges, Timestamp readAt, IRangesResult result) =>
+        context.Local?.TryScan(ranges, readAt, result) == true && !context.Stopping.IsCancellationRequested;
+
     /// <summary>
     /// Asks the key's leader for a value and the timestamp of its version. A null <paramref name="readAt"/> reads the newest.
     /// </summary>

@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder.Expressions;
@@ -97,6 +98,11 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
     // Keyed weakly by array instance, because concurrent executions of a plan use different arrays, and the plan must not keep them alive.
     private ConditionalWeakTable<SqlArray, Searched> SearchedArrays => field ??= [];
 
+    // A short list of constants, which is searched without a call of the operator for each element.
+    private SqlValue[] FewConstants => field ??=
+        _fixed == array && array is ConstantValue { Value: { IsNull: false, Array.Elements: { Length: < HashedValuesMin } few } }
+        && !Array.Exists(few, static element => element.IsNull) ? few : [];
+
     public bool IsAll => _isAll;
 
     /// <summary>Whether this is <c>= any</c>, which is true exactly for the array's elements.</summary>
@@ -114,7 +120,20 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
 
     public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
     {
-        SqlValue value = Operands[0].Evaluate(row, run);
+        CheckStack();
+        SqlValue value = left.Evaluate(row, run);
+        if (FewConstants is [_, ..] few && !value.IsNull)
+        {
+            TypeFormat format = left.Type.Format;
+            foreach (SqlValue element in few)
+            {
+                if (format.Compare(value, element) == 0)
+                    return SqlValue.From(!_isAll);
+            }
+
+            return SqlValue.From(_isAll);
+        }
+
         if (FindSet(row, run)?.Contains(value) is { } isIn)
             return isIn.IsNull ? isIn : SqlValue.From(isIn.Boolean != _isAll);
         SqlValue elements = Operands[1].Evaluate(row, run);

@@ -15,6 +15,7 @@ internal sealed class FunctionValue : BoundExpression
 
     // A strict function with a constant NULL argument returns NULL without evaluating the other arguments, so they cannot fail.
     private readonly bool _isNull;
+    private readonly InlineOperator? _inline;
     private readonly bool _mayRunLong;
 
     public FunctionValue(ResolvedFunction resolved, BoundExpression[] arguments) : base(resolved.Result)
@@ -27,6 +28,7 @@ internal sealed class FunctionValue : BoundExpression
         _isNull = Function.IsStrict && Array.Exists(arguments, IsAlwaysNull);
         if (!_isNull && arguments.Length <= 2)
             (_first, _second) = (arguments.ElementAtOrDefault(0), arguments.ElementAtOrDefault(1));
+        _inline = _second is null ? null : InlineOperator.TryCreate(resolved, _first!, _second);
     }
 
     private static bool IsAlwaysNull(BoundExpression value) =>
@@ -43,6 +45,11 @@ internal sealed class FunctionValue : BoundExpression
     public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
     {
         CheckStack();
+        return _inline is { } inline ? inline.Evaluate(row, run) : EvaluateBody(row, run);
+    }
+
+    private SqlValue EvaluateBody(SqlValue[] row, EvaluationRun run)
+    {
         if (_second is { } second)
         {
             InlineArray2<SqlValue> two = default;

@@ -75,6 +75,7 @@ internal sealed class SessionSettings
         ["transaction_read_only"] = "off",
         ["transform_null_equals"] = "off",
         ["work_mem"] = "64MB",
+        ["hash_mem_multiplier"] = "2",
         ["xmloption"] = "content",
     }.Concat(FastPathNames.All.Select(static path => KeyValuePair.Create(FastPathNames.SettingOf(path), "on")))
         .ToImmutableSortedDictionary(StringComparer.Ordinal);

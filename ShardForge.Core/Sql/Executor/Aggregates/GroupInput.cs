@@ -11,12 +11,12 @@ namespace ShardForge.Sql.Executor.Aggregates;
 /// </summary>
 internal sealed class GroupInput(PlanNode input, IReadOnlyList<BoundExpression> keys, IReadOnlyList<AggregateCall> calls)
 {
-    private readonly PartialAggregateStage? _parts = PartialAggregateStage.TryCreate(keys, calls);
+    public PartialAggregateStage? Parts { get; } = PartialAggregateStage.TryCreate(keys, calls);
 
     /// <summary>The number of values that a partial group appends to the row.</summary>
-    public int AddedWidth => _parts is null ? 0 : 2 * calls.Count;
+    public int AddedWidth => Parts is null ? 0 : 2 * calls.Count;
 
     public IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed) =>
-        _parts is not null ? input.ReadThroughAsync(_parts.Fresh(), run, seed)
+        Parts is not null ? input.ReadThroughAsync(Parts.Fresh(), run, seed)
         : calls.All(static call => call.IsOrderFree) ? input.ReadInAnyOrderAsync(run, seed) : input.ReadAsync(run, seed);
 }

@@ -18,7 +18,7 @@ namespace ShardForge.Sql.Executor.Aggregates;
 /// </remarks>
 internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDisposable
 {
-    private readonly StatementMemory.Share _memory = run.Memory.Open();
+    private readonly StatementMemory.Share _memory = run.Memory.OpenForHashTable();
     private readonly Waiting?[] _waiting = new Waiting?[calls.Length];
     private readonly List<Accumulator[]>? _groups = Array.TrueForAll(calls, static call => call.IsPlain) ? null : [];
     private bool _isSettled;

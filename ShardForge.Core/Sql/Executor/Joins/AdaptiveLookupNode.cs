@@ -57,13 +57,25 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
         if (!JoinTable.TryEvaluate(keys, seed, run, state.Key))
             return true;
         SqlValue[]? spare = null;
-        foreach (SqlValue[] entry in table.Find(state.Key))
+        for (JoinTable.Matches matches = table.Find(state.Key); matches.MoveNext();)
         {
-            if ((spare = AddMatch(rows, table, entry, spare ?? Copy(seed), run)) is null && stopsAtFirst)
+            if ((spare = AddMatch(rows, matches, spare ?? Copy(seed), run)) is null && stopsAtFirst)
                 break;
         }
 
         return true;
+    }
+
+    /// <summary>Returns how many more lookups may run the inner plan.</summary>
+    public long DirectRunsLeft(StatementRun run, bool isInAnyOrder) =>
+        StateOf(run, isInAnyOrder || IgnoresOrder) is var state && state.Work < buildCost ? directRunsMax - state.Runs : 0;
+
+    /// <summary>Counts the lookups that a batch has stood in for.</summary>
+    public void Count(LookupBatch batch, double work, StatementRun run, bool isInAnyOrder)
+    {
+        State state = StateOf(run, isInAnyOrder || IgnoresOrder);
+        (state.Runs, state.Work) = (state.Runs + batch.Count, state.Work + work);
+        run.Profile?.Add(this, batch.Count, batch.RowsFound);
     }
 
     /// <summary>Returns whether this execution has switched to the hash table, and so no longer runs the inner plan.</summary>
@@ -73,10 +85,10 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
     /// Adds the joined row if it satisfies the conditions, and returns null. Otherwise returns <paramref name="row"/>, to be reused for the
     /// next entry.
     /// </summary>
-    private SqlValue[]? AddMatch(List<SqlValue[]> rows, JoinTable table, SqlValue[] entry, SqlValue[] row, StatementRun run)
+    private SqlValue[]? AddMatch(List<SqlValue[]> rows, in JoinTable.Matches match, SqlValue[] row, StatementRun run)
     {
         run.Work++;
-        table.CopyTo(entry, row);
+        match.CopyTo(row);
         if (!FilterNode.Holds(conditions, row, run))
             return row;
         rows.Add(row);
@@ -125,9 +137,9 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
         int batchRows = 1;
         List<SqlValue[]> rows = [];
         SqlValue[]? spare = null;
-        foreach (SqlValue[] entry in table.Find(key))
+        for (JoinTable.Matches matches = table.Find(key); matches.MoveNext();)
         {
-            spare = AddMatch(rows, table, entry, spare ?? Copy(seed), run);
+            spare = AddMatch(rows, matches, spare ?? Copy(seed), run);
             if (rows.Count < batchRows)
                 continue;
             yield return rows;

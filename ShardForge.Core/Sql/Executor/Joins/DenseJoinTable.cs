@@ -20,21 +20,21 @@ internal sealed class DenseJoinTable
     private readonly (ulong Present, int RowsBefore)[] _words;      // rows are numbered in the order of their keys
     private readonly Column[] _columns;
 
-    private DenseJoinTable(long lowest, SqlValue[]?[] byKey, int[] places)
+    private DenseJoinTable(long lowest, int[] byKey, JoinTable table)
     {
         (_lowest, _words) = (lowest, new (ulong, int)[(byKey.Length + WordKeys - 1) / WordKeys]);
-        List<SqlValue[]> rows = new(byKey.Length);
+        List<int> rows = new(table.Count);
         for (int at = 0; at < byKey.Length; at++)
         {
             if (at % WordKeys == 0)
                 _words[at / WordKeys].RowsBefore = rows.Count;
-            if (byKey[at] is not { } entry)
+            if (byKey[at] == 0)
                 continue;
             _words[at / WordKeys].Present |= 1UL << (at % WordKeys);
-            rows.Add(entry);
+            rows.Add(byKey[at] - 1);
         }
 
-        _columns = [.. places.Select((place, i) => Column.Of(place, rows, 1 + i))];
+        _columns = [.. table.Columns.Select(column => Column.Of(column.Slot, table, rows, column.Column))];
     }
 
     /// <summary>Builds the dense table. <paramref name="table"/> must be in memory and not empty.</summary>
@@ -43,20 +43,19 @@ internal sealed class DenseJoinTable
     {
         if (side.Keys is not [{ Type.Format: IntegerFormat }] || (long)table.Count * (side.Slots.Length + 1) > ValuesMax)
             return null;
-        if (table.HasNullKey && table.Entries.Any(static entry => entry[0].IsNull))
+        (long lowest, ulong span) = table.RangeOf(0);
+        if (span >= (ulong)(PlacesPerRowMax * table.Count))
             return null;
-        long lowest = table.Entries.Min(static entry => entry[0].Integer), highest = table.Entries.Max(static entry => entry[0].Integer);
-        if (unchecked((ulong)(highest - lowest)) >= (ulong)(PlacesPerRowMax * table.Count))
-            return null;
-        SqlValue[]?[] byKey = new SqlValue[highest - lowest + 1][];
-        foreach (SqlValue[] entry in table.Entries)
+        int[] byKey = new int[span + 1];        // entry number + 1
+        for (int i = 0; i < table.Count; i++)
         {
-            if (byKey[entry[0].Integer - lowest] is not null)
+            SqlValue key = table[i][0];
+            if (key.IsNull || byKey[key.Integer - lowest] != 0)
                 return null;
-            byKey[entry[0].Integer - lowest] = entry;
+            byKey[key.Integer - lowest] = i + 1;
         }
 
-        return new DenseJoinTable(lowest, byKey, side.Slots);
+        return new DenseJoinTable(lowest, byKey, table);
     }
 
     /// <summary>Copies the values of the row with a key into their slots. Returns false if there is no such row.</summary>
@@ -84,13 +83,13 @@ internal sealed class DenseJoinTable
     /// </summary>
     private readonly record struct Column(int Place, SqlValue[]? Values, long[]? Bits, object? Reference)
     {
-        public static Column Of(int place, List<SqlValue[]> entries, int at)
+        public static Column Of(int place, JoinTable table, List<int> entries, int at)
         {
-            object? reference = entries[0][at].Reference;
-            if (!entries.TrueForAll(entry => ReferenceEquals(entry[at].Reference, reference)))
-                return new(place, [.. entries.Select(entry => entry[at])], Bits: null, Reference: null);
-            bool isKey = entries.TrueForAll(entry => entry[at].Integer == entry[0].Integer);
-            return new(place, Values: null, isKey ? null : [.. entries.Select(entry => entry[at].Integer)], reference);
+            object? reference = table[0][at].Reference;
+            if (!entries.TrueForAll(entry => ReferenceEquals(table[entry][at].Reference, reference)))
+                return new(place, [.. entries.Select(entry => table[entry][at])], Bits: null, Reference: null);
+            bool isKey = entries.TrueForAll(entry => table[entry][at].Integer == table[entry][0].Integer);
+            return new(place, Values: null, isKey ? null : [.. entries.Select(entry => table[entry][at].Integer)], reference);
         }
     }
 }

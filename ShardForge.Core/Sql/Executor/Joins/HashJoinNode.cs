@@ -1,4 +1,3 @@
-using System.Collections;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor.Operators;
@@ -11,7 +10,8 @@ namespace ShardForge.Sql.Executor.Joins;
 /// <summary>A hash join: reads the build side into a hash table, and probes it with each row of the other side.</summary>
 /// <remarks>
 /// Without keys every pair of rows is tested, which is a nested loop over a materialized side. If the hash table has spilled to disk, the
-/// probe rows are sorted by hash first, so that the file is read sequentially.
+/// probe rows are sorted by hash first, so that the file is read sequentially. A table is instead scanned once for each part of the hash
+/// table that fits in memory, if there are only a few.
 /// </remarks>
 internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinSide build, IReadOnlyList<BoundExpression> conditions)
     : PlanNode, IKeyedJoin
@@ -64,20 +64,40 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
     protected override async IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
         using JoinTable table = await JoinTable.BuildAsync(build, KeepsBuild, keepsOrder: false, run, seed).ConfigureAwait(false);
-        bool isStage = !KeepsBuild && !TestsBuild && !KeepsOrder && table is { IsInMemory: true, Count: > 0 }
-            && (Matched != MatchedRows.All || table.MatchesMax <= stage.FanOutMax) && IsStable;
-        IAsyncEnumerable<List<SqlValue[]>> batches = isStage
-            ? probe.ReadThroughAsync(new ProbeStage(this, table, build, seed, stage), run, seed)
-            : stage.ApplyAsync(ProbeAsync(table, run, seed), run);
-        await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))
-            yield return rows;
+
+        // Each part of the table gives its own rows, unless the result for a probe row depends on all its matches.
+        bool takesPasses = table.HasFewParts && !KeepsProbe && !KeepsOrder && Matched != MatchedRows.First && IsStable
+            && probe is TableScanNode { CanPushStagesDown: true };
+        foreach (JoinTable part in takesPasses ? table.ReadParts(build, run) : [table])
+        {
+            await foreach (List<SqlValue[]> rows in JoinAsync(part, stage, run, seed).ConfigureAwait(false))
+                yield return rows;
+        }
     }
 
-    private async IAsyncEnumerable<List<SqlValue[]>> ProbeAsync(JoinTable table, StatementRun run, SqlValue[] seed)
+    private async IAsyncEnumerable<List<SqlValue[]>> JoinAsync(JoinTable table, RowStage stage, StatementRun run, SqlValue[] seed)
+    {
+        bool isStage = Matched != MatchedRows.FirstOfBuild && !KeepsOrder && table is { IsInMemory: true, Count: > 0 }
+            && (Matched != MatchedRows.All || table.MatchesMax <= stage.FanOutMax) && IsStable;
+        bool[]? matched = KeepsBuild || TestsBuild ? new bool[table.Count] : null;
+        IAsyncEnumerable<List<SqlValue[]>> batches = isStage
+            ? probe.ReadThroughAsync(new ProbeStage(this, table, build, seed, stage) { MatchedEntries = matched }, run, seed)
+            : stage.ApplyAsync(ProbeAsync(table, matched, run, seed), run);
+        await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))
+            yield return rows;
+        if (!KeepsBuild)
+            yield break;
+        await foreach (List<SqlValue[]> rows in stage
+            .ApplyAsync(InBatches(ReadUnmatched(table, matched!, seed), run).ToAsyncEnumerable(), run).ConfigureAwait(false))
+        {
+            yield return rows;
+        }
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ProbeAsync(JoinTable table, bool[]? matched, StatementRun run, SqlValue[] seed)
     {
         if (table.Count == 0 && !KeepsProbe)
             yield break;
-        BitArray? matched = KeepsBuild || TestsBuild ? new BitArray(table.Count) : null;
 
         // Most probe rows of a right semi-join have no match. A stage drops them on the shards, and only the rest are matched here.
         IAsyncEnumerable<List<SqlValue[]>> probing = KeepsOrder ? probe.ReadAsync(run, seed)
@@ -94,14 +114,9 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
                 yield return joined;
             }
         }
-
-        if (!KeepsBuild)
-            yield break;
-        foreach (List<SqlValue[]> rows in InBatches(ReadUnmatched(table, matched!, seed), run))
-            yield return rows;
     }
 
-    private IEnumerable<SqlValue[]> Match(List<SqlValue[]> rows, JoinTable table, BitArray? matched, StatementRun run)
+    private IEnumerable<SqlValue[]> Match(List<SqlValue[]> rows, JoinTable table, bool[]? matched, StatementRun run)
     {
         SqlValue[] key = new SqlValue[keys.Length];
         foreach (SqlValue[] row in rows)
@@ -110,9 +125,9 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
             if (JoinTable.TryEvaluate(keys, row, run, key))
             {
                 SqlValue[]? both = null;
-                foreach (SqlValue[] entry in table.Find(key))
+                for (JoinTable.Matches matches = table.Find(key); matches.MoveNext();)
                 {
-                    if (TestsBuild && matched![JoinTable.NumberOf(entry)])
+                    if (TestsBuild && matched![matches.Number])
                     {
                         // Without further conditions, an earlier probe row has matched all entries with this key.
                         if (conditions.Count == 0)
@@ -120,11 +135,11 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
                         continue;
                     }
 
-                    table.CopyTo(entry, both ??= Copy(row));
+                    matches.CopyTo(both ??= Copy(row));
                     if (!FilterNode.Holds(conditions, both, run))
                         continue;
                     isAlone = false;
-                    matched?.Set(JoinTable.NumberOf(entry), value: true);
+                    matched?[matches.Number] = true;
                     if (Matched != MatchedRows.None)
                     {
                         yield return both;
@@ -158,11 +173,11 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
             yield return rows;
     }
 
-    private static IEnumerable<SqlValue[]> ReadUnmatched(JoinTable table, BitArray matched, SqlValue[] seed)
+    private static IEnumerable<SqlValue[]> ReadUnmatched(JoinTable table, bool[] matched, SqlValue[] seed)
     {
-        foreach (SqlValue[] entry in table.Entries)
+        foreach ((int number, SqlValue[] entry) in table.ReadAll())
         {
-            if (matched[JoinTable.NumberOf(entry)])
+            if (matched[number])
                 continue;
             SqlValue[] row = Copy(seed);
             table.CopyTo(entry, row);

@@ -20,6 +20,9 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
 
     private LookupPrefetcher Prefetcher => field ??= new([(right, Matched != MatchedRows.All)]);
 
+    private TableScanNode? Batchable => (right is AdaptiveLookupNode ? right.Inputs[0] : right) is TableScanNode { CanBeBatched: true } scan
+        && (scan.PushedLimit.Limit is null || Matched != MatchedRows.All) ? scan : null;
+
     public override IEnumerable<BoundExpression?> Reads => [];
 
     public override string Describe() => Matched switch
@@ -40,11 +43,47 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
         })
         : stage.ApplyAsync(JoinAsync(left.ReadInAnyOrderAsync(run, seed), isInAnyOrder: true, run), run);
 
+    /// <summary>Joins the outer rows as far as <see cref="LocalLookups"/> can, and removes those from the list.</summary>
+    private async IAsyncEnumerable<List<SqlValue[]>> JoinLocallyAsync(
+        LocalLookups local, List<SqlValue[]> rows, bool isInAnyOrder, StatementRun run)
+    {
+        AdaptiveLookupNode? lookup = right as AdaptiveLookupNode;
+        int done = 0;
+        for (bool goesOn = true; goesOn && Math.Min(rows.Count - done, lookup?.DirectRunsLeft(run, isInAnyOrder) ?? int.MaxValue)
+            is > 0 and long countMax;)
+        {
+            List<LookupBatch> batches = await local.JoinAsync(rows, done, (int)countMax).ConfigureAwait(false);
+            goesOn = batches is [.., { IsComplete: true }];
+            foreach (LookupBatch batch in batches)
+            {
+                double before = run.Work;
+                Batchable!.Count(batch, run);
+                lookup?.Count(batch, run.Work - before, run, isInAnyOrder);
+                done += batch.Count;
+                await run.YieldIfDue(batch.Count + batch.RowsRead);
+                for (int first = 0; first < batch.Joined.Count; first += BatchRowsMax)
+                    yield return batch.Joined.GetRange(first, Math.Min(BatchRowsMax, batch.Joined.Count - first));
+            }
+        }
+
+        rows.RemoveRange(0, done);
+    }
+
     private async IAsyncEnumerable<List<SqlValue[]>> JoinAsync(
         IAsyncEnumerable<List<SqlValue[]>> outer, bool isInAnyOrder, StatementRun run)
     {
+        LocalLookups? local = null;
         await foreach (List<SqlValue[]> rows in outer.ConfigureAwait(false))
         {
+            if (rows.Count >= LocalLookups.CountMin && Batchable is { } scan)
+            {
+                local ??= new LocalLookups(scan, isOuter, Matched, run);
+                await foreach (List<SqlValue[]> some in JoinLocallyAsync(local, rows, isInAnyOrder, run).ConfigureAwait(false))
+                    yield return some;
+                if (rows.Count == 0)
+                    continue;
+            }
+
             if (right is TableScanNode { IsKeyLookup: true } table)
             {
                 if (await table.JoinEachAsync(run, rows, isOuter, Matched).ConfigureAwait(false) is { Count: > 0 } found)

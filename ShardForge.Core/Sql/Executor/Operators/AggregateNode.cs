@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor.Aggregates;
+using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Types;
 
@@ -17,6 +18,12 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
 
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
+    /// <summary>The slots of the input that are read above this operator, or null if any may be.</summary>
+    public int[]? Carried { get; init; }
+
+    private PartialAggregateStage? Packed => field ??= _keys.Length > 0 && Carried is not null && Source.Parts is { } parts
+        ? parts with { Layout = new GroupLayout(_keys, calls, Carried) } : null;
+
     private AggregateCall[] Calls => field ??= [.. calls];
 
     private GroupInput Source => field ??= new(input, _keys, calls);
@@ -27,7 +34,34 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
 
     public override string Describe() => keys is null ? "Aggregate" : "HashAggregate";
 
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        RunThroughAsync(CollectStage.Instance, run, seed);
+
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        Packed is { } packed ? RunPackedAsync(packed, stage, run, seed) : stage.ApplyAsync(RunWithAccumulatorsAsync(run, seed), run);
+
+    private async IAsyncEnumerable<List<SqlValue[]>> RunPackedAsync(
+        PartialAggregateStage packed, RowStage stage, StatementRun run, SqlValue[] seed)
+    {
+        using PackedAggregation groups = new(packed.Layout!, run, seed);
+        await foreach (List<SqlValue[]> rows in input.ReadThroughAsync(packed, run, seed).ConfigureAwait(false))
+            rows.ForEach(groups.Add);
+        RowSink sink = stage.Begin(run);
+        foreach (SqlValue[] row in groups.Read())
+        {
+            await run.YieldIfDue(1);
+            sink.Add(row);
+            if (!sink.IsFull)
+                continue;
+            yield return sink.Finish();
+            sink = stage.Begin(run);
+        }
+
+        if (sink.Finish() is { Count: > 0 } last)
+            yield return last;
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> RunWithAccumulatorsAsync(StatementRun run, SqlValue[] seed)
     {
         GroupTable groups = new(_keys);
         using GroupMemory memory = new(Calls, run);

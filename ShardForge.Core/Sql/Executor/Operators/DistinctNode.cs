@@ -37,7 +37,7 @@ internal sealed class DistinctNode(PlanNode input, IReadOnlyList<BoundExpression
     private async IAsyncEnumerable<List<SqlValue[]>> DeduplicateAsync(IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run)
     {
         KeyTable? seen = new(_values);
-        using StatementMemory.Share memory = run.Memory.Open();
+        using StatementMemory.Share memory = run.Memory.OpenForHashTable();
         SpilledGroups? overflow = null;
         long number = 0;
         try

@@ -10,6 +10,7 @@ using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -36,7 +37,7 @@ internal sealed class TableScanNode : PlanNode
     private int[]? _places;
     private BoundExpression[] _shown = [];
     private bool _showsAsDecoded;
-    private bool? _isCovered, _isFilterPure, _isFilterSteady, _isPureLookup;
+    private bool? _isCovered, _isFilterPure, _isFilterSteady, _isPureLookup, _canBeBatched;
 
     /// <param name="table">The table to read.</param>
     /// <param name="names">The columns that are used, and their slots.</param>
@@ -296,6 +297,28 @@ internal sealed class TableScanNode : PlanNode
     /// </summary>
     public PlacedRange? SingleRangeOf(StatementRun run, SqlValue[] seed) =>
         _range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> prefix) ? RangeOf(prefix, run, seed) : null;
+
+    /// <summary>Like <see cref="SingleRangeOf"/>, but counts no work, so that any thread may call it.</summary>
+    public PlacedRange? SinglePlaceOf(StatementRun run, SqlValue[] seed) =>
+        _range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> prefix) ? PlaceOf(prefix, run, seed) : null;
+
+    public bool IsInOneShard => Layout.IsPlacedWithin(_range.Conditions.Count);
+
+    /// <summary>Whether <see cref="LocalLookups"/> can stand in for executions of this scan.</summary>
+    public bool CanBeBatched => _canBeBatched ??= KeySlot < 0 && !IsReverse && IsPureRange;
+
+    public bool CanBeReadDirectly(StoreView view) => view.CanBeReadDirectly(Layout.RangeOf([]))
+        && (_range.Index.IsPrimary || view.CanBeReadDirectly(_table.Storage.LayoutOf(_table.PrimaryKey).RangeOf([])));
+
+    /// <summary>Counts the executions that a batch has stood in for.</summary>
+    public void Count(LookupBatch batch, StatementRun run)
+    {
+        CountScans(run, batch.Count);
+        run.Work += (batch.Count * (LooksUpKeys ? 0 : IsInOneShard ? CostModel.ScanOfOneShard : CostModel.ScanOfAllShards))
+            + (batch.RowsRead * (_range.Index.IsPrimary && !_range.IsExact ? 1 : CostModel.KeyRead));
+        run.Tally?.Of(Scanned).RowsRead += batch.RowsRead;
+        run.Profile?.Add(this, batch.Count, batch.RowsFound);
+    }
 
     /// <summary>Looks up complete keys of the primary key or a unique index. Each has at most one entry, in one shard.</summary>
     private async IAsyncEnumerable<List<SqlValue[]>> LookUpAsync(List<byte[]> values, StatementRun run, SqlValue[] seed)

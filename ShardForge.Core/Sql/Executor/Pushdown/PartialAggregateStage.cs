@@ -1,3 +1,4 @@
+using System.Numerics;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor.Aggregates;
@@ -25,6 +26,9 @@ internal sealed record PartialAggregateStage(BoundExpression[] Keys, AggregateCa
     /// <summary>Returns a copy with its own state for one execution. The instance in the plan never runs.</summary>
     public PartialAggregateStage Fresh() => new(Keys, Calls);
 
+    /// <summary>If set, a page on this node gives a single row, whose only value is the <see cref="PackedGroups"/> of the page.</summary>
+    public GroupLayout? Layout { get; init; }
+
     public override IEnumerable<SqlType> AddedTypes => Calls.SelectMany(static call => new[] { SqlTypes.Int8, call.PartialType! });
 
     public override bool IsOptional => true;
@@ -33,7 +37,29 @@ internal sealed record PartialAggregateStage(BoundExpression[] Keys, AggregateCa
 
     public override int FanOutMax => Keys.Length == 0 ? FanOutOfFewMax : base.FanOutMax;
 
-    public override RowSink Begin(StatementRun run) => _isInVain ? new CollectStage.Sink() : new Sink(this, run);
+    public override RowSink Begin(StatementRun run) =>
+        Layout is not null ? new PackedSink(Layout, run) : _isInVain ? new CollectStage.Sink() : new Sink(this, run);
+
+    private sealed class PackedSink(GroupLayout layout, StatementRun run) : RowSink
+    {
+        // With up to this many values, a page stays in the CPU cache and off the large object heap.
+        private const int ValuesMax = 4_096;
+
+        private readonly PackedGroups _groups = new(layout);
+        private readonly int _countMax = Math.Max(1 << BitOperations.Log2((uint)(ValuesMax / layout.Width)), GroupsMax / 4);
+
+        public override bool IsFull => _groups.Count >= _countMax || _groups.Bytes >= HeldBytesMax;
+
+        public override void Add(SqlValue[] row)
+        {
+            if (_groups.Find(row, run) is { IsEmpty: false } group)
+                layout.Add(group, row, run);
+            else
+                _groups.Add(row, row.Length, run);
+        }
+
+        public override List<SqlValue[]> Finish() => _groups.Count == 0 ? [] : [[new SqlValue(0, _groups)]];
+    }
 
     private sealed class Sink(PartialAggregateStage stage, StatementRun run) : RowSink
     {

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -14,6 +15,8 @@ internal abstract record PassingStage(RowStage Next) : RowStage
     public override int FanOutMax => Next.FanOutMax;
 
     public override IEnumerable<BoundExpression> RuntimeFilters => Next.RuntimeFilters;
+
+    public override IEnumerable<(int Slot, Lazy<KeyFilter> Filter)> KeyFilters => Next.KeyFilters;
 
     protected RowSink BeginNext(StatementRun run)
     {
@@ -53,6 +56,9 @@ internal sealed record ProjectStage(BoundExpression[] Values, int[] Slots, SqlVa
 {
     public override IEnumerable<BoundExpression> RuntimeFilters =>
         Next.RuntimeFilters.Select(demand => SlotFinder.Replace(demand, SourceOf)).OfType<BoundExpression>();
+
+    public override IEnumerable<(int Slot, Lazy<KeyFilter> Filter)> KeyFilters => Next.KeyFilters
+        .Select(each => (Slot: SourceOf(each.Slot)?.Slot ?? -1, each.Filter)).Where(static each => each.Slot >= 0);
 
     public override RowSink Begin(StatementRun run) => new Sink(Values, Slots, Seed is null ? null : [.. Seed], BeginNext(run), run);
 

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
 
@@ -13,14 +14,28 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
     // Limited, because the build keys are sent to remote nodes with each page request.
     private const int DemandedKeysMax = 4_096;
 
-    private readonly DenseJoinTable? _dense = DenseJoinTable.TryCreate(Table, Build);
+    private readonly DenseJoinTable? _dense = Join.KeepsBuild ? null : DenseJoinTable.TryCreate(Table, Build);
 
     public MatchedRows Matched { get; init; } = Join.Matched;
 
+    /// <summary>
+    /// For a join that keeps unmatched build rows, the entries that have a match. Pages set them in parallel, and one that is abandoned
+    /// has set only what its repetition sets too.
+    /// </summary>
+    public bool[]? MatchedEntries { get; init; }
+
     public override int FanOutMax => Matched == MatchedRows.All ? Next.FanOutMax / Table.MatchesMax : Next.FanOutMax;
 
-    public override IEnumerable<BoundExpression> RuntimeFilters => Join.KeepsProbe || Table.Count > DemandedKeysMax
-        ? Next.RuntimeFilters : Join.Keys.Select(TryDemand).OfType<BoundExpression>().Concat(Next.RuntimeFilters);
+    // A row that the filters of later joins reject must still mark its matches.
+    public override IEnumerable<BoundExpression> RuntimeFilters => (Join.KeepsProbe || Table.Count > DemandedKeysMax ? []
+        : Join.Keys.Select(TryDemand).OfType<BoundExpression>()).Concat(MatchedEntries is null ? Next.RuntimeFilters : []);
+
+    public override IEnumerable<(int Slot, Lazy<KeyFilter> Filter)> KeyFilters =>
+        OwnFilters.Concat(MatchedEntries is null ? Next.KeyFilters : []);
+
+    private (int, Lazy<KeyFilter>)[] OwnFilters => field ??= Join.KeepsProbe ? [] : [.. Join.Keys.Index()
+        .Where(static key => key.Item is SlotValue && StoredValue.IsInteger(key.Item.Type))
+        .Select(key => (((SlotValue)key.Item).Slot, new Lazy<KeyFilter>(() => new KeyFilter(Table, key.Index))))];
 
     public override RowSink Begin(StatementRun run) => new Sink(this, BeginNext(run), run);
 
@@ -32,8 +47,9 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
             FunctionCatalog.BuiltIn.GetOperators("=").FirstOrDefault(each => each.Arguments.SequenceEqual([key.Type, type]));
         if (equal is null || key is not (SlotValue or CastValue { IsRelabelling: true, Operand: SlotValue }))
             return null;
-        ConstantValue keys = new(type.Array, SqlValue.From(SqlArray.Of(type, [.. Table.Entries.Select(entry => entry[at])])));
-        return new(key, keys, new ResolvedFunction(equal, equal.Arguments, SqlTypes.Boolean), isAll: false);
+        SqlValue[] keys = [.. Table.ReadAll().Select(each => each.Entry[at])];
+        ConstantValue list = new(type.Array, SqlValue.From(SqlArray.Of(type, keys)));
+        return new(key, list, new ResolvedFunction(equal, equal.Arguments, SqlTypes.Boolean), isAll: false);
     }
 
     private sealed class Sink(ProbeStage stage, RowSink next, StatementRun run) : PassingSink(next)
@@ -59,12 +75,26 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
             if (!JoinTable.TryEvaluate(stage.Join.Keys, row, run, _key))
                 return false;
             bool isMatched = false;
-            foreach (SqlValue[] entry in stage.Table.Find(_key))
+            bool[]? marks = stage.MatchedEntries;
+            for (JoinTable.Matches matches = stage.Table.Find(_key); matches.MoveNext();)
             {
                 run.Cancellation.ThrowIfCancellationRequested();
-                stage.Table.CopyTo(entry, row);
-                isMatched |= TryPass(row);
-                if (isMatched && _matched != MatchedRows.All)
+
+                // In an anti-join, the row that has marked an entry marks all others with its key, unless there are conditions.
+                if (_matched == MatchedRows.None && marks?[matches.Number] == true)
+                {
+                    if (!_hasConditions)
+                        break;
+                    continue;
+                }
+
+                matches.CopyTo(row);
+                if (!TryPass(row))
+                    continue;
+                isMatched = true;
+                if (marks is not null && !marks[matches.Number])
+                    marks[matches.Number] = true;
+                if (marks is null && _matched != MatchedRows.All)
                     break;
             }
 

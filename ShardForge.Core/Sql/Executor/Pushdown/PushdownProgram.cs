@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Mvcc;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Binder;
@@ -29,7 +31,10 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
 
     public byte[]? Encoded => Serialized.Bytes;
 
-    public bool ReadsKeys => Stage is null || Decoder.Key.Length > 0;
+    public bool ReadsKeys => false;
+
+    /// <summary>Whether the scan has proved to be large, so that preparations for each execution pay off.</summary>
+    private bool IsLarge { get; init; }
 
     // A stage that cannot be serialized runs on this node, over the rows that passed the filter on the remote node.
     private Traveller Serialized => field ??= PushdownCodec.TryEncode(this, Stage) is { } whole ? new(whole, Stage)
@@ -37,7 +42,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
 
     private IEnumerable<BoundExpression> Demands => Stage!.RuntimeFilters.Where(demand => SlotFinder.All([demand]).All(Decoder.Fills));
 
-    private Halves Split => field ??= SplitDecoder();
+    private Step[] Steps => field ??= PlanSteps();
 
     public IScanResult Begin() => IsFromRemoteNode ? new GuestPage(this) : new Page(this);
 
@@ -53,22 +58,28 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
     }
 
     /// <summary>Returns a copy in which the parts of the filter that do not depend on the row have been evaluated.</summary>
-    public PushdownProgram WithConstants() => new(Decoder, Array.ConvertAll(Filter, Fold), Stage, Seed, Run);
+    public PushdownProgram WithConstants() => new(Decoder, Array.ConvertAll(Filter, Fold), Stage, Seed, Run) { IsLarge = true };
 
-    // Splits the decoder into the columns that the filter reads, and the columns that are decoded only for rows that pass it.
-    private Halves SplitDecoder()
+    // Each condition comes with the columns that it is the first to read. The last step decodes the others, for the rows that have passed.
+    private Step[] PlanSteps()
     {
-        if (Filter.Length == 0)
-            return new(Decoder, Rest: null);
-        bool isKeyFirst = Array.Exists(Decoder.Key, each => IsFilteredBy(each.Slot));
-        StoredField[] first = Array.FindAll(Decoder.Stored, each => IsFilteredBy(each.Slot));
-        StoredField[] later = Array.FindAll(Decoder.Stored, each => !IsFilteredBy(each.Slot));
-        RowDecoder rest = new(Decoder.PrefixBytes, isKeyFirst ? [] : Decoder.Key, later);
-        return rest is { Key: [], Stored: [] } ? new(Decoder, Rest: null)
-            : new(Decoder with { Key = isKeyFirst ? Decoder.Key : [], Stored = first }, rest);
-    }
+        IEnumerable<BoundExpression> keyTests = !IsLarge || Stage is null ? []
+            : Stage.KeyFilters.Where(each => Decoder.Fills(each.Slot)).Select(static each => each.Filter.Value.On(each.Slot));
+        List<StoredField> stored = [.. Decoder.Stored.Select(field => IsLarge && field.IsText ? field with { Repeated = new() } : field)];
+        (KeyField[] key, int xmin) = (Decoder.Key, Decoder.XminSlot);
+        List<Step> steps = [];
+        foreach (BoundExpression? condition in Filter.Concat<BoundExpression?>(keyTests).Append(element: null))
+        {
+            HashSet<int>? read = condition is null ? null : [.. SlotFinder.All([condition])];
+            bool readsKey = Array.Exists(key, each => read?.Contains(each.Slot) != false);
+            StoredField[] own = [.. stored.Where(each => read?.Contains(each.Slot) != false)];
+            stored.RemoveAll(each => read?.Contains(each.Slot) != false);
+            steps.Add(new Step(new RowDecoder(Decoder.PrefixBytes, readsKey ? key : [], own) { XminSlot = xmin }, condition));
+            (key, xmin) = (readsKey ? [] : key, -1);
+        }
 
-    private bool IsFilteredBy(int place) => Array.Exists(Filter, each => SlotFinder.Any(each, read => read == place));
+        return [.. steps];
+    }
 
     private byte[]? TryEncodeFilter(BoundExpression[] filter) =>
         PushdownCodec.TryEncode(new PushdownProgram(Decoder, filter, CollectStage.Instance, Seed, Run), CollectStage.Instance);
@@ -89,7 +100,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         }
     }
 
-    private sealed record Halves(RowDecoder First, RowDecoder? Rest);
+    private sealed record Step(RowDecoder Decoder, BoundExpression? Condition);
 
     private sealed record Traveller(byte[]? Bytes, RowStage? Stage);
 
@@ -97,9 +108,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
     {
         private readonly RowSink _sink = sink ?? (program.Stage ?? CollectStage.Instance).Begin(program.Run);
         private readonly SqlValue[] _row = [.. program.Seed];
-        private readonly RowDecoder _first = program.Split.First;
-        private readonly RowDecoder? _rest = program.Split.Rest;
-        private readonly BoundExpression[] _filter = program.Filter;
+        private readonly Step[] _steps = program.Steps;
         private readonly StatementRun _run = program.Run;
         private readonly CancellationToken _cancellation = program.Run.Cancellation;
         private readonly bool _givesEntries = program.Stage is null;
@@ -120,20 +129,27 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         /// <summary>Returns the page's result rows. May be called only once.</summary>
         public IEnumerable<List<SqlValue[]>> Finish() => (Received ?? [_sink.Finish()]).Where(static rows => rows.Count > 0);
 
-        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Add(key, entry: null, value);
+
+        public void Add(MvccCursor entry, ReadOnlySpan<byte> value) => Add([], entry, value);
+
+        [MethodImpl(MethodImplOptions.AggressiveInlining)]
+        private void Add(ReadOnlySpan<byte> key, MvccCursor? entry, ReadOnlySpan<byte> value)
         {
             _cancellation.ThrowIfCancellationRequested();
             Count++;
-            _first.Read(key, value, _row);
-            foreach (BoundExpression condition in _filter)
+            foreach (Step step in _steps)
             {
-                if (condition.Evaluate(_row, _run) is not { IsNull: false, Boolean: true })
+                step.Decoder.Read(entry is null || step.Decoder.Key.Length == 0 ? key : entry.Key, value, _row);
+                if (step.Condition is { } condition && condition.Evaluate(_row, _run) is not { IsNull: false, Boolean: true })
                     return;
             }
 
-            _rest?.Read(key, value, _row);
-            _sink.Add(_givesEntries ? [SqlValue.From(key.ToArray()), SqlValue.From(value.ToArray())] : _row);
+            _sink.Add(_givesEntries ? EntryOf(entry is null ? key : entry.Key, value) : _row);
         }
+
+        private static SqlValue[] EntryOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
+            [SqlValue.From(key.ToArray()), SqlValue.From(value.ToArray())];
 
         public void NoteRest(ReadOnlyMemory<byte>? lowestKey) => Rest = lowestKey;
     }

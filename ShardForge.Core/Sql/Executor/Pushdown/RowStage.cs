@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Pushdown;
@@ -40,6 +41,9 @@ internal abstract record RowStage
     /// Conditions that cannot fail, and that a row must satisfy to affect this stage's output. A remote node need not send other rows.
     /// </summary>
     public virtual IEnumerable<BoundExpression> RuntimeFilters => [];
+
+    /// <summary>The same for a scan on this node: the slots whose values must pass a filter, which is built on first use.</summary>
+    public virtual IEnumerable<(int Slot, Lazy<KeyFilter> Filter)> KeyFilters => [];
 
     public abstract RowSink Begin(StatementRun run);
 

@@ -3,12 +3,15 @@ using ShardForge.Sql.Catalog.Sessions;
 
 namespace ShardForge.Sql.Executor.Spilling;
 
-/// <summary>Reads <c>work_mem</c> and <c>temp_file_limit</c> as bytes.</summary>
+/// <summary>Reads <c>work_mem</c>, <c>hash_mem_multiplier</c> and <c>temp_file_limit</c>.</summary>
 internal static class WorkSettings
 {
     private const long WorkBytesDefault = 64L * 1024 * 1024;
 
     public static long WorkBytesOf(SessionSettings? settings) => Parse(settings?.Find("work_mem")) ?? WorkBytesDefault;
+
+    public static double HashMultiplierOf(SessionSettings? settings) =>
+        double.TryParse(settings?.Find("hash_mem_multiplier"), CultureInfo.InvariantCulture, out double times) && times >= 1 ? times : 2;
 
     public static long FileBytesMaxOf(SessionSettings? settings) => Parse(settings?.Find("temp_file_limit")) ?? long.MaxValue;
 

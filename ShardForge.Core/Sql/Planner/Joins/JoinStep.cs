@@ -161,7 +161,7 @@ internal sealed class JoinStep
         + (probed * (Keys.Own.Length == 0 ? built * CostModel.Condition : CostModel.HashProbe)) + (rows * CostModel.OutputRow)
         + (Spills(built) ? (probed + built) * CostModel.SpilledRow : 0);
 
-    private bool Spills(double rows) => rows * CostModel.RowBytes > _plan.WorkBytes;
+    private bool Spills(double rows) => rows * CostModel.RowBytes > _plan.HashBytes;
 
     /// <summary>
     /// Plans a merge join of two tables, if indexes give both in key order. Tried only when neither table fits in a hash table.

@@ -43,6 +43,9 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     public override AccessPath Whole => field ??= PushDown([], RowGoal.All);
 
+    private IEnumerable<BoundExpression> WindowClauses => output.Windows.Calls
+        .SelectMany(static call => new[] { call.Filter, call.Frame.StartOffset, call.Frame.EndOffset }).OfType<BoundExpression>();
+
     private IEnumerable<BoundExpression> Outputs => output.Columns.Select(static column => column.Value);
 
     /// <summary>
@@ -118,8 +121,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
             access = Group(TryMinMaxIndexScan(all, access) ?? access, pending);
         if (output.Having is { } having)
             access = access.Compute(pending.Take([having])).Filter(Conjunction.Split(having), Selectivity.Unknown);
-        access = access.Compute(pending.Take(output.Windows.Values.Concat(output.Windows.Calls
-            .SelectMany(static call => new[] { call.Filter, call.Frame.StartOffset, call.Frame.EndOffset }).OfType<BoundExpression>())));
+        access = access.Compute(pending.Take(output.Windows.Values.Concat(WindowClauses)));
         access = access.Then(output.Windows.Apply(access.Node), output.Windows.Calls.Count * CostModel.Sort(access.Rows, access.Rows));
         if (!GivesRowsLast)
             access = access.Then(output.Functions.Apply(access.Node, pending));
@@ -177,9 +179,14 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         PlanNode node = output.Groups is { Sets: not null } sets
             ? new GroupingSetsNode(input, sets, output.Aggregates.Calls)
             : access.IsOrdered ? new OrderedAggregateNode(input, values, output.Aggregates.Calls)
-            : new AggregateNode(input, output.Groups?.Values, output.Aggregates.Calls);
+            : new AggregateNode(input, output.Groups?.Values, output.Aggregates.Calls) { Carried = FindCarried() };
         return access.Then(node, access.Rows * CostModel.HashProbe, _selectivity.CountGroups(values, access.Rows));
     }
+
+    /// <summary>Returns the slots other than aggregates that are read after grouping, or null if a subquery may read more.</summary>
+    private int[]? FindCarried() => output.Groups is null || queries.Any(static query => query.Query.IsCorrelated) ? null
+        : [.. SlotFinder.All([.. output.Values, .. _pinned.Select(static each => each.Value), .. WindowClauses,
+            .. queries.SelectMany(static query => query.Inputs)]).Except(output.Aggregates.Calls.Select(static call => call.Slot))];
 
     private AccessPath? TryFirstRows(BoundExpression[] all, AccessPath whole, IReadOnlyList<SortKey> order, double wanted)
     {

@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Numerics;
+using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using System.Text;
 using ShardForge.Sql.Syntax;
@@ -252,6 +253,20 @@ internal static class KeyEncoding
                     new SqlInterval((long)(time % Calendar.MicrosecondsPerDay),
                         (int)(time / Calendar.MicrosecondsPerDay), 0));
         }
+    }
+
+    /// <summary>Reads an ascending integer of up to seven bytes that is not negative. Returns false and reads nothing otherwise.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static bool TryReadSmallInteger(ref ReadOnlySpan<byte> key, out long value)
+    {
+        value = 0;
+        int count = key.IsEmpty ? -1 : key[0] - Zero;
+        if ((uint)count >= sizeof(long) || count >= key.Length)
+            return false;
+        for (int i = 1; i <= count; i++)
+            value = (value << 8) | key[i];
+        key = key[(count + 1)..];
+        return true;
     }
 
     public static long ReadInteger(ref ReadOnlySpan<byte> key)

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Encodings;
@@ -70,6 +71,7 @@ internal static class RowEncoding
     }
 
     /// <summary>Returns the size in bytes of a format's counts, ids and offsets, or 0 if this build does not know the format.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     internal static int WidthOf(byte format) => format switch { 0x01 => 1, 0x11 => 2, 0x21 => 4, _ => 0 };
 }
 

@@ -37,7 +37,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     private OwnWrites Own => Frozen ?? Owner.Transaction.Writes.View;
 
-    private SnapshotReads Reads => Owner.Client.Context.Reads;
+    public SnapshotReads Reads => Owner.Client.Context.Reads;
 
     /// <summary>
     /// Whether the statement itself, through this frozen view, made the last write of a row. Returns false if a function that the statement
@@ -93,6 +93,10 @@ internal class StoreView(TransactionStore? owner) : IRowStore
         unvalidated.ValidatesReads = false;
         return unvalidated;
     }
+
+    /// <summary>Returns whether the view of a range is just what <see cref="Reads"/> finds at <see cref="ReadAt"/>.</summary>
+    public bool CanBeReadDirectly(KeyRange range) =>
+        !ValidatesReads && Freed is null && !Owner.IsPrivate(range.Start.Span) && !IsHidden(range.Start.Span) && !Own.HasAny(range);
 
     public void Put(byte[] key, byte[]? value) => Owner.Write(key, value);
 

@@ -42,7 +42,10 @@ internal class TextFormat : TypeFormat
 /// <summary>The formats of char(n), whose trailing spaces are ignored in comparisons.</summary>
 internal sealed class PaddedTextFormat : TextFormat
 {
-    public override int Compare(SqlValue left, SqlValue right) => Texts.Compare(Trim(left), Trim(right));
+    // Most values differ in their first character, which decides without a search for the padding.
+    public override int Compare(SqlValue left, SqlValue right) =>
+        left.Text is [> ' ' and < '\uD800' and var first, ..] && right.Text is [> ' ' and < '\uD800' and var second, ..] && first != second
+            ? first - second : Texts.Compare(Trim(left), Trim(right));
 
     public override int Hash(SqlValue value) => string.GetHashCode(Trim(value), StringComparison.Ordinal);
 

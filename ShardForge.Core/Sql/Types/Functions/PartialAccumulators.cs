@@ -19,6 +19,19 @@ internal abstract class PartialAccumulator : Accumulator
 
     public abstract void Merge(long count, SqlValue partial);
 
+    /// <summary>
+    /// The number of values in a packed state, which a hash table keeps in place of an accumulator for each group. The first holds the
+    /// count and the last the partial state, and all start as NULL. The methods for packed states leave this object unchanged.
+    /// </summary>
+    public virtual int StateWidth => 1;
+
+    /// <summary>Adds an argument that is not NULL to a packed state.</summary>
+    public virtual void Add(Span<SqlValue> state, SqlValue argument) => Merge(state, 1, argument);
+
+    public abstract void Merge(Span<SqlValue> state, long count, SqlValue partial);
+
+    public abstract SqlValue GetResult(ReadOnlySpan<SqlValue> state);
+
     public override void Append(Accumulator later) => Merge(((PartialAccumulator)later).Count, ((PartialAccumulator)later).Partial);
 }
 
@@ -33,6 +46,11 @@ internal sealed class CountAccumulator : PartialAccumulator
     public override void Merge(long count, SqlValue partial) => Count += count;
 
     public override SqlValue GetResult() => SqlValue.From(Count);
+
+    public override void Merge(Span<SqlValue> state, long count, SqlValue partial) =>
+        SqlValue.From(state[0].Integer + count).CopyTo(ref state[0]);
+
+    public override SqlValue GetResult(ReadOnlySpan<SqlValue> state) => SqlValue.From(state[0].Integer);
 }
 
 /// <summary>
@@ -74,6 +92,33 @@ internal sealed class ExactSum(bool isOfIntegers, Func<SqlNumeric, long, SqlValu
     public override void Merge(long count, SqlValue partial) => (Count, _sum) = (Count + count, _sum + partial.Numeric);
 
     public override SqlValue GetResult() => Count == 0 ? SqlValue.Null : finish(Partial.Numeric, Count);
+
+    public override int StateWidth => 2;
+
+    public override void Add(Span<SqlValue> state, SqlValue argument)
+    {
+        SqlNumeric value = isOfIntegers ? SqlNumeric.From(argument.Integer) : argument.Numeric;
+        if (ReferenceEquals(state[1].Reference, value.Reference) && SqlNumeric.TryAddSmall(state[1].Numeric, value, out SqlNumeric total))
+        {
+            SqlValue.From(state[0].Integer + 1).CopyTo(ref state[0]);
+            SqlValue.From(total).CopyTo(ref state[1]);
+        }
+        else
+        {
+            Merge(state, 1, SqlValue.From(value));
+        }
+    }
+
+    public override void Merge(Span<SqlValue> state, long count, SqlValue partial)
+    {
+        if (count == 0)
+            return;
+        SqlValue.From(state[0].Integer + count).CopyTo(ref state[0]);
+        (state[1].IsNull ? partial : SqlValue.From(state[1].Numeric + partial.Numeric)).CopyTo(ref state[1]);
+    }
+
+    public override SqlValue GetResult(ReadOnlySpan<SqlValue> state) =>
+        state[1].IsNull ? SqlValue.Null : finish(state[1].Numeric, state[0].Integer);
 }
 
 /// <summary>The accumulator of <c>min</c> (sign -1) and <c>max</c> (sign 1).</summary>
@@ -88,14 +133,18 @@ internal sealed class MinMaxAccumulator(SqlType type, int sign) : PartialAccumul
 
     public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context) => Merge(1, arguments[0]);
 
-    public override void Merge(long count, SqlValue partial)
+    public override void Merge(long count, SqlValue partial) => Merge(new Span<SqlValue>(ref _best), count, partial);
+
+    public override void Merge(Span<SqlValue> state, long count, SqlValue partial)
     {
         if (partial.IsNull)
             return;
-        int order = _best.IsNull ? sign : Math.Sign(type.Format.Compare(partial, _best));
+        int order = state[0].IsNull ? sign : Math.Sign(type.Format.Compare(partial, state[0]));
         if (order == sign || (order == 0 && type != SqlTypes.Char))
-            _best = partial;
+            state[0] = partial;
     }
 
     public override SqlValue GetResult() => _best;
+
+    public override SqlValue GetResult(ReadOnlySpan<SqlValue> state) => state[0];
 }

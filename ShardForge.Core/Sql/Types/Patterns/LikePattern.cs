@@ -26,6 +26,8 @@ internal static class LikePattern
             {
                 retryPattern = ++next;
                 retryText = at;
+                if (next == pattern.Length)
+                    return true;
                 continue;
             }
 
@@ -44,9 +46,15 @@ internal static class LikePattern
             }
             else if (retryPattern >= 0)
             {
-                Interrupts.Spend(next - retryPattern + 1);
+                // The next try is where the plain characters after the % occur again.
+                ReadOnlySpan<char> plain = pattern.AsSpan(retryPattern);
+                plain = plain.IndexOfAny('%', '_', '\\') is >= 0 and int end ? plain[..end] : plain;
+                int skipped = Texts.IndexOf(text.AsSpan(++retryText), plain);
+                if (skipped < 0)
+                    return false;
+                Interrupts.Spend(next - retryPattern + 1L + plain.Length + skipped);
                 next = retryPattern;
-                at = ++retryText;
+                at = retryText += skipped;
             }
             else
             {
