@@ -13,6 +13,10 @@ internal static class StagedKey
 {
     private const int SpaceBytes = 3, IdBytes = 8, StackKeyBytes = 256;
 
+    /// <summary>The engine range of the staged writes of all transactions.</summary>
+    public static KeyRange All { get; } =
+        KeyRange.Prefix(new[] { (byte)KeySpace.Namespace, (byte)KeyNamespace.Tables, (byte)KeySpace.Staged });
+
     public static int BytesMax(int userKeyBytes) => IdBytes + MvccKey.BytesMax(userKeyBytes);
 
     /// <returns>Bytes written.</returns>

@@ -69,7 +69,8 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
             }).ConfigureAwait(false);
             core.Logger.LogCleaned(core.NodeId, replica.Shard);
         }
-        else if (core.Live.MaxShardBytes is { } bytesMax && replica.IsServing && replica.SizeEstimate is var bytes && bytes > bytesMax)
+        else if (core.Live.MaxShardBytes is { } bytesMax && replica.IsServing && replica.SizeEstimate is var bytes && bytes > bytesMax
+            && !replica.HasStagedWrites)
         {
             await SplitLargeAsync(replica, shard, bytes, bytesMax).ConfigureAwait(false);
         }

@@ -413,6 +413,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>Finds the first slot of the upper half for a split, or null if the data cannot be divided usefully.</summary>
     public ValueTask<Slot?> FindSplitPointAsync(CancellationToken cancellationToken) => _splitPoint.RunAsync(cancellationToken);
 
+    /// <summary>Whether the size includes staged writes. Both halves of a split would keep all of them, and so be no smaller.</summary>
+    public bool HasStagedWrites => !_locks.Staged.IsEmpty;
+
     /// <summary>Whether keys that a split has moved away may still take up space.</summary>
     public bool NeedsCleaning => _splitRemains.NeedsCleaning;
 

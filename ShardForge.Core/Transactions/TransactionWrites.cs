@@ -9,6 +9,8 @@ namespace ShardForge.Transactions;
 /// <remarks>A savepoint is a version of a persistent map, so an unreferenced savepoint costs nothing.</remarks>
 internal sealed class TransactionWrites(Limits limits)
 {
+    private const int RecentSavepointsMax = 8;
+
     private SortedMapEditor? _writes;
     private SortedMap? _current = SortedMap.Empty;      // null after a write, until Current is read again
     private long _savepointCount;
@@ -19,6 +21,12 @@ internal sealed class TransactionWrites(Limits limits)
     // The time to live, in milliseconds, of each value that expires, keyed by the identity of the value's array.
     private Dictionary<byte[], long>? _lives;
 
+    // With a journal, the buffered writes that are never staged. They are in _writes too.
+    private SortedMapEditor? _unstageable;
+
+    // Once writes are staged, savepoints no longer keep the buffer, or those that are never released would keep all of them in memory.
+    // Only the latest ones, to which most rollbacks go, have it here.
+    private List<(long Number, SortedMap Writes)>? _recent;
     private Dictionary<byte[], RecalledWrite>? _recalled;
     private long _stagedCount, _recalledBytes;
 
@@ -87,7 +95,7 @@ internal sealed class TransactionWrites(Limits limits)
     /// <exception cref="LimitExceededException">The buffer would exceed its size limit. This write was not added.</exception>
     public void Put(byte[] key, byte[]? value, long lifeMilliseconds)
     {
-        long total = Bytes + key.Length + (value?.Length ?? 0);
+        long total = (Journal is null ? Bytes : _unstageable?.Bytes ?? 0) + key.Length + (value?.Length ?? 0);
         bool isStageable = Journal is not null && WriteJournal.IsStageable(key);
         if (total > limits.TransactionBytesMax && TryGet(key, out byte[]? old))
             total -= key.Length + (old?.Length ?? 0);
@@ -103,6 +111,8 @@ internal sealed class TransactionWrites(Limits limits)
         (_writes ??= new SortedMapEditor(SortedMap.Empty)).Put(key, value);
         if (isStageable)
             Journal!.Add(key, value, SavepointCount);
+        else if (Journal is not null)
+            (_unstageable ??= new SortedMapEditor(SortedMap.Empty)).Put(key, value);
         _current = null;
         PutCount++;
     }
@@ -147,7 +157,14 @@ internal sealed class TransactionWrites(Limits limits)
     }
 
     /// <summary>Sets a savepoint at the current writes.</summary>
-    public Savepoint SetSavepoint() => new(Current, ++_savepointCount, Staged);
+    public Savepoint SetSavepoint()
+    {
+        _savepointCount++;
+        if (_recent?.Count == RecentSavepointsMax)
+            _recent.RemoveAt(0);
+        _recent?.Add((_savepointCount, Current));
+        return new(Staged is null ? Current : null, _savepointCount, Staged, _unstageable?.ToMap() ?? SortedMap.Empty);
+    }
 
     /// <summary>Discards the writes made since a savepoint.</summary>
     /// <returns>False if the savepoint is gone, because the transaction has rolled back to an earlier one.</returns>
@@ -159,8 +176,9 @@ internal sealed class TransactionWrites(Limits limits)
             return false;
         _passed.RemoveRange(kept, _passed.Count - kept);
         _passed.Add((savepoint.Number, _savepointCount));
-        _writes?.Reset(_current = savepoint.Staged == Staged ? savepoint.Writes : WithoutStageable(savepoint.Writes));
         Journal?.RollbackTo(savepoint.Number);
+        _unstageable?.Reset(savepoint.Unstageable);
+        _writes?.Reset(_current = BufferAt(savepoint));
         return true;
     }
 
@@ -170,10 +188,11 @@ internal sealed class TransactionWrites(Limits limits)
     /// <summary>Drops the buffered writes that have just been staged, and the recalled ones.</summary>
     public void ReplaceWith(StagedView? staged, int keyCount)
     {
-        _writes?.Reset(_current = WithoutStageable(Current));
+        _writes?.Reset(_current = _unstageable?.ToMap() ?? SortedMap.Empty);
+        _recent = [];
         (Staged, _recalled, _recalledBytes) = (staged, null, 0);
         _stagedCount += keyCount;
-        foreach (byte[] value in _lives is null ? [] : Journal!.Values)
+        foreach (byte[] value in _lives is null ? [] : Journal!.Entries.Select(static each => each.Value).OfType<byte[]>())
             _lives!.Remove(value);
         Journal!.Clear();
     }
@@ -194,17 +213,21 @@ internal sealed class TransactionWrites(Limits limits)
         }
     }
 
-    private static SortedMap WithoutStageable(SortedMap writes)
+    // Returns the buffer as of a savepoint. The journal must have been rolled back to it.
+    private SortedMap BufferAt(Savepoint savepoint)
     {
-        SortedMapEditor kept = new(SortedMap.Empty);
-        foreach ((byte[] key, byte[]? value) in writes.In(KeyRange.All,
-            reverse: false).Where(static each => !WriteJournal.IsStageable(each.Key)))
-            kept.Put(key, value);
-        return kept.ToMap();
+        if (savepoint.Staged == Staged && (savepoint.Writes ?? _recent?.Find(each => each.Number == savepoint.Number).Writes) is { } known)
+            return known;
+
+        SortedMapEditor rebuilt = new(savepoint.Unstageable);
+        foreach (JournalEntry entry in Journal!.Entries)
+            rebuilt.Put(entry.Key, entry.Value);
+        return rebuilt.ToMap();
     }
 
-    public void Clear() => (_writes, _current, _recalled, Journal, _stagedCount) = (null, SortedMap.Empty, null, null, 0);
+    public void Clear() =>
+        (_writes, _current, _recalled, Journal, _stagedCount, _unstageable, _recent) = (null, SortedMap.Empty, null, null, 0, null, null);
 
     /// <summary>The buffered writes at a savepoint. <paramref name="Number"/> rises from one savepoint to the next.</summary>
-    public sealed record Savepoint(SortedMap Writes, long Number, StagedView? Staged);
+    public sealed record Savepoint(SortedMap? Writes, long Number, StagedView? Staged, SortedMap Unstageable);
 }

@@ -24,6 +24,8 @@ public sealed class LargeTransactionTests
 
         await cluster[0].RunAsync("insert into wide select i, repeat('x', 100000)::bytea from generate_series(1, 700) i");
         Assert.That(await cluster[0].RunAsync("select count(*), sum(length(v)) from wide"), Is.EqualTo("700|70000000"));
+        await cluster[0].RunAsync("alter table t add note text; update t set note = repeat('x', 200000)");
+        Assert.That(await cluster[0].RunAsync("select sum(length(note)) from t"), Is.EqualTo("8000000"));
     }
 
     [Test]
@@ -52,6 +54,19 @@ public sealed class LargeTransactionTests
         await cluster[0].AssertIndexesAgreeAsync();
     }
 
+    [Test]
+    public async Task An_update_that_streams_an_index_scan_does_not_meet_its_own_entries()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await cluster[0].RunAsync("insert into t select i, i, i from generate_series(41, 3000) i");
+        await using ShardForgeConnection session = await cluster[0].OpenAsync("set work_mem = '64kB'; set enable_seqscan = off");
+
+        await session.RunAsync("update t set v = v + 10000 where v between 0 and 50000");
+        await session.RunAsync(
+            "begin; update t set v = 10001 where id = 1; update t set v = v + 10000 where v between 0 and 50000; commit");
+        Assert.That(await session.RunAsync("select count(*), min(v), max(v) from t"), Is.EqualTo("3000|20000|23000"));
+    }
+
     [Category("Slow")]
     [Test]
     public async Task Readers_see_all_or_nothing_while_shards_split_and_leaders_move()
@@ -78,7 +93,10 @@ public sealed class LargeTransactionTests
             for (int shard = 1; shard <= 2; shard++)
             {
                 await cluster[0].SplitShardAsync(shard);
-                await cluster[0].Admin.MoveLeaderAsync(3, cluster[shard].GetStatus().NodeId);
+
+                // A transfer gives up if its target lags, which is no fault of the statements.
+                await ((Task)cluster[0].Admin.MoveLeaderAsync(3, cluster[shard].GetStatus().NodeId))
+                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
         }
     }
@@ -108,12 +126,14 @@ public sealed class LargeTransactionTests
         await node.RunAsync("create table large (id int primary key, v int, note text); insert into large values (-1), (-2), (-3)");
         MemoryStore store = new();
         await node.BackupAsync(store, new BackupOptions { Chain = "c" });
-        await using (await node.StartArchiveAsync(store, new ArchiveOptions { Chain = "c" }))
+        await using (BackupArchive archive = await node.StartArchiveAsync(store, new ArchiveOptions { Chain = "c" }))
         {
             node.Hurry();
             node.Changes().OnPhase = phase => phase != RebuildPhase.CatchingUp ? Task.CompletedTask : node.RunAsync(
                 $"insert into large select i, i, repeat('x', {(isWide ? 60_000 : 0)}) from generate_series(1, {rows}) i");
+            Timestamp before = await node.Node.Client.TakeTimestampAsync(default);
             await node.RunAsync("create index on large (v)");
+            await SqlCalls.UntilAsync(() => Task.FromResult(archive.RestorableUntil > before), "the large commit to be archived");
             await node.RunAsync("update large set v = 0 where id = 7");
         }
 

@@ -24,14 +24,13 @@ internal static class StagingCalls
         StagedOutcomes.DefaultBufferBytes = TestSettings.Number("SHARDFORGE_STAGING_BYTES", (int)StagedOutcomes.DefaultBufferBytes);
 
     /// <summary>Starts nodes that have <see cref="Table"/>, and that stage all rows before each batch and at the commit.</summary>
-    public static async Task<ShardForgeTestCluster> StartAsync(int nodes, IStorageEngineFactory? engine = null, TimeSpan? history = null)
+    public static async Task<ShardForgeTestCluster> StartAsync(int nodes, IStorageEngineFactory? engine = null)
     {
         ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
         {
             Nodes = nodes,
             ShardCount = 3,
             StorageEngine = engine ?? StorageEngines.Lsm(),
-            HistoryWindow = history ?? TimeSpan.FromMinutes(10),
             ElectionTimeout = TimeSpan.FromSeconds(nodes == 1 ? 0.1 : 1.5),
             OperationTimeout = SqlCalls.Limit,
             ReadyTimeout = SqlCalls.Limit,
@@ -40,7 +39,7 @@ internal static class StagingCalls
         await cluster[0].RunAsync(Table);
         await cluster[0].UntilPublishedAsync();
         for (int node = 0; node < nodes; node++)
-            cluster[node].Staging().BufferBytes = 0;
+            (cluster[node].Staging().BufferBytes, cluster[node].Staging().SilenceMax) = (0, SqlCalls.Limit);
         return cluster;
     }
 

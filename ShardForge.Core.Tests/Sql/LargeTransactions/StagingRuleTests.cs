@@ -134,12 +134,13 @@ public sealed class StagingRuleTests
         Task<Action>? stopped = phase == nameof(StagedPhase.Open) ? null : cluster[0].StopAtAsync(Enum.Parse<StagedPhase>(phase));
         Task commits = stopped is null ? Task.CompletedTask : large.RunAsync("commit");
         Action? goOn = stopped is null ? null : await stopped;
+        cluster[1].Staging().SilenceMax = cluster[2].Staging().SilenceMax = TimeSpan.Zero;
         cluster.Partition([0], [1, 2]);
         goOn?.Invoke();
         await cluster.KillAsync(0);
         await commits.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
 
-        await cluster[1].UntilPublishedAsync();
+        await Task.WhenAll(cluster[1].UntilPublishedAsync(), cluster[2].UntilPublishedAsync());
         Assert.That(await cluster[1].RunAsync($"update t set v = v + 1 where id = 9; {Sum}"), Is.EqualTo(sum));
         await cluster[1].AssertIndexesAgreeAsync();
     }
@@ -231,6 +232,34 @@ public sealed class StagingRuleTests
 
         Assert.That(await child.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
         Assert.That(await large.RunAsync("commit; select count(*) from child"), Is.EqualTo("0"));
+    }
+
+    [Test]
+    public async Task R91_Parents_with_a_null_key_do_not_share_a_staged_guard_key()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await cluster[0].RunAsync("create table child (code int references t (code)); update t set code = null");
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; delete from t where id < 40");
+        await large.StageAsync();
+
+        await cluster[0].RunAsync("delete from t where id = 40");
+        Assert.That(await large.RunAsync("commit; select count(*) from t"), Is.EqualTo("0"));
+    }
+
+    [Test]
+    public async Task R86_A_rollback_to_an_old_savepoint_rebuilds_the_buffer()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        cluster[0].Staging().BufferBytes = long.MaxValue;
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; update t set v = 1");
+        await large.StageAsync();
+        await large.RunAsync("update t set v = 2 where id <= 2; create table kept (); savepoint s; create table gone ()");
+        for (int id = 1; id <= 12; id++)
+            await large.RunAsync($"savepoint later; update t set v = 100 where id = {id}");
+
+        await large.RunAsync("rollback to s; commit");
+        Assert.That(await cluster[0].RunAsync($"{Sum}; select tablename from pg_tables where tablename in ('kept', 'gone')"),
+            Is.EqualTo("40|42 kept"));
     }
 
     [Test]

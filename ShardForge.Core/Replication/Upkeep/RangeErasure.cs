@@ -44,7 +44,8 @@ internal sealed class RangeErasure(ReplicaCore core, Proposals proposals) : Repl
     /// <remarks>The engine is not entered, because a long purge must not delay closing it. Other engines free the space
     /// themselves.</remarks>
     public async ValueTask<bool> PurgeAsync(CancellationToken cancellationToken) =>
-        Core.Engine.Current is LsmEngine engine && await engine.PurgeDeletedRangesAsync(cancellationToken).ConfigureAwait(false);
+        Core.Engine.Current is LsmEngine engine && await engine.PurgeDeletedRangesAsync(StagedKey.All, cancellationToken)
+            .ConfigureAwait(false);
 
     private async ValueTask<bool> TryEraseAsync(LeaderState leader, ReadOnlyMemory<byte> prefix, CancellationToken cancellationToken)
     {

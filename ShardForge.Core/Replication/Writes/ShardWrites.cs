@@ -197,7 +197,9 @@ internal sealed class ShardWrites(
         if (write.Request is { Step: WriteStep.Commit, Start: not null })
         {
             write.Leader.PessimisticLocks.Release(write.Request.Id);
-            if (fate == CommandOutcome.Applied)
+
+            // The locks of staged writes end with their record, or the first waiter would be sent to the back of its queue.
+            if (fate == CommandOutcome.Applied && locks.Staged.Find(write.Request.Id) is null)
                 write.Leader.RowLocks?.End(write.Request.Id);
         }
 

@@ -339,7 +339,12 @@ internal sealed class WriteEvaluation(
     {
         WriteRequest request = write.Request;
         ReadSet reads = new(request.Id, request.Start ?? default, write.CommitTimestamp, request.ReadKeys, request.ReadRanges, []);
-        return validator.Validate(engine, shape, reads);
+        ShardResponse? refusal = validator.Validate(engine, shape, reads);
+
+        // A prepared transaction holds locks while it commits, so it may wait only for a younger one (R20).
+        return refusal is { Status: ShardStatus.Locked, Lock: { } met } && locks.Staged.Find(request.Id) is { } own
+            && !LockRecord.IsOlder(own.Age, own.Id, met)
+            ? Responses.Conflict(refusal.LockedKey, $"a lock of the older transaction {met.Transaction}") : refusal;
     }
 
     private ShardResponse? QueueValidated(RegisteredWrite write, ShardShape shape)

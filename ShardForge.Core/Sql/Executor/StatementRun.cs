@@ -79,11 +79,15 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
         Cancellation = Cancellation,
         Memory = Memory,
         References = References,
+        SharesReferences = true,
         Profile = Profile,
     };
 
     /// <summary>The queue of foreign key checks, or null if the statement needs none.</summary>
     public ForeignKeyQueue? References { get; init; }
+
+    /// <summary>Whether <see cref="References"/> belongs to another run, which outlasts this one.</summary>
+    private bool SharesReferences { get; init; }
 
     IRowObserver? IWriteRun.Observer => References;
 
@@ -108,6 +112,7 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
         Cancellation = Cancellation,
         Memory = Memory,
         References = References,
+        SharesReferences = true,
         Profile = Profile,
     };
 
@@ -147,7 +152,12 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     }
 
     /// <summary>Disposes the cached state, including inputs that were not read to their end.</summary>
-    public ValueTask DisposeAsync() => _results is null ? default : EndAllAsync(_results);
+    public ValueTask DisposeAsync()
+    {
+        if (!SharesReferences)
+            References?.Discard();
+        return _results is null ? default : EndAllAsync(_results);
+    }
 
     private static async ValueTask EndAllAsync(Dictionary<object, object> results)
     {

@@ -196,7 +196,11 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
     }
 
     /// <inheritdoc cref="DeletedRangePurge.RunAsync"/>
-    public Task<bool> PurgeDeletedRangesAsync(CancellationToken cancellationToken) => _purge.RunAsync(cancellationToken);
+    public Task<bool> PurgeDeletedRangesAsync(CancellationToken cancellationToken) => _purge.RunAsync(null, cancellationToken);
+
+    /// <inheritdoc cref="DeletedRangePurge.RunAsync"/>
+    public Task<bool> PurgeDeletedRangesAsync(KeyRange stillRead, CancellationToken cancellationToken) =>
+        _purge.RunAsync(stillRead, cancellationToken);
 
     public ValueTask IngestAsync(IReadOnlyList<string> paths, CancellationToken cancellationToken = default)
     {

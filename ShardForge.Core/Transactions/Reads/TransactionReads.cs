@@ -91,8 +91,9 @@ internal sealed class TransactionReads(bool isSerializable)
         foreach (IGrouping<byte[], byte[]> keys in _unchanged.Where(static key => WriteJournal.IsStageable(key))
             .GroupBy(static key => IndexBuckets.HeadOf(key).ToArray(), ByteOrder.Instance).ToArray())
         {
-            Note(new PlacedRange(KeyRange.Between(keys.Min(ByteOrder.Instance), (byte[])[.. keys.Max(ByteOrder.Instance)!, 0]),
-                SlotRange.All));
+            // The range must not start at a key: a range counts as the transaction's own if it has written its start.
+            ReadOnlyMemory<byte> start = keys.Min(ByteOrder.Instance).AsMemory(..^NamespaceKey.SlotBytes);
+            Note(new PlacedRange(KeyRange.Between(start, (byte[])[.. keys.Max(ByteOrder.Instance)!, 0]), SlotRange.All));
             _unchanged.ExceptWith(keys);
         }
     }

@@ -18,9 +18,6 @@ namespace ShardForge.Transactions.Staging;
 /// </remarks>
 internal sealed class StagedOutcomes(TransactionContext context)
 {
-    // With the two seconds after which a leader calls an owner silent, this is a little longer than row locks live.
-    private static readonly TimeSpan s_silenceMax = TimeSpan.FromSeconds(4);
-
     // When each transaction was first reported as silent. Only the upkeep's loop uses this.
     private Dictionary<OperationId, long> _silentSince = [];
 
@@ -29,6 +26,9 @@ internal sealed class StagedOutcomes(TransactionContext context)
 
     /// <summary>The estimated memory of a SQL transaction's buffered rows at which they are staged.</summary>
     public long BufferBytes { get; set; } = Math.Min(DefaultBufferBytes, context.Memory.BytesMax / 8);
+
+    /// <summary>How long an owner may be reported as silent. A leader reports that after two seconds, so this outlasts row locks.</summary>
+    public TimeSpan SilenceMax { get; set; } = TimeSpan.FromSeconds(4);
 
     /// <summary>For tests: awaited when a transaction is prepared in all shards, and when it has committed but not told them.</summary>
     public Func<StagedPhase, Task>? OnPhase { get; set; }
@@ -97,7 +97,7 @@ internal sealed class StagedOutcomes(TransactionContext context)
         foreach ((OperationId id, ShardStatus state) in undecided.Zip(states).Where(static each => each.Second != ShardStatus.Live))
         {
             long since = silentSince[id] = _silentSince.GetValueOrDefault(id, context.TimeProvider.GetTimestamp());
-            if (state == ShardStatus.Decided || context.TimeProvider.GetElapsedTime(since) >= s_silenceMax)
+            if (state == ShardStatus.Decided || context.TimeProvider.GetElapsedTime(since) >= SilenceMax)
                 deciding.Add(DecideAsync(id));
         }
         _silentSince = silentSince;

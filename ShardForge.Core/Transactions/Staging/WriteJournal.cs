@@ -26,8 +26,8 @@ internal sealed class WriteJournal
     public static bool IsStageable(ReadOnlySpan<byte> key) => NamespaceKey.NamespaceOf(key) == KeyNamespace.Tables
         && key[NamespaceKey.HeadBytes..] is not [OneByteInteger, < FirstUserTable and not RowTraces, ..];
 
-    /// <summary>The listed values, without deletes.</summary>
-    public IEnumerable<byte[]> Values => _entries.Select(static each => each.Value).OfType<byte[]>();
+    /// <summary>The writes, oldest first.</summary>
+    public IReadOnlyList<JournalEntry> Entries => _entries;
 
     public void Clear()
     {

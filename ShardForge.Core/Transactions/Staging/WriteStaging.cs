@@ -57,13 +57,17 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
 
         await context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "Large transactions").ConfigureAwait(false);
         context.Staging.Open[transaction.Id] = transaction;
+        long recoveries = context.RowLocks.Recoveries;
         List<byte[]> replaced = [];
         List<KeyToStage> keys = Collect(journal, replaced);
         StagedTransaction record = await SendAsync(StagedPhase.Open, keys, cancellationToken).ConfigureAwait(false);
 
         replaced.AddRange(Writes.Recalled.Where(each => Rows.Find(each.Key).Level.Encoded == each.Value.Level && each.Value.OwnsClaim)
             .Select(static each => each.Key));
-        Rows.Forget(replaced);
+
+        // A new leader may have restored the locks from the claims (R60). They stay then, so that a rollback releases them.
+        if (context.RowLocks.Recoveries == recoveries)
+            Rows.Forget(replaced);
         Writes.ReplaceWith(new StagedView(context, this, record, _highestSent), keys.Count);
         transaction.ReleaseUnusedMemory();
     }
@@ -184,7 +188,9 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     {
         List<KeyToStage> keys = new(journal.Count);
         ILookup<byte[], (int Savepoint, RowLockLevel Before)> upgrades = Rows.FindUpgrades();
-        Timestamp derivedFrom = Timestamp.Later(Rows.Newest, transaction.Start);
+
+        // Without row locks, keys that have no claim were read at the statement's snapshot. The start may have moved past that.
+        Timestamp derivedFrom = transaction.SkipsRowLocks ? Rows.Newest : Timestamp.Later(Rows.Newest, transaction.Start);
         ArrayBufferWriter<byte> bytes = new();
         ByteSlab slab = default;
         _stagingCount++;
@@ -204,8 +210,8 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
                 ulong sequence = ((ulong)savepoint << RoundBits) | _stagingCount;
                 _highestSent = Math.Max(_highestSent, sequence);
 
-                // A statement that skips row locks (R52) holds its rows from now on, in the strongest mode.
-                bool isUnlocked = transaction.SkipsRowLocks && level.IsNone && !claim.Moment.IsZero;
+                // A statement that skips row locks (R52) holds its keys from now on, in the strongest mode.
+                bool isUnlocked = transaction.SkipsRowLocks && level.IsNone;
                 StagedWrite.Append(
                     bytes, sequence, (isUnlocked ? new RowLockLevel(RowLockMode.Update, Writes: true) : level)
                         .Encoded, value, Writes.LifeOf(value));

@@ -45,12 +45,17 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
     {
         await foreach (List<SqlValue[]> rows in found.ReadAsync(run, seed).ConfigureAwait(false))
         {
-            if (await ChangeAsync(rows, found.AreLocked, run).ConfigureAwait(false) is { Count: > 0 } changed)
-                yield return changed;
+            for (List<SqlValue[]> batch = rows, rest = []; batch.Count > 0; (batch, rest) = (rest, []))
+            {
+                if (await ChangeAsync(batch, found.AreLocked, run, rest).ConfigureAwait(false) is { Count: > 0 } changed)
+                    yield return changed;
+            }
         }
     }
 
-    private async ValueTask<List<SqlValue[]>> ChangeAsync(List<SqlValue[]> shown, bool areLocked, StatementRun run)
+    // New rows can be far larger than the old ones. If they fill a batch, the remaining rows are left to the caller in `rest`.
+    private async ValueTask<List<SqlValue[]>> ChangeAsync(
+        List<SqlValue[]> shown, bool areLocked, StatementRun run, List<SqlValue[]>? rest = null)
     {
         using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
         run.References?.SpillIfLarge(run);
@@ -58,8 +63,10 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
         ExceptionDispatchInfo? failure = null;
         try
         {
-            foreach (SqlValue[] row in shown)
-                rows.Add(await ComputeAsync(row, run).ConfigureAwait(false));
+            for (long bytes = 0; rows.Count < shown.Count && bytes < 2 * BatchBytesMax; bytes += StatementMemory.SizeOf(rows[^1].New))
+                rows.Add(await ComputeAsync(shown[rows.Count], run).ConfigureAwait(false));
+            if (rows.Count < shown.Count)
+                rest!.AddRange(shown.Skip(rows.Count));
         }
         catch (SqlException error)
         {

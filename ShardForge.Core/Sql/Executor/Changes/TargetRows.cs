@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Executor.Operators;
@@ -15,6 +16,8 @@ namespace ShardForge.Sql.Executor.Changes;
 /// <remarks><paramref name="recheck"/> is null if the rows are already locked, as in MERGE.</remarks>
 internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck? recheck)
 {
+    private const int ScannedRowsMax = 16 * PlanNode.BatchRowsMax;
+
     public PlanNode Source => source;
 
     public LockedTable Target => target;
@@ -28,7 +31,7 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
 
     /// <summary>
     /// Reads the target rows. All are found before the first is changed, unless a volatile function must see each change before the next
-    /// row.
+    /// row, or they are many and come from a plain scan. That scan does not see the statement's writes.
     /// </summary>
     public async IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed)
     {
@@ -49,22 +52,24 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
         }
 
         List<SqlValue[]> found = [];
-        IAsyncEnumerator<List<SqlValue[]>> batches = source.ReadAsync(run, seed).GetAsyncEnumerator(CancellationToken.None);
-        await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = batches.ConfigureAwait(false);
-        while (!memory.IsFull && await batches.MoveNextAsync().ConfigureAwait(false))
+        bool streams = source is TableScanNode { IsPureLookup: false };
+        StatementRun reading = streams && !run.View.IsFrozen ? run.With(run.View.Freeze()) : run;
+        await using ConfiguredAsyncDisposable endingRun = (reading == run ? StatementRun.For(run.Context) : reading).ConfigureAwait(false);
+        IAsyncEnumerator<List<SqlValue[]>> batches = source.ReadAsync(reading, seed).GetAsyncEnumerator(CancellationToken.None);
+        await using ConfiguredAsyncDisposable ending = batches.ConfigureAwait(false);
+        bool isLarge = false;
+        while (!isLarge && await batches.MoveNextAsync().ConfigureAwait(false))
         {
             memory.AddAll(batches.Current);
             found.AddRange(batches.Current);
+            isLarge = memory.IsFull || (streams && found.Count > ScannedRowsMax);
         }
-        if (memory.IsFull)
+        if (isLarge)
         {
             memory.Clear();
-            IAsyncEnumerable<List<SqlValue[]>> all = ResumeAsync(found, batches);
-            await foreach (List<SqlValue[]> rows in (source is TableScanNode ? RowBuffer.ReadAllFirstAsync(all, run) : SortAsync(all, run))
-                .ConfigureAwait(false))
-            {
+            IAsyncEnumerable<List<SqlValue[]>> all = ResumeAsync(found, batches, run);
+            await foreach (List<SqlValue[]> rows in (streams ? all : SortAsync(all, run)).ConfigureAwait(false))
                 yield return rows;
-            }
             yield break;
         }
 
@@ -81,10 +86,11 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
         }
     }
 
-    private static async IAsyncEnumerable<List<SqlValue[]>> ResumeAsync(List<SqlValue[]> first, IAsyncEnumerator<List<SqlValue[]>> rest)
+    private static async IAsyncEnumerable<List<SqlValue[]>> ResumeAsync(
+        List<SqlValue[]> first, IAsyncEnumerator<List<SqlValue[]>> rest, StatementRun run)
     {
-        foreach (SqlValue[][] rows in first.Chunk(PlanNode.BatchRowsMax))
-            yield return [.. rows];
+        foreach (List<SqlValue[]> rows in PlanNode.InBatches(first, run))
+            yield return rows;
         first.Clear();
         while (await rest.MoveNextAsync().ConfigureAwait(false))
             yield return rest.Current;

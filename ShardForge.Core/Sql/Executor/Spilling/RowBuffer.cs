@@ -29,7 +29,7 @@ internal sealed class RowBuffer(StatementRun run) : IDisposable
     /// <summary>Like <see cref="Read"/>, but joins small batches. The list is empty at the end.</summary>
     public List<SqlValue[]> ReadBatch(ref long position)
     {
-        List<SqlValue[]> batch = Read(ref position) ?? [];
+        List<SqlValue[]> batch = [];
         for (long bytes = 0; batch.Count < PlanNode.BatchRowsMax && bytes < PlanNode.BatchBytesMax && Read(ref position) is { } more;)
         {
             batch.AddRange(more);

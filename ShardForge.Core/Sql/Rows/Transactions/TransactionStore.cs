@@ -269,8 +269,10 @@ internal sealed class TransactionStore : StoreView
     /// </summary>
     public void Write(byte[] key, byte[]? value)
     {
-        // The catalog's version row is locked at commit, and is validated from the timestamp of that lock.
-        if (!IsPrivate(key) && (Schema is null || !key.AsSpan().SequenceEqual(CatalogRows.VersionKey)))
+        // The catalog's version row is locked at commit, and is validated from the timestamp of that lock. A large statement that skips
+        // locks has read all its keys at its snapshot, which is also the default.
+        if (!IsPrivate(key) && !(SkipsLocks && Transaction.Writes.Staged is not null)
+            && (Schema is null || !key.AsSpan().SequenceEqual(CatalogRows.VersionKey)))
             Transaction.Rows.ValidateFrom(key, Timestamp.Later(CatalogAt, _rowVersion), evenUnwritten: false);
         WriteDerived(key, value);
     }

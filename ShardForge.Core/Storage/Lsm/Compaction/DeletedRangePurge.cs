@@ -24,9 +24,22 @@ internal sealed class DeletedRangePurge(
     /// <summary>Does as much as it can. A later call continues with what a running compaction or a lack of space has left.</summary>
     /// <returns>False if there was nothing to do, or if an open snapshot still sees the deleted entries.</returns>
     /// <exception cref="OverloadedException">The memtables cannot be flushed yet.</exception>
-    public async Task<bool> RunAsync(CancellationToken cancellationToken)
+    /// <param name="stillRead">Keys that a reader could miss after a crash. Their tombstones are flushed first, if there is room.</param>
+    /// <param name="cancellationToken">Cancels the purge.</param>
+    public async Task<bool> RunAsync(KeyRange? stillRead, CancellationToken cancellationToken)
     {
         (RangeTombstoneSet deleted, bool needsFlush) = FindTombstones();
+        if (needsFlush && stillRead is { } keys && Array.Exists(deleted.BySequence.ToArray(), each => keys.Contains(each.Start)))
+        {
+            try
+            {
+                await writes.FlushMemtableAsync(cancellationToken).ConfigureAwait(false);
+            }
+            catch (OverloadedException)
+            {
+                // The disk is full, and only the purge can make room.
+            }
+        }
         if (!deleted.IsEmpty && environment.Snapshots.ToArray() is [ulong oldest, ..] && oldest < deleted.BySequence[^1].Sequence)
             return false;
         outputs.Deleted = deleted;

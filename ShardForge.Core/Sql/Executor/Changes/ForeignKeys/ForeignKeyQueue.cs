@@ -25,6 +25,7 @@ internal readonly record struct ForeignKeyEvent(ForeignKeyLink Link, bool IsPare
 /// A cascade runs as its own statement with this queue, so its changes form the next round. A child locks its parent FOR KEY SHARE, which
 /// blocks a delete of the parent. In case a lock is lost, each side also validates a key that the other side writes (R50, R51).
 /// </remarks>
+[System.Diagnostics.CodeAnalysis.SuppressMessage("Design", "CA1001", Justification = "The statement's run calls Discard when it ends.")]
 internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints deferred) : IRowObserver
 {
     private CatalogImage _catalog = catalog;
@@ -47,7 +48,10 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     {
         TableForeignKeys references = _catalog.GetReferences(table);
         foreach (TableIndex index in references.Guarded)
-            store.WriteDerived(table.Storage.GuardKeyOf(index, row), null);
+        {
+            if (MayBeReferenced(table, index, row))
+                store.WriteDerived(table.Storage.GuardKeyOf(index, row), null);
+        }
         foreach (ForeignKeyLink link in references.Incoming)
             _events.Add(new ForeignKeyEvent(link, IsParentEvent: true, row, null));
     }
@@ -64,7 +68,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         foreach (TableIndex index in references.Guarded)
         {
             byte[] guard = table.Storage.GuardKeyOf(index, old);
-            if (!guard.AsSpan().SequenceEqual(table.Storage.GuardKeyOf(index, row)))
+            if (!guard.AsSpan().SequenceEqual(table.Storage.GuardKeyOf(index, row)) && MayBeReferenced(table, index, old))
                 store.WriteDerived(guard, null);
         }
 
@@ -81,6 +85,17 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
             if (!link.HasSameValues(old, row) && !link.NeedsNoParent(row))
                 _events.Add(new ForeignKeyEvent(link, IsParentEvent: false, row, null));
         }
+    }
+
+    // All rows with a NULL there would share one guard key, and their writers would get in each other's way.
+    private static bool MayBeReferenced(Table table, TableIndex index, SqlValue[] row) =>
+        !Array.Exists(table.Storage.LayoutOf(index).Ordinals, ordinal => row[ordinal].IsNull);
+
+    /// <summary>Frees the spilled changes of a statement that has failed.</summary>
+    public void Discard()
+    {
+        _spilled?.Dispose();
+        _spilled = null;
     }
 
     /// <summary>Moves the queued changes out of memory if they are many. Call this between two batches.</summary>
