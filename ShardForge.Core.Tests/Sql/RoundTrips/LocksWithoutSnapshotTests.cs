@@ -187,6 +187,23 @@ public sealed class LocksWithoutSnapshotTests
         Assert.That(await _cluster[0].RunAsync($"delete from {table} where id = 4").StateAsync(), Is.EqualTo("23503"));
     }
 
+    [Test]
+    public async Task R83_A_batch_numbers_its_rows_in_order_and_leaves_no_number_for_a_later_statement()
+    {
+        string table = $"t{Interlocked.Increment(ref _tableCount)}", insert = $"insert into {table} (n) values (@id)";
+        await _cluster[0].RunAsync($"create table {table} (id serial primary key, n int unique)");
+        await using ShardForgeConnection connection = await _cluster[1].Sql.OpenConnectionAsync();
+        await connection.RunBatchAsync(insert, [1]);
+        await _cluster[1].UntilLeasedAsync();
+        await connection.RunBatchAsync(insert, [2, 3, 4]);
+        Assert.That(await connection.RunAsync($"select lastval(), count(*) from {table} where id = n"), Is.EqualTo("4|4"));
+
+        Assert.That(await connection.RunBatchAsync(insert, [5, 1, 6, 7]).StateAsync(), Is.EqualTo("23505"));
+        await _cluster[2].RunAsync($"insert into {table} (n) values (8)");
+        await connection.RunBatchAsync(insert, [9, 10]);
+        Assert.That(await connection.RunAsync($"select n from {table} order by id"), Is.EqualTo("1 2 3 4 8 9 10"));
+    }
+
     private async Task<string> CreateAsync()
     {
         string table = $"t{Interlocked.Increment(ref _tableCount)}";

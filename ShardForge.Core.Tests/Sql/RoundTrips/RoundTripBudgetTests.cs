@@ -70,6 +70,10 @@ public sealed class RoundTripBudgetTests
         "delete from item where id >= 100");
 
     [Test]
+    public Task Ten_inserts_with_an_identity_column_in_one_batch_with_the_commit() => RequireAsync(3.4,
+        connection => connection.RunBatchAsync("insert into note (body) values (@id::text)", Enumerable.Range(100, 10)));
+
+    [Test]
     public Task Ten_selects_for_update_with_the_commit() => RequireAsync(7.7, async connection =>
     {
         await connection.RunAsync("begin");

@@ -161,6 +161,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     /// </summary>
     public void Fail()
     {
+        session.Sequences.DropAhead();
         if (Status == TransactionStatus.Idle || (IsImplicit && _openParts == 0))
         {
             session.Rollback();
@@ -240,6 +241,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     /// <summary>Ends the transaction, and rolls it back unless it has committed.</summary>
     public void Rollback()
     {
+        session.Sequences.DropAhead();
         _restoreSession?.Invoke();
         _restoreSession = null;
         IsUsed = IsReadOnly = ReadsPast = false;

@@ -17,6 +17,9 @@ internal interface IRowChange
     /// <summary>Whether the change needs no snapshot once its catalog is known to be current, so that it never has to be undone.</summary>
     bool NeedsNoSnapshot => ReadsOnlyItsKeys;
 
+    /// <summary>The sequences whose next numbers <see cref="TryListLocks"/> needs, or null if it can never list the locks.</summary>
+    IReadOnlyList<Sequence>? NumbersToList => [];
+
     /// <summary>Lists the locks that the change will take, without running it. Requires <see cref="NeedsNoSnapshot"/>.</summary>
     /// <returns>False if the change may go on to wait for something that is not listed.</returns>
     bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed);

@@ -19,7 +19,7 @@ namespace ShardForge.Sql.Executor.Changes;
 /// <summary>The INSERT operator: writes its input rows, and passes them on for RETURNING.</summary>
 internal sealed class InsertNode : PlanNode, IRowChange
 {
-    private bool? _isStable;
+    private bool? _canListLocks;
 
     public required PlanNode Source { get; init; }
 
@@ -62,9 +62,16 @@ internal sealed class InsertNode : PlanNode, IRowChange
         : !IsSingleRow || OnConflict.Update is not { Condition: null, Steps: null, AssignsKey: false }
             || Table.Storage.UniqueIndexes.Length > 0;
 
-    // The OIDs of the sequences from which every row draws a value.
-    private uint[] NextValues => field ??= [.. Sequences.Where((sequence, i) => sequence is not null && Values[i] is null)
-        .Select(static sequence => Oids.Of(sequence!.Id))];
+    public IReadOnlyList<Sequence>? NumbersToList => CanListLocks ? Drawn : null;
+
+    // The row is computed for the list and again when the statement runs, so it must be the same both times.
+    private bool CanListLocks => _canListLocks ??= Checks is null && OnConflict is null
+        && PureExpressions.AreStable(((ValuesNode)Source).Rows[0].Concat(Values.OfType<BoundExpression>()));
+
+    // The sequences from which every row draws a value, and their OIDs.
+    private Sequence[] Drawn => field ??= [.. Sequences.Where((_, i) => Values[i] is null).OfType<Sequence>()];
+
+    private uint[] NextValues => field ??= Array.ConvertAll(Drawn, static sequence => Oids.Of(sequence.Id));
 
     public override string Describe() => $"Insert on {Table.Name}";
 
@@ -74,12 +81,19 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed)
     {
-        // The row is computed here and again when the statement runs, so it must be the same both times.
-        ValuesNode source = (ValuesNode)Source;
-        if (!ReadsOnlyItsKeys || !(_isStable ??= PureExpressions.AreStable(source.Rows[0].Concat(Values.OfType<BoundExpression>()))))
+        if (!CanListLocks)
             return false;
-        SqlValue[] shown = source.RowOf(0, run, seed);
-        SqlValue[] row = Array.ConvertAll(Values, value => value?.Evaluate(shown, run) ?? SqlValue.From(Guid.Empty));
+        SqlValue[] shown = ((ValuesNode)Source).RowOf(0, run, seed), row = new SqlValue[Values.Length];
+        for (int i = 0; i < row.Length; i++)
+        {
+            if (Values[i] is not null || Table.Columns[i].IsHidden)
+                row[i] = Values[i]?.Evaluate(shown, run) ?? SqlValue.From(Guid.Empty);
+            else if (locks.PeekNumber(Sequences[i]!) is { } number)
+                row[i] = Casts.ToInteger(number, Table.Columns[i].Type);
+            else
+                return false;
+        }
+
         Rules.Generate(row, shown, run);
         Rules.CopyToSlots(row, shown);
         Rules.Check(row, shown, run);

@@ -1,6 +1,7 @@
 using ShardForge.Replication;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Transactions;
 
 namespace ShardForge.Sql.Rows.Locks;
@@ -10,11 +11,12 @@ namespace ShardForge.Sql.Rows.Locks;
 /// The locks are listed in the order in which they will be needed, and the list ends before anything else that could wait. They are taken
 /// all or none, without waiting. So a transaction never waits while it holds a lock that it would not hold in PostgreSQL. Used once.
 /// </remarks>
-internal sealed class LocksAhead(TransactionStore store)
+internal sealed class LocksAhead(TransactionStore store, SessionSequences? sequences = null)
 {
     private readonly Dictionary<byte[], RowLockLevel> _levels = new(KeyComparer.Instance);
     private readonly List<RowLockItem> _items = [];
     private readonly Action _releaseTables = store.Tables!.SetSavepoint();
+    private Dictionary<long, int>? _draws;
 
     public TransactionStore Store => store;
 
@@ -23,6 +25,14 @@ internal sealed class LocksAhead(TransactionStore store)
 
     /// <summary>Takes a table lock at once. Returns false if it would have to wait, which ends the list.</summary>
     public bool TryAdd(TableLock wanted) => store.Tables!.TryTakeAhead(wanted);
+
+    /// <summary>Returns the number that the next listed call of a sequence will get, or null if that is not known yet.</summary>
+    public long? PeekNumber(Sequence sequence)
+    {
+        int earlier = (_draws ??= []).GetValueOrDefault(sequence.StateId);
+        _draws[sequence.StateId] = earlier + 1;
+        return sequences?.PeekAhead(sequence, earlier);
+    }
 
     /// <summary>Lists a row lock. Returns false for an upgrade of a listed lock, which could wait and so ends the list.</summary>
     public bool TryAdd(Table table, RowLockItem item)

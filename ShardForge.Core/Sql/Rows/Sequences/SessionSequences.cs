@@ -15,8 +15,11 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
 
     private readonly Dictionary<long, long> _last = [];
 
-    // The first numbers of this attempt of an autocommit statement, and those of the attempt before, with the ids of their states.
-    private readonly List<(long StateId, long Number)> _drawn = [], _toDrawAgain = [];
+    // The first numbers of this attempt of an autocommit statement, with the ids of their sequences' states.
+    private readonly List<(long StateId, long Number)> _drawn = [];
+
+    // The numbers that the next calls get: those of the attempt before, or those that were drawn for the statements of a batch.
+    private readonly List<(long StateId, long Number)> _ahead = [];
 
     // The ids of the sequence states that the open transaction has created. No other session knows them yet.
     private readonly HashSet<long> _private = [];
@@ -38,11 +41,39 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
     /// <summary>Separates the attempts of autocommit statements. The retry of one that skipped its locks gets the same numbers.</summary>
     public void EndAttempt(bool drawsAgain)
     {
-        _toDrawAgain.Clear();
+        _ahead.Clear();
         if (drawsAgain)
-            _toDrawAgain.AddRange(_drawn);
+            _ahead.AddRange(_drawn);
         _drawn.Clear();
     }
+
+    /// <summary>Draws the numbers for calls that have already arrived, with one request for each sequence (R83).</summary>
+    public async ValueTask DrawAheadAsync(List<Sequence> calls, CancellationToken cancellationToken)
+    {
+        foreach (IGrouping<long, Sequence> same in calls.GroupBy(static sequence => sequence.StateId))
+        {
+            int missing = same.Count() - _ahead.Count(each => each.StateId == same.Key);
+            NumberRun numbers = missing <= 0 ? default
+                : await Cluster.TakeAsync(same.First(), ScopeOf(same.First()), missing, cancellationToken).ConfigureAwait(false);
+            for (; numbers.Count > 0; numbers = numbers.Split(1).Left)
+                _ahead.Add((same.Key, numbers.First));
+        }
+    }
+
+    /// <summary>Returns the number that a coming call will get, or null if it has not been drawn.</summary>
+    public long? PeekAhead(Sequence sequence, int skipped)
+    {
+        foreach ((long stateId, long number) in _ahead)
+        {
+            if (stateId == sequence.StateId && skipped-- == 0)
+                return number;
+        }
+
+        return null;
+    }
+
+    /// <summary>Drops the numbers of statements that will not run, because their batch has failed.</summary>
+    public void DropAhead() => _ahead.Clear();
 
     public async ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken)
     {
@@ -51,7 +82,7 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         if (numbers.Count == 0)
         {
             using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
-            numbers = DrawAgain(sequence)
+            numbers = TakeAhead(sequence)
                 ?? await Cluster.TakeAsync(sequence, ScopeOf(sequence), Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
         }
 
@@ -70,11 +101,11 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         return numbers.First;
     }
 
-    private NumberRun? DrawAgain(Sequence sequence)
+    private NumberRun? TakeAhead(Sequence sequence)
     {
-        if (_toDrawAgain is not [var (stateId, number), ..] || stateId != sequence.StateId)
+        if (_ahead.Count == 0 || PeekAhead(sequence, skipped: 0) is not { } number)
             return null;
-        _toDrawAgain.RemoveAt(0);
+        _ahead.Remove((sequence.StateId, number));
         return new NumberRun(number, sequence.Increment, 1);
     }
 

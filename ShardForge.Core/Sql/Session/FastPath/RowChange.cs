@@ -1,3 +1,4 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
@@ -117,10 +118,16 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
     }
 
     /// <summary>Takes the locks of this statement together with those of the statements that have arrived behind it (R83).</summary>
-    private ValueTask LockAheadAsync(SqlSession session, ScriptRun script,
+    private async ValueTask LockAheadAsync(SqlSession session, ScriptRun script,
         IEnumerable<(PreparedText Text, StatementParameter[] Parameters)> following, TransactionStore store)
     {
-        LocksAhead locks = new(store);
+        LocksAhead locks = new(store, session.Sequences);
+        if (_change.NumbersToList is [{ } first, ..] && session.Sequences.PeekAhead(first, skipped: 0) is null)
+        {
+            await session.Sequences.DrawAheadAsync(ListDraws(session, following.Prepend((script.Text, script.Parameters)), locks),
+                script.Cancellation).ConfigureAwait(false);
+        }
+
         int ownCount = int.MaxValue;
         try
         {
@@ -140,17 +147,42 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
             // The list ends here, and the statement raises the error when it is its turn.
         }
 
-        return locks.TakeAsync(ownCount, script.Cancellation);
+        await locks.TakeAsync(ownCount, script.Cancellation).ConfigureAwait(false);
     }
+
+    /// <summary>Lists the calls of sequences by the identity columns of the statements whose locks may be taken together.</summary>
+    private static List<Sequence> ListDraws(
+        SqlSession session, IEnumerable<(PreparedText Text, StatementParameter[] Parameters)> statements, LocksAhead locks)
+    {
+        List<Sequence> calls = [];
+        try
+        {
+            foreach ((PreparedText text, StatementParameter[] parameters) in statements.Take(StatementsAheadMax))
+            {
+                if (text.RowChange is not { _change.NumbersToList: { } drawn } change || !change.TryLockTables(session, parameters, locks)
+                    || !drawn.All(sequence => locks.TryAdd(new TableLock(sequence.Id, TableLockMode.RowExclusive))))
+                {
+                    break;
+                }
+
+                calls.AddRange(drawn);
+            }
+        }
+        catch (Exception error) when (FastPathRun.GivesUpAt(error))
+        {
+            // The list ends here, and the statement raises the error when it is its turn.
+        }
+
+        return calls;
+    }
+
+    private bool TryLockTables(SqlSession session, StatementParameter[] parameters, LocksAhead locks) => _needsNoSnapshot
+        && plan.Catalog == locks.Store.Catalog && Fits(session, parameters) && Array.TrueForAll(plan.TableLocks, locks.TryAdd);
 
     private bool TryListLocks(SqlSession session, StatementParameter[] parameters, LocksAhead locks)
     {
-        if (!_needsNoSnapshot || plan.Catalog != locks.Store.Catalog || !Fits(session, parameters)
-            || !Array.TrueForAll(plan.TableLocks, locks.TryAdd))
-        {
+        if (!TryLockTables(session, parameters, locks))
             return false;
-        }
-
         StatementRun run = FastPathRun.Begin(session, plan, parameters, mayReadClock: true).Statement;
         return _change.TryListLocks(locks, run, new SqlValue[plan.Width]);
     }
