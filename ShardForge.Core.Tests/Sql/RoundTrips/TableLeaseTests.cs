@@ -55,10 +55,8 @@ public sealed class TableLeaseTests
     public async Task R96_A_function_that_reads_another_table_sees_its_newest_rows()
     {
         string table = await CreateAsync(), text = $"select {table}_total() from {table} where n > 0 limit 1";
-        await _cluster[0].RunAsync($"""
-            create function {table}_total() returns bigint stable language plpgsql
-                as 'begin return (select sum(n) from {table}_other); end'
-            """);
+        await _cluster[0].RunAsync(
+            $"create function {table}_total() returns bigint stable language sql as 'select sum(n) from {table}_other'");
         await using ShardForgeConnection reader = await _cluster[1].Sql.OpenConnectionAsync();
         await reader.RunAsync(text);
         await UntilLocalAsync(reader, $"select count(*) from {table}");
