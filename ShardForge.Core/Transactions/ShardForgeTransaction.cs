@@ -182,9 +182,13 @@ public sealed class ShardForgeTransaction : IKeyValueStore, IAsyncDisposable
         return _transaction.ScanAsync(range, checkedOptions, cancellationToken);
     }
 
+    /// <summary>In a SQL transaction, saves what SQL keeps beside the writes, and returns the action that restores it.</summary>
+    internal Func<Action>? SaveSql { get; init; }
+
     /// <summary>Creates a savepoint. <see cref="RollbackTo"/> undoes the writes made after it.</summary>
     /// <exception cref="InvalidOperationException">The transaction has ended.</exception>
-    public TransactionSavepoint SetSavepoint() => new(_transaction, _transaction.SetSavepoint());
+    public TransactionSavepoint SetSavepoint() =>
+        new(_transaction, _transaction.SetSavepoint()) { UndoSql = SaveSql?.Invoke() };
 
     /// <summary>
     /// Undoes every write that was made since the savepoint. The transaction continues, and the savepoint can be used again.
@@ -201,6 +205,7 @@ public sealed class ShardForgeTransaction : IKeyValueStore, IAsyncDisposable
             throw new ArgumentException("The savepoint belongs to another transaction.", nameof(savepoint));
         if (!_transaction.TryRollbackTo(savepoint.Inner))
             throw new InvalidOperationException("The savepoint was removed by a rollback to an earlier one.");
+        savepoint.UndoSql?.Invoke();
     }
 
     /// <summary>Makes all writes of the transaction visible and durable in one atomic step, or none of them.</summary>
@@ -277,4 +282,6 @@ public sealed class TransactionSavepoint
     internal ClientTransaction Owner { get; }
 
     internal TransactionWrites.Savepoint Inner { get; }
+
+    internal Action? UndoSql { get; init; }
 }

@@ -182,11 +182,43 @@ public sealed class CatalogVersionTests
         Assert.That(await taken, Is.EqualTo("42P07"));
     }
 
+    [Test]
+    public async Task Drop_owned_does_not_deadlock_with_ddl_on_a_table_of_its_role()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await node.RunAsync("create role ann; create role cy; create table t (); alter table t owner to ann");
+        await using ShardForgeConnection first = await node.OpenAsync("begin; alter table t add column c int");
+        await using ShardForgeConnection second = await node.Sql.OpenConnectionAsync();
+        (int firstPid, int secondPid) = (await first.PidAsync(), await second.PidAsync());
+
+        Task<string> drop = second.RunAsync("drop owned by ann").StateAsync();
+        await node.UntilBlockedAsync(secondPid, firstPid);
+        await first.RunAsync("grant select on t to cy; commit");
+
+        Assert.That(await drop, Is.EqualTo("done"));
+    }
+
+    [Test]
+    public async Task A_key_value_savepoint_undoes_ddl_too()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection session = await node.OpenAsync("create table kept (n int); insert into kept values (1)");
+        await using ShardForgeDbTransaction transaction = await session.BeginTransactionAsync();
+        TransactionSavepoint savepoint = transaction.KeyValues.SetSavepoint();
+        await session.RunAsync("create table undone (); drop table kept");
+        transaction.KeyValues.RollbackTo(savepoint);
+        await session.RunAsync("create table later ()");
+        await transaction.CommitAsync();
+
+        Assert.That(await node.RunAsync("select tablename from pg_tables where schemaname = 'public' order by 1"),
+            Is.EqualTo("kept later"));
+        Assert.That(await node.RunAsync("table kept"), Is.EqualTo("1"));
+    }
+
     [TestCase("grant select on t to ann", "drop role ann", "2BP01")]
     [TestCase("alter table t owner to ann", "drop role ann", "2BP01")]
     [TestCase("set role ann; create table own (); reset role", "drop role ann", "2BP01")]
-    [TestCase("alter default privileges grant select on tables to ann", "drop owned by ann; drop role ann", "done")]
-    [TestCase("alter table t owner to ann", "reassign owned by ann to bob; drop owned by ann; drop role ann", "done")]
+    [TestCase("alter default privileges grant select on tables to ann", "drop role ann", "2BP01")]
     [TestCase("drop role ann", "grant select on t to ann", "42704")]
     [TestCase("drop role ann", "grant bob to ann", "42704")]
     public async Task A_role_is_locked_only_against_ddl_that_concerns_it(string held, string waiting, string state)

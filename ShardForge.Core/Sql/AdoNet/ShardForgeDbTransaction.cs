@@ -30,7 +30,10 @@ public sealed class ShardForgeDbTransaction : DbTransaction
         get
         {
             CheckOpen();
-            return new ShardForgeTransaction(_connection.Session.Transaction.ShareWithKeys(), _connection.Session.Engine.Client.Context);
+            return new ShardForgeTransaction(_connection.Session.Transaction.ShareWithKeys(), _connection.Session.Engine.Client.Context)
+            {
+                SaveSql = _connection.Session.Transaction.Store!.SaveState,
+            };
         }
     }
 

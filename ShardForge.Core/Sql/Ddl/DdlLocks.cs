@@ -31,7 +31,8 @@ internal sealed class DdlLocks(DdlContext context)
     /// <exception cref="StatementOutdatedException">The catalog has changed, so the statement must restart.</exception>
     public async ValueTask TakeBeforeAsync(Statement statement)
     {
-        TableLockMode ofCatalog = statement is Alter { Kind: ObjectKind.Role or ObjectKind.Database }
+        // DROP OWNED and REASSIGN OWNED would hold a role while they wait for a table, and other DDL takes the two the other way round.
+        TableLockMode ofCatalog = statement is Alter { Kind: ObjectKind.Role or ObjectKind.Database } or DropOwned or ReassignOwned
             || (context.Schema.HasOlderNodes && ObjectLocks.RolesOf(statement).Any())
             ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
         if (!IsOfTemporaryTable(statement))

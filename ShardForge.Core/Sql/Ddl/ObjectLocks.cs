@@ -16,14 +16,9 @@ internal sealed class ObjectLocks(DdlContext context)
 {
     private CatalogImage Catalog => context.Catalog;
 
-    /// <summary>Returns the roles that a statement drops, or whose objects and privileges it removes.</summary>
-    public static IEnumerable<string> RolesOf(Statement statement) => statement switch
-    {
-        Drop { Kind: ObjectKind.Role } drop => drop.Names.Select(static name => name.Name),
-        DropOwned drop => drop.Roles,
-        ReassignOwned reassign => reassign.Roles,
-        _ => [],
-    };
+    /// <summary>Returns the roles that a statement drops.</summary>
+    public static IEnumerable<string> RolesOf(Statement statement) =>
+        statement is Drop { Kind: ObjectKind.Role } drop ? drop.Names.Select(static name => name.Name) : [];
 
     /// <summary>Locks the schemas and roles that a statement drops, or the schema of a new relation, before it looks at them.</summary>
     public async ValueTask TakeBeforeAsync(Statement statement)
@@ -47,7 +42,7 @@ internal sealed class ObjectLocks(DdlContext context)
         }
     }
 
-    // These statements run in turn, by a lock on role 0. Two of them may rewrite the same ACL, and would each wait for the other's role.
+    // Roles are dropped in turn, by a lock on role 0. Two statements may remove the same membership, and would wait for each other.
     private async ValueTask TakeRolesAsync(IEnumerable<string> names)
     {
         foreach (string name in context.Schema.HasOlderNodes ? [] : names)

@@ -322,16 +322,27 @@ internal sealed class TransactionStore : StoreView
     public Action SetSavepoint()
     {
         TransactionWrites.Savepoint savepoint = Transaction.SetSavepoint();
+        (int rows, Action undoState) = (Transaction.Rows.Mark(), SaveState());
+        return () =>
+        {
+            bool isUndone = Transaction.TryRollbackTo(savepoint);
+            Transaction.Rows.RollbackTo(rows);
+            if (isUndone)
+                undoState();
+        };
+    }
+
+    /// <returns>The action that restores the state which follows from the writes, for whoever rolls those back.</returns>
+    public Action SaveState()
+    {
         Action? undoDeferred = DeferredChecks?.SetSavepoint();
         object? schema = Schema?.Mark;
         SortedMap catalogRows = Uncommitted?.Writes ?? SortedMap.Empty;
         RowTraces traces = Rows.Traces;
         Timestamp loadedUpTo = PrivateAt;
-        (int rows, int droppedCount, int rangeCount) = (Transaction.Rows.Mark(), DroppedKeys.Count, UnchangedRanges.Count);
+        (int droppedCount, int rangeCount) = (DroppedKeys.Count, UnchangedRanges.Count);
         return () =>
         {
-            Transaction.TryRollbackTo(savepoint);
-            Transaction.Rows.RollbackTo(rows);
             Rows.Traces = traces;
             Uncommitted?.Writes = catalogRows;
             if (undoDeferred is null)
