@@ -96,8 +96,13 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
             }
 
             table.Sweep();
-            if (Options.ListRowLocks is { } list && table.FindSilentWriters(request) is { } slots)
-                table.NoteWriters(await list(slots).WaitAsync(cancellationToken).ConfigureAwait(false));
+            while (Options.ListRowLocks is { } list && table.FindSilentWriters(request) is { } slots)
+            {
+                long askedAt = table.LowerCount;
+                if (table.TryNoteWriters(await list(slots).WaitAsync(cancellationToken).ConfigureAwait(false), askedAt))
+                    break;
+            }
+
             if (request.Step is RowLockStep.Try or RowLockStep.Wait or RowLockStep.Peek)
                 return await LockAsync(leader, table, request, cancellationToken).ConfigureAwait(false);
             if (request.Step == RowLockStep.Lower)

@@ -17,7 +17,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     private readonly Dictionary<byte[], LockedKey> _keys = new(KeyComparer.Instance);
     private readonly Dictionary<OperationId, Owner> _owners = [];
     private long _sweptAt = timeProvider.GetTimestamp();
-    private long _lastGrant;
+    private long _lastGrant, _lowerCount;
     private int _count;
     private bool _isLost;
 
@@ -40,6 +40,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
         /// <summary>The granted level, which is none once the lock has been released.</summary>
         public RowLockLevel Level { get; set; }
+
+        /// <summary>The value of <see cref="LowerCount"/> after the last downgrade.</summary>
+        public long LoweredAt { get; set; }
 
         public Grant? Next { get; set; }
     }
@@ -96,6 +99,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
     /// <summary>The number of keys that are locked.</summary>
     public int Count => Volatile.Read(ref _count);
+
+    /// <summary>The number of releases and downgrades so far.</summary>
+    public long LowerCount => Volatile.Read(ref _lowerCount);
 
     /// <summary>
     /// Grants each requested lock that no holder conflicts with, and marks its result as postponed until the key is read.
@@ -292,6 +298,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     }
 
     /// <summary>Releases the locks of a transaction if its prewrite has taken over from each of them (R95).</summary>
+    /// <remarks>An existing row must pass to a waiter. Without a holder, SKIP LOCKED would take it and wait for the commit.</remarks>
     public bool TryEnd(WriteRequest prewrite)
     {
         lock (_gate)
@@ -300,7 +307,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             for (int i = 0; i < prewrite.Writes.Length && left > 0; i++)
             {
                 if (_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(prewrite.Writes[i].Key.Span, out LockedKey? key)
-                    && FindGrant(key, prewrite.Id) is not null)
+                    && FindGrant(key, prewrite.Id) is { } grant && (key.Waiters is [_, ..] || grant.Level.Mode == RowLockMode.None))
                 {
                     left--;
                 }
@@ -335,16 +342,30 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     }
 
     /// <summary>Marks the exclusive locks whose holders report that they have written the row.</summary>
-    public void NoteWriters(IReadOnlyList<ReportedRowLock> locks)
+    /// <param name="locks">The reports.</param>
+    /// <param name="askedAt">The value of <see cref="LowerCount"/> when the reports were requested.</param>
+    /// <returns>False if a holder may have rolled its write back since, so that the reports have to be requested again.</returns>
+    public bool TryNoteWriters(IReadOnlyList<ReportedRowLock> locks, long askedAt)
     {
+        bool isCurrent = true;
         lock (_gate)
         {
             foreach (ReportedRowLock held in locks.Where(static each => each is { WaitingSince.IsZero: true, Level.Writes: true }))
             {
-                if (_keys.GetValueOrDefault(held.Key) is { } key && FindGrant(key, held.Transaction) is { Level.IsExclusive: true } grant)
+                if (_keys.GetValueOrDefault(held.Key) is not { } key
+                    || FindGrant(key, held.Transaction) is not { Level: { IsExclusive: true, Writes: false } } grant)
+                {
+                    continue;
+                }
+
+                if (grant.LoweredAt > askedAt)
+                    isCurrent = false;
+                else
                     grant.Level = grant.Level.With(RowLockLevel.Writer);
             }
         }
+
+        return isCurrent;
     }
 
     /// <summary>Restores the locks that the nodes have reported: first the held ones, then the queues.</summary>
@@ -561,7 +582,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     private void LowerLocked(Grant grant, RowLockLevel level, ref List<TaskCompletionSource>? woken)
     {
         LockedKey key = grant.Key;
-        grant.Level = level;
+        (grant.Level, grant.LoweredAt) = (level, ++_lowerCount);
         if (level.IsNone && key.First == grant)
             key.First = grant.Next;
         for (Grant? before = level.IsNone ? key.First : null; before is not null; before = before.Next)
