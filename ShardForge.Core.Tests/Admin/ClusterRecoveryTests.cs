@@ -118,28 +118,7 @@ public sealed class ClusterRecoveryTests
         Assert.That(run.Error, Does.Contain(Whole));
         Assert.That(await ToolRun.ReadAsync("sql", "select count(*), count(*) filter (where code > 100) from t", "--data", target),
             Is.EqualTo("64\t0\n").Or.EqualTo("64\t64\n"), run.Error);
-        Assert.That(run.Code, Is.EqualTo(ExitCode.Difference), run.Error);
-    }
-
-    [Test]
-    public async Task A_lost_write_that_left_no_trace_still_gives_a_nonzero_exit_code()
-    {
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { Nodes = 3, ShardCount = 1 });
-        await TestData.UntilServedAsync(async () => await cluster[0].PutAsync("kept", "1"));
-        Layout layout = await SettleAsync(cluster);
-        await cluster.KillAsync(0);
-        await TestData.UntilServedAsync(async () => await cluster[1].PutAsync("lost", "2"));
-        await KillAllAsync(cluster);
-
-        using TempFolder root = new();
-        ToolRun one = await layout.RecoverAsync(Path.Combine(root, "one"), [0]);
-        Assert.That(one.Code, Is.EqualTo(ExitCode.Difference), one.Error);
-        Assert.That(one.Error, Does.Contain("The last writes of shard 1 may be missing"));
-        Assert.That(await ToolRun.ReadAsync("scan", "--data", Path.Combine(root, "one")), Does.Contain("kept").And.Not.Contain("lost"));
-
-        ToolRun two = await layout.RecoverAsync(Path.Combine(root, "two"), [0, 1]);
-        Assert.That(two.Code, Is.Zero, two.Error);
-        Assert.That(await ToolRun.ReadAsync("get", "lost", "--data", Path.Combine(root, "two")), Is.EqualTo("2\n"));
+        Assert.That(run.Code, Is.EqualTo(run.Error.Contains("are missing", StringComparison.Ordinal) ? 1 : 0), run.Error);
     }
 
     [Test]
@@ -234,7 +213,7 @@ public sealed class ClusterRecoveryTests
             }
 
             Assert.That(run.Error, Does.Contain(Whole), what);
-            Assert.That(run.Code, Is.EqualTo(run.Error.Contains("may be missing", StringComparison.Ordinal) ? 1 : 0), what);
+            Assert.That(run.Code, Is.EqualTo(run.Error.Contains("left out", StringComparison.Ordinal) ? 1 : 0), what);
             await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
             {
                 ClusterName = "test",

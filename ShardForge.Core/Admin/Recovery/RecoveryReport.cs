@@ -3,7 +3,7 @@ namespace ShardForge.Admin;
 /// <summary>What a <see cref="ClusterRecovery"/> brings back, and what it cannot.</summary>
 public sealed record RecoveryReport
 {
-    /// <summary>Whether every committed write comes back. That is certain only if every shard is complete.</summary>
+    /// <summary>Whether nothing is known to be missing. The lost nodes may still have had writes that left no trace.</summary>
     public bool IsComplete => Missing.Count == 0;
 
     /// <summary>Whether every shard is known to have reached <see cref="At"/>, so that nothing comes back without what it read.</summary>
@@ -21,7 +21,7 @@ public sealed record RecoveryReport
     /// <summary>The shards, in the order of their slots.</summary>
     public IReadOnlyList<RecoveredShard> Shards { get; init; } = [];
 
-    /// <summary>What is or may be missing, such as shards or later writes, one sentence each.</summary>
+    /// <summary>What is missing, such as shards or later writes, one sentence each.</summary>
     public IReadOnlyList<string> Missing { get; init; } = [];
 
     /// <summary>What could not be confirmed, one sentence each.</summary>

@@ -68,13 +68,6 @@ internal static class RecoveryReporter
 
         if (shards.OwnerOf(SystemTables.Slot.Value) is null)
             yield return "The SQL catalog was in a missing shard, so no table can be read.";
-        if (shards.All.Where(static shard => !shard.IsComplete).ToArray() is [_, ..] unconfirmed)
-        {
-            yield return $"The last writes of {Name(unconfirmed)} may be missing: the survivors "
-                + $"({string.Join(", ", shards.Nodes.Select(static node => node.NodeId))}) have no majority of the replicas, and the "
-                + "others may have gone on without them.";
-        }
-
         if (cut.UnknownOutcomes > 0)
             yield return $"The outcome of {cut.UnknownOutcomes:N0} transactions was lost with the missing shards. They are rolled back.";
         if (cut.NewestWrite > cut.At)
@@ -95,6 +88,12 @@ internal static class RecoveryReporter
 
     private static IEnumerable<string> DescribeWarnings(SurvivingShards shards, RecoveryCut cut)
     {
+        if (shards.All.Any(static shard => !shard.IsComplete))
+        {
+            yield return $"The survivors are {string.Join(", ", shards.Nodes.Select(static node => node.NodeId))}, and the others may have "
+                + "gone on without them. What was committed after the recovered moment is lost.";
+        }
+
         SurvivingShard[] idle = TakenForIdle(shards, cut);
         if (idle.Length > 0 && cut.Needed is null)
         {

@@ -27,7 +27,7 @@ internal static class RecoverCommand
         Option<bool> dryRun = ActionCommands.DryRunOption();
         ToolCommand command = new("recover",
             "The last resort after most nodes are permanently lost: creates a new cluster from the stopped survivors. First try the lost "
-                + "nodes, or a backup. The exit code is 1 if data is or may be missing.",
+                + "nodes, or a backup. Missing data gives exit code 1.",
             "shardforge recover /var/lib/orders-new --dry-run --data /var/lib/orders --also /mnt/n4/orders",
             "shardforge recover /var/lib/orders-new --cluster orders --data /var/lib/orders --also /mnt/n4/orders")
         {
@@ -50,11 +50,11 @@ internal static class RecoverCommand
                 // A single directory comes back with all that it has, unless it shows that the nodes were lost in the middle of writes.
                 bool isPlainCopy = survivors.Count == 1 && !session.Get(strict) && !session.Get(assumeIdle);
                 ClusterRecovery recovery = await ClusterRecovery.PlanAsync(survivors, isPlainCopy || session.Get(assumeIdle), token);
-                if (isPlainCopy && recovery.Report is { IsConsistent: false, AreTransactionsWhole: true } && ShowsLoss(recovery.Report))
+                if (isPlainCopy && recovery.Report is { IsComplete: false, IsConsistent: false, AreTransactionsWhole: true })
                     recovery = await ClusterRecovery.PlanAsync(survivors, assumeIdle: false, token);
                 RecoveryReport report = recovery.Report;
                 await TellAsync(session, report);
-                int code = report.IsComplete ? ExitCode.Done : ExitCode.Difference;
+                int code = report.IsComplete && (report.IsConsistent || isPlainCopy) ? ExitCode.Done : ExitCode.Difference;
                 if (session.Get(dryRun))
                     return code;
                 StoppedNodeOverview node = await source.Directory.InspectAsync(token);
@@ -71,9 +71,6 @@ internal static class RecoverCommand
             }
         });
     }
-
-    private static bool ShowsLoss(RecoveryReport report) =>
-        report.DiscardedWrites > 0 || report.Shards.Any(static shard => shard.State == RecoveredShardState.Behind);
 
     private static string FullPathOf(string directory) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(directory));
 
