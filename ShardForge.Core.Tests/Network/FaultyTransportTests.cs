@@ -99,7 +99,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
             lock (arrived)
                 arrived.Add(request.Payload.Span[0]);
             return new(PeerReply.Empty);
-        }));
+        }), static options => options with { SilenceAlarm = TimeSpan.FromDays(1) });     // the test clock outruns real delivery
 
         world.Faults.DelayLinks(TimeSpan.FromSeconds(5));
         for (int i = 0; i < 10; i++)

@@ -22,7 +22,7 @@ internal sealed class NodeProcesses : SqlServers
 
     private NodeProcesses(int count, string? command, string? folder = null)
     {
-        (_ports, _count, _command, _keepsData) = (FindFreePorts(2 * count), count, command, folder is not null);
+        (_ports, _count, _command, _keepsData) = (FreePorts.Find(2 * count), count, command, folder is not null);
         _folder = (folder is null ? Directory.CreateTempSubdirectory("shardforge-nodes-") : Directory.CreateDirectory(folder)).FullName;
 
         // A cluster remembers the addresses of its members.

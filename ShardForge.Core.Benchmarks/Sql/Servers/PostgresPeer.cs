@@ -17,7 +17,7 @@ internal sealed class PostgresPeer : IDisposable
         _folder = (folder is null ? Directory.CreateTempSubdirectory("shardforge-postgres-") : Directory.CreateDirectory(folder)).FullName;
         if (IsRoot)
             Start("chown", "postgres", _folder);
-        Port = SqlServers.FindFreePorts(1)[0];
+        Port = FreePorts.Find(1)[0];
         _client = ["-h", _folder, "-p", $"{Port}", "-U", "bench"];
         if (primary is null && !Directory.Exists(Data))
             Run("initdb", "-D", Data, "-U", "bench", "--auth=trust", "--encoding=UTF8", "--locale=C");

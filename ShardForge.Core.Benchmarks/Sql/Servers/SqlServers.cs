@@ -1,6 +1,4 @@
 using System.Globalization;
-using System.Net;
-using System.Net.Sockets;
 using System.Runtime.InteropServices;
 
 namespace ShardForge.Benchmarks.Sql.Servers;
@@ -34,20 +32,6 @@ internal abstract class SqlServers : IDisposable
         Number(text.Split('\n').First(static line => line.StartsWith("write_bytes", StringComparison.Ordinal)).Split(' ')[1]));
 
     protected abstract IEnumerable<int> ProcessIds { get; }
-
-    public static int[] FindFreePorts(int count)
-    {
-        Socket[] sockets = [.. Enumerable.Range(0, count).Select(static _ => new Socket(SocketType.Stream, ProtocolType.Tcp))];
-        try
-        {
-            Array.ForEach(sockets, static socket => socket.Bind(new IPEndPoint(IPAddress.Loopback, 0)));
-            return Array.ConvertAll(sockets, static socket => ((IPEndPoint)socket.LocalEndPoint!).Port);
-        }
-        finally
-        {
-            Array.ForEach(sockets, static socket => socket.Dispose());
-        }
-    }
 
     /// <summary>The connection string for Npgsql. Clients with consecutive numbers are spread over the nodes.</summary>
     public string ConnectionString(int client = 0) =>

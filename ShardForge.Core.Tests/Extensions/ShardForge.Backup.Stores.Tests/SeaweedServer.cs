@@ -42,6 +42,7 @@ internal sealed class SeaweedServer : IDisposable
         ])
         {
             WorkingDirectory = directory,
+            UseShellExecute = false,
             RedirectStandardError = true,
         };
 

@@ -1,4 +1,4 @@
-using ShardForge.Benchmarks.Backup;
+using ShardForge.Benchmarks.Sql.Servers;
 
 namespace ShardForge.Tests.Clients;
 

@@ -106,16 +106,18 @@ internal sealed class CommitFinalizer(TransactionContext context, CommitSpec spe
     // in its own entry. A lost message therefore causes no error.
     private Task PostResolutionsAsync(List<CommitPart> parts, DecidedTransaction decided, Deadline deadline)
     {
-        using DeferredWakes together = DeferredWakes.Begin();
         Task posting = Task.CompletedTask;
-        foreach (CommitPart part in parts)
+        using (DeferredWakes.Begin())
         {
-            byte[][] keys = part.Keys();
-            if (IsPrimaryAlone(keys))
-                continue;
-            Task posted = context.Resolver.PostResolutionAsync(decided, keys, deadline.Token);
-            if (!posted.IsCompleted)
-                posting = posting.IsCompleted ? posted : Task.WhenAll(posting, posted);
+            foreach (CommitPart part in parts)
+            {
+                byte[][] keys = part.Keys();
+                if (IsPrimaryAlone(keys))
+                    continue;
+                Task posted = context.Resolver.PostResolutionAsync(decided, keys, deadline.Token);
+                if (!posted.IsCompleted)
+                    posting = posting.IsCompleted ? posted : Task.WhenAll(posting, posted);
+            }
         }
 
         return posting;

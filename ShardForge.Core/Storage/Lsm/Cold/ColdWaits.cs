@@ -38,9 +38,15 @@ internal static class ColdWaits
     public static ValueTask<TResult> RunAsync<TState, TResult>(
         TState state, Func<TState, ValueTask<TResult>> run, Func<TResult, bool> hasFailed, CancellationToken cancellationToken)
     {
-        using Scope scope = Refuse();
-        ValueTask<TResult> first = run(state);
-        return s_rule.HasRefused ? RepeatAsync(first, state, run, hasFailed, cancellationToken) : first;
+        ValueTask<TResult> first;
+        bool hasRefused;
+        using (Refuse())
+        {
+            first = run(state);
+            hasRefused = s_rule.HasRefused;
+        }
+
+        return hasRefused ? RepeatAsync(first, state, run, hasFailed, cancellationToken) : first;
     }
 
     /// <summary>Runs a request on the pool, where it may wait for the store until it is cancelled.</summary>
