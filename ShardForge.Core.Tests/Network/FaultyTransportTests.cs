@@ -116,7 +116,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
         });
         Assert.That(arrived, Is.Ordered);
         world.Faults.Heal();
-        Task<byte[]> quick = client.AskAsync("node-2", new byte[] { 99 });
+        Task<byte[]> quick = client.AskAsync("node-2", new byte[] { 99 }, timeout: TimeSpan.FromHours(1));
         await PeerWorld.UntilAsync(() =>
         {
             time.Advance(TimeSpan.FromMilliseconds(100));

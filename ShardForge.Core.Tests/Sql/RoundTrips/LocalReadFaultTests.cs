@@ -76,7 +76,7 @@ public sealed class LocalReadFaultTests
         holder = cluster[holder].Node.Client.Context.Timestamps.NextAtOnce().IsZero ? holder : (leader + 2) % 3;
         TableLeases leases = cluster[holder].Node.Sql.TableLeases!;
         await SqlCalls.UntilAsync(
-            () => Task.FromResult(Enumerable.Range(0, 16).Count(_ => !leases.FindSnapshot(rows).IsZero) > 0), "the lease");
+            () => Task.FromResult(Enumerable.Range(0, 16).Any(_ => !leases.FindSnapshot(rows).IsZero)), "the lease");
         cluster.Partition([holder]);
         if (fault == Fault.LeaderTransferred)
             await cluster[leader].Node.TransferLeadershipAsync();
