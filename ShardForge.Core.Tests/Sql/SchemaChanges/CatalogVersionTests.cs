@@ -215,6 +215,24 @@ public sealed class CatalogVersionTests
         Assert.That(await node.RunAsync("table kept"), Is.EqualTo("1"));
     }
 
+    [Test]
+    public async Task A_rollback_to_a_key_value_savepoint_removes_later_sql_savepoints()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection session = await node.OpenAsync("create table t (n int)");
+        await using ShardForgeDbTransaction transaction = await session.BeginTransactionAsync();
+        await session.RunAsync("savepoint earlier");
+        TransactionSavepoint savepoint = transaction.KeyValues.SetSavepoint();
+        await session.RunAsync("savepoint later");
+        transaction.KeyValues.RollbackTo(savepoint);
+        await session.RunAsync("insert into t values (1)");
+
+        Assert.That(await session.RunAsync("rollback to later").StateAsync(), Is.EqualTo("3B001"));
+        await session.RunAsync("rollback to earlier");
+        await transaction.CommitAsync();
+        Assert.That(await node.RunAsync("select count(*) from t"), Is.EqualTo("0"));
+    }
+
     [TestCase("grant select on t to ann", "drop role ann", "2BP01")]
     [TestCase("alter table t owner to ann", "drop role ann", "2BP01")]
     [TestCase("set role ann; create table own (); reset role", "drop role ann", "2BP01")]

@@ -32,7 +32,7 @@ public sealed class ShardForgeDbTransaction : DbTransaction
             CheckOpen();
             return new ShardForgeTransaction(_connection.Session.Transaction.ShareWithKeys(), _connection.Session.Engine.Client.Context)
             {
-                SaveSql = _connection.Session.Transaction.Store!.SaveState,
+                SaveSql = _connection.Session.Transaction.SaveForKeys,
             };
         }
     }

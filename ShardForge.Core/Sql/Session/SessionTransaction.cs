@@ -262,6 +262,13 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         _savepoints.Add((name, Remember(store) + session.Cursors.SetSavepoint() + (() => IsReadOnly = wasReadOnly)));
     }
 
+    /// <returns>What a rollback to a savepoint of the key-value view does beside undoing writes. It removes later savepoints.</returns>
+    public Action SaveForKeys()
+    {
+        (string Name, Action Undo)[] earlier = [.. _savepoints];
+        return Store!.SaveState() + (() => _savepoints.RemoveAll(savepoint => !earlier.Contains(savepoint)));
+    }
+
     public void Release(string name)
     {
         RequireBlock("RELEASE SAVEPOINT");
