@@ -28,6 +28,18 @@ public sealed class StagingRuleTests
     }
 
     [Test]
+    public async Task R89_Sizes_include_committed_writes_that_are_not_published_yet([Values] bool isLsm)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1, isLsm ? null : StorageEngines.Sqlite());
+        await cluster[0].RunAsync("create table s (id int primary key, code int unique)");
+        cluster[0].PausePublishing();
+        await cluster[0].RunAsync("begin; insert into s select i, i from generate_series(1, 40) i; commit");
+
+        Assert.That(await cluster[0].RunAsync("select pg_table_size('s') > 0, pg_indexes_size('s') > 0"), Is.EqualTo("t|t"));
+        cluster[0].PausePublishing(isPaused: false);
+    }
+
+    [Test]
     public async Task R85_Staged_writes_are_row_locks_with_their_modes_and_queues([Values(1, 3)] int nodes)
     {
         await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes);

@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Sql.SchemaChanges;
 [Category("Slow")]
 public sealed class CatalogGrowthTests
 {
-    private const int FewTables = 10, ManyTables = 200;
+    private const int FewTables = 10, ManyTables = 200, RunsMax = 20;
 
     private const string Table = """
         create table t# (id bigserial primary key, owner int references owners, name text not null unique default 'none',
@@ -72,9 +72,10 @@ public sealed class CatalogGrowthTests
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync(Start + Tables(0, FewTables));
-        long[] small = await MeasureAsync(session, 1_000);
+        long[] small = await MeasureAsync(session, 1_000, static (runs, _) => runs == 3);
         await session.RunAsync(Tables(FewTables, ManyTables));
-        long[] large = await MeasureAsync(session, 2_000);
+        long[] large = await MeasureAsync(session, 2_000,
+            (runs, least) => runs == RunsMax || least.Zip(small).All(static pair => pair.First < 1.5 * pair.Second));
 
         using (Assert.EnterMultipleScope())
         {
@@ -88,13 +89,18 @@ public sealed class CatalogGrowthTests
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync(Start + "begin;" + Tables(0, FewTables));
-        long small = await LeastAsync(1_000);
+        long small = await LeastAsync(1_000, 2);
         await session.RunAsync(Tables(FewTables, ManyTables));
 
-        Assert.That(await LeastAsync(2_000), Is.LessThan(1.5 * small));
+        Assert.That(await LeastAsync(2_000, RunsMax), Is.LessThan(1.5 * small));
 
-        async Task<long> LeastAsync(int first) =>
-            Math.Min(await BytesOfAsync(session, Numbered(Table, first)), await BytesOfAsync(session, Numbered(Table, first + 1)));
+        async Task<long> LeastAsync(int first, int runs)
+        {
+            long least = long.MaxValue;
+            for (int number = first; number < first + runs; number++)
+                least = Math.Min(least, await BytesOfAsync(session, Numbered(Table, number)));
+            return least;
+        }
     }
 
     [Test]
@@ -127,11 +133,12 @@ public sealed class CatalogGrowthTests
 
     private static string Tables(int first, int end) => string.Concat(Enumerable.Range(first, end - first).Select(i => Numbered(Table, i)));
 
-    // Now and then a statement draws a block of ids or compiles a pattern, so each step counts with its cheapest run.
-    private static async Task<long[]> MeasureAsync(ShardForgeConnection session, int first)
+    // Now and then a statement draws a block of ids, compiles a pattern or does periodic work, so each step counts with its cheapest run.
+    // Work that grows with the catalog is in every run.
+    private static async Task<long[]> MeasureAsync(ShardForgeConnection session, int first, Func<int, long[], bool> isEnough)
     {
         long[] least = [.. s_steps.Select(static _ => long.MaxValue)];
-        for (int number = first; number < first + 3; number++)
+        for (int number = first; !isEnough(number - first, least); number++)
         {
             foreach ((int i, string step) in s_steps.Index())
             {

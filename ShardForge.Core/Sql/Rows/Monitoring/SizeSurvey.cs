@@ -59,8 +59,11 @@ internal sealed class SizeSurvey(TransactionContext context)
         long begun = context.TimeProvider.GetTimestamp();
         try
         {
-            if (!Array.TrueForAll(shards, id => context.FindLocalReplica?.Invoke(new ShardId(id))?.TryReadEngine(pass.Measure) == true))
+            if (!Array.TrueForAll(shards, id => context.FindLocalReplica?.Invoke(new ShardId(id)) is { } replica
+                && replica.TryReadEngine((engine, shape) => pass.Measure(engine, shape, replica.Staged))))
+            {
                 return null;
+            }
         }
         catch (Exception error) when (error is ShardForgeException or IOException or ObjectDisposedException or OperationCanceledException)
         {
@@ -83,8 +86,15 @@ internal sealed class SizeSurvey(TransactionContext context)
 
         public long EntriesRead { get; private set; }
 
-        public void Measure(IStorageEngine engine, ShardShape shape)
+        public void Measure(IStorageEngine engine, ShardShape shape, StagedTransaction[] staged)
         {
+            // Staged writes come first, so that those which are published meanwhile are not missed.
+            foreach (StagedTransaction transaction in staged.Where(static each => each.Phase == StagedPhase.Committed))
+            {
+                foreach (KeyRange keys in transaction.Ranges)
+                    MeasureStaged(engine, transaction.Id, keys);
+            }
+
             KeyRange all = MvccKey.VersionRange(NamespaceKey.Prefix(KeyNamespace.Tables, []));
             KeyRange system = MvccKey.VersionRange(SystemTables.RangeOf(0, Oids.FirstUserId - 1).Keys);
 
@@ -95,6 +105,23 @@ internal sealed class SizeSurvey(TransactionContext context)
                 for (bool hasMore = entries.MoveNext(); hasMore;)
                     hasMore = MeasureIndex(entries, engine as IRangeEstimator, shape);
             }
+        }
+
+        /// <summary>Adds the bytes of one index's committed writes that are not versions yet (R89).</summary>
+        private void MeasureStaged(IStorageEngine engine, OperationId transaction, KeyRange keys)
+        {
+            KeyRange range = KeyRange.Between(StagedKey.Before(transaction, keys.Start.Span), StagedKey.Before(transaction, keys.End.Span));
+            using IStorageIterator entries = engine.Scan(range, s_uncached);
+            if (!entries.MoveNext())
+                return;
+            ReadOnlySpan<byte> rest = StagedKey.UserKeyOf(entries.Key).AsSpan(NamespaceKey.HeadBytes);
+            (long table, long index) = (KeyEncoding.ReadInteger(ref rest), KeyEncoding.ReadInteger(ref rest));
+            long bytes = entries.Key.Length + entries.Value.Length;
+            if (engine is IRangeEstimator estimator)
+                bytes = Math.Max(bytes, estimator.Estimate(range).Bytes);
+            for (; engine is not IRangeEstimator && entries.MoveNext(); stopping.ThrowIfCancellationRequested())
+                bytes += entries.Key.Length + entries.Value.Length;
+            Sizes[(table, index)] = Sizes.GetValueOrDefault((table, index)).Plus(new IndexSize(table, index, bytes, 0, 0));
         }
 
         /// <summary>Measures the index of the current entry, and moves to the first entry after it.</summary>
