@@ -28,7 +28,7 @@ public sealed record TableOverview
     /// <summary>The estimated size of one replica of the rows, with their old versions, or null if a shard did not answer.</summary>
     public long? Bytes { get; init; }
 
-    /// <summary>The estimated size of one replica of the secondary indexes, or null if a shard did not answer.</summary>
+    /// <summary>The estimated size of one replica of the indexes, or null if a shard did not answer.</summary>
     public long? IndexBytes { get; init; }
 
     /// <summary>The estimated number of rows, or null if a shard did not answer.</summary>
@@ -97,7 +97,7 @@ public sealed record ColumnOverview(string Name, string Type, bool IsNullable, s
 public sealed record IndexOverview(string Name, bool IsPrimary, bool IsUnique, IReadOnlyList<string> Columns)
 {
     /// <summary>
-    /// The estimated size of one replica, or null if a shard did not answer. It is 0 for the primary key, which is stored as the rows.
+    /// The estimated size of one replica, or null if a shard did not answer. The primary key has the size of the rows' keys.
     /// </summary>
     public long? Bytes { get; init; }
 }

@@ -35,7 +35,7 @@ public sealed class StagingRuleTests
         cluster[0].PausePublishing();
         await cluster[0].RunAsync("begin; insert into s select i, i from generate_series(1, 40) i; commit");
 
-        Assert.That(await cluster[0].RunAsync("select pg_table_size('s') > 0, pg_indexes_size('s') > 0"), Is.EqualTo("t|t"));
+        Assert.That(await cluster[0].RunAsync("select pg_table_size('s') > 0, pg_relation_size('s_code_key') > 0"), Is.EqualTo("t|t"));
         cluster[0].PausePublishing(isPaused: false);
     }
 

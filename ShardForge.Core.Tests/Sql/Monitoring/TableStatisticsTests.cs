@@ -34,14 +34,18 @@ public sealed class TableStatisticsTests
             ["tiny"].Rows == 2 && tables["narrow"].Rows > 7_000 && tables["wide"].Rows > 3_500, "the commits to reach the engines");
         Assert.That(tables["narrow"].Rows, Is.EqualTo(8_000).Within(25).Percent);
         Assert.That(tables["wide"].Rows, Is.EqualTo(4_000).Within(25).Percent);
-        Assert.That(tables["wide"].Bytes, Is.InRange(4_000 * 120, 4_000 * 300), "128 bytes of each row cannot be compressed");
-        Assert.That(tables["wide"].IndexBytes, Is.InRange(4_000 * 4, 4_000 * 100).And.EqualTo(tables["wide"].Indexes[1].Bytes));
+        (long? primary, long? secondary) = (tables["wide"].Indexes[0].Bytes, tables["wide"].Indexes[1].Bytes);
+        Assert.That(tables["wide"].Bytes + primary, Is.InRange(4_000 * 120, 4_000 * 300), "128 bytes of each row cannot be compressed");
+        Assert.That(primary, Is.InRange(4_000 * 4, 4_000 * 100));
+        Assert.That(secondary, Is.InRange(4_000 * 4, 4_000 * 100));
+        Assert.That(tables["wide"].IndexBytes, Is.EqualTo(primary + secondary));
         Assert.That((tables["empty"].Bytes, tables["empty"].Rows), Is.EqualTo((0, 0)));
         Assert.That(await db.RunAsync("select relname from pg_stat_user_tables order by pg_total_relation_size(relid) desc"),
             Is.EqualTo("wide narrow tiny empty"));
         Assert.That(await db.RunAsync("""
             select pg_total_relation_size('wide') = pg_table_size('wide') + pg_indexes_size('wide'),
-                pg_relation_size('wide_n') = pg_indexes_size('wide'), pg_relation_size('wide', 'vm'), pg_relation_size(1),
+                pg_relation_size('wide_n') + pg_relation_size('wide_pkey') = pg_indexes_size('wide'),
+                pg_relation_size('wide', 'vm'), pg_relation_size(1),
                 pg_table_size(null), pg_database_size(current_database()) = sum(pg_total_relation_size(oid)),
                 pg_tablespace_size('pg_global')
             from pg_class where relkind = 'r'

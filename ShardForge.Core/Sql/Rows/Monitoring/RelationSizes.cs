@@ -13,12 +13,18 @@ internal sealed class RelationSizes
             _sizes[(part.Table, part.Index)] = _sizes.GetValueOrDefault((part.Table, part.Index)).Plus(part);
     }
 
-    /// <summary>Returns the size of a table's rows, which are the entries of its primary key.</summary>
-    public IndexSize RowsOf(Table table) => _sizes.GetValueOrDefault((table.StorageId, table.PrimaryKey.StorageId));
+    /// <summary>Returns the size of a table's rows, without the part that counts for its primary key.</summary>
+    public IndexSize RowsOf(Table table)
+    {
+        IndexSize stored = Find(table, table.PrimaryKey);
+        return stored with { Bytes = stored.Bytes - BytesOf(table, table.PrimaryKey) };
+    }
 
-    /// <summary>Returns the bytes that an index takes besides the rows.</summary>
-    public long BytesOf(Table table, TableIndex index) =>
-        index.IsPrimary ? 0 : _sizes.GetValueOrDefault((table.StorageId, index.StorageId)).Bytes;
+    /// <summary>Returns the bytes of an index. The rows are the entries of the primary key, which counts with their keys.</summary>
+    public long BytesOf(Table table, TableIndex index) => !index.IsPrimary ? Find(table, index).Bytes
+        : table.Columns[table.IndexOfColumn(index.Columns[0].ColumnId)].IsHidden ? 0 : Find(table, index).KeyBytes;
 
     public long IndexBytesOf(Table table) => table.Indexes.Sum(index => BytesOf(table, index));
+
+    private IndexSize Find(Table table, TableIndex index) => _sizes.GetValueOrDefault((table.StorageId, index.StorageId));
 }

@@ -11,8 +11,16 @@ namespace ShardForge.Sql.Rows.Monitoring;
 /// <summary>The estimated size of one index of a table, which are named by their storage ids. Dead rows are old versions.</summary>
 internal readonly record struct IndexSize(long Table, long Index, long Bytes, long Rows, long DeadRows)
 {
-    public IndexSize Plus(IndexSize other) =>
-        other with { Bytes = Bytes + other.Bytes, Rows = Rows + other.Rows, DeadRows = DeadRows + other.DeadRows };
+    /// <summary>The part of <see cref="Bytes"/> that the keys take.</summary>
+    public long KeyBytes { get; init; }
+
+    public IndexSize Plus(IndexSize other) => other with
+    {
+        Bytes = Bytes + other.Bytes,
+        KeyBytes = KeyBytes + other.KeyBytes,
+        Rows = Rows + other.Rows,
+        DeadRows = DeadRows + other.DeadRows,
+    };
 }
 
 /// <summary>Estimates the sizes of all tables and indexes in some replicas of this node. Thread-safe.</summary>
@@ -117,12 +125,16 @@ internal sealed class SizeSurvey(TransactionContext context)
             ReadOnlySpan<byte> rest = StagedKey.UserKeyOf(entries.Key).AsSpan(NamespaceKey.HeadBytes);
             (long table, long index) = (KeyEncoding.ReadInteger(ref rest), KeyEncoding.ReadInteger(ref rest));
             long bytes = entries.Key.Length + entries.Value.Length;
+            double keyShare = (double)entries.Key.Length / bytes;
             if (engine is IRangeEstimator estimator)
                 bytes = Math.Max(bytes, estimator.Estimate(range).Bytes);
             for (; engine is not IRangeEstimator && entries.MoveNext(); stopping.ThrowIfCancellationRequested())
                 bytes += entries.Key.Length + entries.Value.Length;
-            Sizes[(table, index)] = Sizes.GetValueOrDefault((table, index)).Plus(new IndexSize(table, index, bytes, 0, 0));
+            Add(new IndexSize(table, index, bytes, 0, 0), keyShare);
         }
+
+        private void Add(IndexSize size, double keyShare) => Sizes[(size.Table, size.Index)] =
+            Sizes.GetValueOrDefault((size.Table, size.Index)).Plus(size with { KeyBytes = (long)(size.Bytes * keyShare) });
 
         /// <summary>Measures the index of the current entry, and moves to the first entry after it.</summary>
         private bool MeasureIndex(IStorageIterator entries, IRangeEstimator? estimator, ShardShape shape)
@@ -130,7 +142,7 @@ internal sealed class SizeSurvey(TransactionContext context)
             ReadOnlySpan<byte> first = UserKeyOf(entries.Key), rest = first[NamespaceKey.HeadBytes..];
             (long table, long index) = (KeyEncoding.ReadInteger(ref rest), KeyEncoding.ReadInteger(ref rest));
             KeyRange range = MvccKey.PrefixRange(KeySpace.Version, first[..^rest.Length]);
-            long count = 0, own = 0, live = 0, bytes = 0;
+            long count = 0, own = 0, live = 0, bytes = 0, keyBytes = 0;
             byte[] previous = [];
             bool hasMore = true;
             for (; hasMore && range.Contains(entries.Key) && (estimator is null || count < SampleEntries); hasMore = entries.MoveNext())
@@ -142,7 +154,7 @@ internal sealed class SizeSurvey(TransactionContext context)
                 ReadOnlySpan<byte> key = UserKeyOf(entries.Key);
                 if (!shape.Contains(key))
                     continue;
-                (own, bytes) = (own + 1, bytes + entries.Key.Length + entries.Value.Length);
+                (own, bytes, keyBytes) = (own + 1, bytes + entries.Key.Length + entries.Value.Length, keyBytes + entries.Key.Length);
                 if (key.SequenceEqual(previous))
                     continue;
                 previous = key.ToArray();
@@ -150,6 +162,7 @@ internal sealed class SizeSurvey(TransactionContext context)
             }
 
             EntriesRead += count;
+            double keyShare = (double)keyBytes / Math.Max(1, bytes);
             if (hasMore && range.Contains(entries.Key))
             {
                 RangeEstimate whole = estimator!.Estimate(range);
@@ -158,7 +171,7 @@ internal sealed class SizeSurvey(TransactionContext context)
                 hasMore = entries.Seek(range.End.Span);
             }
 
-            Sizes[(table, index)] = Sizes.GetValueOrDefault((table, index)).Plus(new IndexSize(table, index, bytes, live, own - live));
+            Add(new IndexSize(table, index, bytes, live, own - live), keyShare);
             return hasMore;
         }
 
