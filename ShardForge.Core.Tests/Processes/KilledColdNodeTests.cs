@@ -62,8 +62,11 @@ public sealed class KilledColdNodeTests
     private static async Task<string[]> RunAsync(params string[] arguments)
     {
         string host = Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll");
-        using Process process = Process.Start(
-            new ProcessStartInfo(NodeProcess.DotnetPath(), ["exec", host, .. arguments]) { RedirectStandardOutput = true })!;
+        using Process process = Process.Start(new ProcessStartInfo(NodeProcess.DotnetPath(), ["exec", host, .. arguments])
+        {
+            UseShellExecute = false,
+            RedirectStandardOutput = true,
+        })!;
         using CancellationTokenSource limit = new(TimeSpan.FromMinutes(5));
         try
         {
