@@ -211,8 +211,10 @@ internal sealed class ShardWrites(
             CommandOutcome.Applied when write.ChangedValue is not null =>
                 Responses.Value(write.ChangedValue, write.CommitTimestamp, shape.Epoch),
             CommandOutcome.Applied when write.Request.Step == WriteStep.Prewrite && write.Leader.RowLocks?.TryEnd(write.Request) == true =>
-                Responses.Written(Timestamp.Later(write.CommitTimestamp, write.EarlierTimestamp), shape.Epoch)
-                    with { HasReleasedRowLocks = true },
+                Responses.Written(Timestamp.Later(write.CommitTimestamp, write.EarlierTimestamp), shape.Epoch) with
+                {
+                    HasReleasedRowLocks = true,
+                },
             CommandOutcome.Applied =>
                 write.Answer ?? Responses.Written(Timestamp.Later(write.CommitTimestamp, write.EarlierTimestamp), shape.Epoch),
             CommandOutcome.NotWritten when Core.Shape != shape => Responses.WrongShard(Core.Shape.Epoch),
