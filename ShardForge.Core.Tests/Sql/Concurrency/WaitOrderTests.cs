@@ -67,6 +67,26 @@ public sealed class WaitOrderTests
         Assert.That(secondRun.IsCompletedSuccessfully ? await secondRun : state, Is.EqualTo(expected));
     }
 
+    [TestCase("select from t where id = 1 for no key update", "55P03")]
+    [TestCase("begin; update t set n = 1 where id = 1; rollback", "55P03")]
+    [TestCase("update t set n = 1 where id = 1", "done")]
+    [TestCase("begin; select from t where id = 1 for no key update; update t set n = 1 where id = 1; commit", "done")]
+    [TestCase("select from t where id = 1 for no key update; select from t where id = 1 for key share", "55P03")]
+    [TestCase("begin; select from t where id = 1 for no key update; commit; select from t where id = 1 for key share", "done")]
+    public async Task A_share_lock_queues_after_an_exclusive_lock_that_left_no_new_version(string passing, string expected)
+    {
+        await using ShardForgeConnection holder = await _node.OpenAsync("begin; select from t where id = 1 for key share");
+        await using ShardForgeConnection waiter = await _node.OpenAsync("select 1");
+        (int waiting, int holding) = (await waiter.PidAsync(), await holder.PidAsync());
+        Task delete = waiter.RunAsync("delete from t where id = 1");
+        await _node.UntilBlockedAsync(waiting, holding);
+        await _node.RunAsync(passing);
+
+        Assert.That(await _node.RunAsync("select from t where id = 1 for share nowait").StateAsync(), Is.EqualTo(expected));
+        await holder.RunAsync("commit");
+        await delete;
+    }
+
     [Test]
     public async Task Nowait_skips_a_deleted_row_whose_key_now_belongs_to_a_locked_row()
     {

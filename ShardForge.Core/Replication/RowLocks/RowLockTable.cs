@@ -15,75 +15,11 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
     private readonly Lock _gate = new();
     private readonly Dictionary<byte[], LockedKey> _keys = new(KeyComparer.Instance);
-    private readonly Dictionary<OperationId, Owner> _owners = [];
+    private readonly Dictionary<OperationId, RowLockOwner> _owners = [];
     private long _sweptAt = timeProvider.GetTimestamp();
     private long _lastGrant, _lowerCount;
     private int _count;
     private bool _isLost;
-
-    private sealed class LockedKey(byte[] key)
-    {
-        public byte[] Key { get; } = key;
-
-        public Grant? First { get; set; }
-
-        public List<Waiter>? Waiters { get; set; }
-    }
-
-    private sealed class Grant(LockedKey key, Owner owner, long number)
-    {
-        public long Number { get; } = number;
-
-        public LockedKey Key { get; } = key;
-
-        public Owner Owner { get; } = owner;
-
-        /// <summary>The granted level, which is none once the lock has been released.</summary>
-        public RowLockLevel Level { get; set; }
-
-        /// <summary>The value of <see cref="LowerCount"/> after the last downgrade.</summary>
-        public long LoweredAt { get; set; }
-
-        public Grant? Next { get; set; }
-    }
-
-    private sealed record Waiter(LockedKey Key, Owner Owner)
-    {
-        public required RowLockItem Item { get; set; }
-
-        public RowLockLevel Level => Item.Level;
-
-        /// <summary>Completes when the waiter has the lock, has left the queue, or has to look at the row again.</summary>
-        public required TaskCompletionSource Woken { get; set; }
-
-        /// <summary>Whether all the holders that the waiter found at its arrival are gone, and it waits for a later one.</summary>
-        public bool HasMetLaterHolder { get; set; }
-
-        /// <summary>The waiter is waiting for the grants up to this number. It meets later ones when all of those are released.</summary>
-        public long LastGrant { get; set; }
-    }
-
-    private sealed class Owner(OperationId id)
-    {
-        public OperationId Id { get; } = id;
-
-        public long HeardAt { get; set; }
-
-        /// <summary>The start of the transaction, or zero if it has not asked this leader for a lock.</summary>
-        public Timestamp Start { get; set; }
-
-        /// <summary>
-        /// The lowest request number that is still accepted. A lock request with a lower number arrived after its own release.
-        /// </summary>
-        public int NumberMin { get; set; }
-
-        public List<Grant> Grants { get; } = new(2);
-
-        /// <summary>The grants that stand for staged writes, each with its level without them and the write's sequence number.</summary>
-        public List<(Grant Grant, RowLockLevel Without, ulong Sequence)>? Imposed { get; set; }
-
-        public Waiter? Waiter { get; set; }
-    }
 
     /// <summary>The slot range that the table covers. A split creates a new table.</summary>
     public ShardShape Shape => shape;
@@ -111,7 +47,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         List<TaskCompletionSource>? woken = null;
         lock (_gate)
         {
-            Owner owner = HearLocked(request.Transaction);
+            RowLockOwner owner = HearLocked(request.Transaction);
             owner.Start = request.Start;
             for (int i = 0; i < results.Length && request.Number >= owner.NumberMin && !_isLost; i++)
             {
@@ -120,7 +56,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                     || (request.Step == RowLockStep.Wait && owner.Waiter?.Key.Key.AsSpan().SequenceEqual(item.Key) == true))
                 {
                     if (item.Level.Mode == RowLockMode.KeyShare
-                        && FindConflict(_keys[item.Key], owner.Id, item.Level) is { Level.FollowsUpdate: true })
+                        && _keys[item.Key].FindConflict(owner.Id, item.Level) is { Level.FollowsUpdate: true })
                     {
                         results[i] = new RowLockResult(RowLockOutcome.BlockedOnLaterVersion);
                     }
@@ -149,7 +85,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             if (_keys.Count > ListedKeysMax)
                 return null;
             return [.. _keys.Values.Where(key => key.Key.AsSpan().StartsWith(request.ListedPrefix)
-                && FindConflict(key, request.Transaction, level) is { } conflict && !IsSilent(conflict.Owner, now)
+                && key.FindConflict(request.Transaction, level) is { } conflict && !IsSilent(conflict.Owner, now)
                 && !(level.Mode == RowLockMode.KeyShare && conflict.Level.FollowsUpdate)).Select(static key => key.Key)];
         }
     }
@@ -163,12 +99,12 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         Task ended;
         lock (_gate)
         {
-            Owner owner = HearLocked(transaction);
+            RowLockOwner owner = HearLocked(transaction);
             if (owner.Waiter is { } stale && (stale.Level != level || !stale.Key.Key.AsSpan().SequenceEqual(key)))
                 DequeueLocked(owner, ref woken);
             if (owner.Waiter is null && number >= owner.NumberMin && !_isLost && IsBlockedLocked(key, transaction, level, ref woken))
             {
-                owner.Waiter = new Waiter(_keys[key], owner) { Item = item, Woken = new(continuations), LastGrant = _lastGrant };
+                owner.Waiter = new RowLockWaiter(_keys[key], owner) { Item = item, Woken = new(continuations), LastGrant = _lastGrant };
                 (_keys[key].Waiters ??= []).Add(owner.Waiter);
             }
 
@@ -186,7 +122,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     {
         lock (_gate)
         {
-            Waiter? waiter = _owners.GetValueOrDefault(transaction)?.Waiter;
+            RowLockWaiter? waiter = _owners.GetValueOrDefault(transaction)?.Waiter;
             hasMetLaterHolder = waiter?.HasMetLaterHolder == true;
             return waiter is not null;
         }
@@ -200,13 +136,13 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         List<TaskCompletionSource>? woken = null;
         lock (_gate)
         {
-            Owner owner = HearLocked(request.Transaction);
+            RowLockOwner owner = HearLocked(request.Transaction);
             if (request.MayBeOvertaken)
                 owner.NumberMin = request.Number;
             DequeueLocked(owner, ref woken);
             foreach (RowLockItem item in items)
             {
-                if (_keys.TryGetValue(item.Key, out LockedKey? key) && FindGrant(key, owner.Id) is { } grant
+                if (_keys.TryGetValue(item.Key, out LockedKey? key) && key.FindGrant(owner.Id) is { } grant
                     && grant.Level.Allows(item.Held))
                 {
                     LowerLocked(grant, item.Held, ref woken);
@@ -243,10 +179,10 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     {
         lock (_gate)
         {
-            (Owner owner, LockedKey locked) = (HearLocked(transaction), FindOrAddLocked(key));
-            RowLockLevel without = FindGrant(locked, transaction)?.Level ?? default;
+            (RowLockOwner owner, LockedKey locked) = (HearLocked(transaction), FindOrAddLocked(key));
+            RowLockLevel without = locked.FindGrant(transaction)?.Level ?? default;
             GrantLocked(locked, owner, level);
-            (owner.Imposed ??= []).Add((FindGrant(locked, transaction)!, without, sequence));
+            (owner.Imposed ??= []).Add((locked.FindGrant(transaction)!, without, sequence));
         }
     }
 
@@ -256,12 +192,12 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         List<TaskCompletionSource>? woken = null;
         lock (_gate)
         {
-            if (!_owners.TryGetValue(transaction, out Owner? owner))
+            if (!_owners.TryGetValue(transaction, out RowLockOwner? owner))
                 return;
             foreach ((ReadOnlyMemory<byte> key, ulong sequence) in staged)
             {
                 if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key.Span, out LockedKey? locked)
-                    || FindGrant(locked, transaction) is not { } grant)
+                    || locked.FindGrant(transaction) is not { } grant)
                     continue;
                 if (locked.Waiters is [_, ..])
                     (owner.Imposed ??= []).Add((grant, default, sequence));
@@ -279,10 +215,11 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         List<TaskCompletionSource>? woken = null;
         lock (_gate)
         {
-            List<(Grant Grant, RowLockLevel Without, ulong Sequence)> imposed = _owners.GetValueOrDefault(transaction)?.Imposed ?? [];
+            List<(RowLockGrant Grant, RowLockLevel Without, ulong Sequence)> imposed =
+                _owners.GetValueOrDefault(transaction)?.Imposed ?? [];
             for (int i = imposed.Count - 1; i >= 0; i--)
             {
-                (Grant grant, RowLockLevel without, ulong sequence) = imposed[i];
+                (RowLockGrant grant, RowLockLevel without, ulong sequence) = imposed[i];
                 if (!grant.Level.IsNone && isRolledBack(sequence))
                     LowerLocked(grant, without, ref woken);
             }
@@ -307,7 +244,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             for (int i = 0; i < prewrite.Writes.Length && left > 0; i++)
             {
                 if (_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(prewrite.Writes[i].Key.Span, out LockedKey? key)
-                    && FindGrant(key, prewrite.Id) is { } grant && (key.Waiters is [_, ..] || grant.Level.Mode == RowLockMode.None))
+                    && key.FindGrant(prewrite.Id) is { } grant && (key.Waiters is [_, ..] || grant.Level.Mode == RowLockMode.None))
                 {
                     left--;
                 }
@@ -330,7 +267,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             foreach ((byte[] key, RowLockLevel level, _) in request.Items)
             {
                 if (level == RowLockLevel.Writer && _keys.TryGetValue(key, out LockedKey? locked)
-                    && FindConflict(locked, request.Transaction, new(RowLockMode.Share)) is { Level.Writes: false })
+                    && locked.FindConflict(request.Transaction, new(RowLockMode.Share)) is { Level.Writes: false })
                 {
                     ushort slot = NamespaceKey.SlotOf(key).Value;
                     slots = slots is null ? new SlotRange(slot, slot) : shape.Slots;
@@ -353,7 +290,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             foreach (ReportedRowLock held in locks.Where(static each => each is { WaitingSince.IsZero: true, Level.Writes: true }))
             {
                 if (_keys.GetValueOrDefault(held.Key) is not { } key
-                    || FindGrant(key, held.Transaction) is not { Level: { IsExclusive: true, Writes: false } } grant)
+                    || key.FindGrant(held.Transaction) is not { Level: { IsExclusive: true, Writes: false } } grant)
                 {
                     continue;
                 }
@@ -407,20 +344,22 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
     /// <summary>
     /// Returns the transaction whose row lock blocks a commit's write of the key, or null. A commit that has locked the key for writing is
-    /// never blocked.
+    /// never blocked, and its lock is marked as ending with a new version.
     /// </summary>
     public OperationId? FindHolder(ReadOnlySpan<byte> key, OperationId writer)
     {
         long now = timeProvider.GetTimestamp();
         lock (_gate)
         {
-            if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out LockedKey? locked)
-                || FindGrant(locked, writer)?.Level.Allows(RowLockLevel.Writer) == true)
+            if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out LockedKey? locked))
+                return null;
+            if (locked.FindGrant(writer) is { } own && own.Level.Allows(RowLockLevel.Writer))
             {
+                own.IsCommitting = true;
                 return null;
             }
 
-            Grant? grant = locked.First;
+            RowLockGrant? grant = locked.First;
             while (grant is not null && (grant.Owner.Id == writer || IsSilent(grant.Owner, now)))
                 grant = grant.Next;
             return grant?.Owner.Id;
@@ -440,70 +379,32 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         {
             if (_owners.GetValueOrDefault(transaction)?.Waiter is not { } waiter)
                 return [];
-            OperationId[] queued = [.. WaitersAhead(waiter).Select(static ahead => ahead.Owner.Id)];
-            return queued.Length == 0 && FindAwaited(waiter) is { } grant ? [grant.Owner.Id] : queued;
+            OperationId[] queued = [.. waiter.WaitersAhead().Select(static ahead => ahead.Owner.Id)];
+            return queued.Length == 0 && waiter.FindAwaited() is { } grant ? [grant.Owner.Id] : queued;
         }
-    }
-
-    private static Grant? FindAwaited(Waiter waiter)
-    {
-        Grant? first = null;
-        for (Grant? grant = waiter.Key.First; grant is not null; grant = grant.Next)
-        {
-            if (grant.Owner != waiter.Owner && grant.Level.ConflictsWith(waiter.Level)
-                && (first is null || RankOf(grant).CompareTo(RankOf(first)) <= 0))
-            {
-                first = grant;
-            }
-        }
-
-        return first;
-
-        (bool, ulong) RankOf(Grant each) => (each.Number > waiter.LastGrant, each.Owner.Start.Value);
-    }
-
-    private static IEnumerable<Waiter> WaitersAhead(Waiter waiter) =>
-        waiter.Level.Mode == RowLockMode.None || FindGrant(waiter.Key, waiter.Owner.Id) is not null ? []
-        : waiter.Key.Waiters!.TakeWhile(ahead => !ReferenceEquals(ahead, waiter))
-            .Where(ahead => new RowLockLevel(ahead.Level.Mode).ConflictsWith(waiter.Level));
-
-    private static Grant? FindGrant(LockedKey key, OperationId owner)
-    {
-        Grant? grant = key.First;
-        while (grant is not null && grant.Owner.Id != owner)
-            grant = grant.Next;
-        return grant;
-    }
-
-    private static Grant? FindConflict(LockedKey key, OperationId owner, RowLockLevel level)
-    {
-        Grant? grant = key.First;
-        while (grant is not null && (grant.Owner.Id == owner || !grant.Level.ConflictsWith(level)))
-            grant = grant.Next;
-        return grant;
     }
 
     private bool IsBlockedLocked(byte[] key, OperationId owner, RowLockLevel level, ref List<TaskCompletionSource>? woken)
     {
-        while (_keys.TryGetValue(key, out LockedKey? locked) && FindGrant(locked, owner)?.Level.Covers(level) != true
-            && FindConflict(locked, owner, level) is { } conflict)
+        while (_keys.TryGetValue(key, out LockedKey? locked) && locked.FindGrant(owner)?.Level.Covers(level) != true
+            && locked.FindConflict(owner, level) is { } conflict)
         {
             if (!IsSilent(conflict.Owner, timeProvider.GetTimestamp()))
                 return true;
             ReleaseLocked(conflict.Owner, ref woken);
         }
 
-        return false;
+        return level.Mode == RowLockMode.Share && _keys.GetValueOrDefault(key)?.QueuesShare(owner) == true;
     }
 
-    private bool IsSilent(Owner owner, long now) =>
+    private bool IsSilent(RowLockOwner owner, long now) =>
         timeProvider.GetElapsedTime(owner.HeardAt, now) >= ownerLife && IsOpenHere?.Invoke(owner.Id) != true;
 
-    private Owner HearLocked(OperationId id)
+    private RowLockOwner HearLocked(OperationId id)
     {
         long now = timeProvider.GetTimestamp();
-        if (!_owners.TryGetValue(id, out Owner? owner))
-            _owners.Add(id, owner = new Owner(id));
+        if (!_owners.TryGetValue(id, out RowLockOwner? owner))
+            _owners.Add(id, owner = new RowLockOwner(id));
         owner.HeardAt = now;
         return owner;
     }
@@ -518,7 +419,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         lock (_gate)
         {
             _sweptAt = now;
-            foreach (Owner owner in _owners.Values
+            foreach (RowLockOwner owner in _owners.Values
                 .Where(owner => timeProvider.GetElapsedTime(owner.HeardAt, now) > 12 * ownerLife && IsSilent(owner, now)).ToArray())
             {
                 owner.NumberMin = 0;
@@ -529,7 +430,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         Wake(woken);
     }
 
-    private void ForgetIfIdleLocked(Owner owner)
+    private void ForgetIfIdleLocked(RowLockOwner owner)
     {
         if (owner is { Grants.Count: 0, Waiter: null, NumberMin: 0 })
             _owners.Remove(owner.Id);
@@ -543,10 +444,11 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         return locked;
     }
 
-    private void GrantLocked(LockedKey key, Owner owner, RowLockLevel level)
+    private void GrantLocked(LockedKey key, RowLockOwner owner, RowLockLevel level)
     {
-        if (FindGrant(key, owner.Id) is not { } grant)
-            owner.Grants.Add(key.First = grant = new Grant(key, owner, ++_lastGrant) { Next = key.First });
+        if (key.FindGrant(owner.Id) is not { } grant)
+            owner.Grants.Add(key.First = grant = new RowLockGrant(key, owner, ++_lastGrant) { Next = key.First });
+        key.SeemsExclusive &= grant.Level.Covers(level);
         grant.Level = grant.Level.With(level);
         if (owner.Waiter is { } waiter && waiter.Key == key)
         {
@@ -555,10 +457,10 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         }
     }
 
-    private void ReleaseLocked(Owner owner, ref List<TaskCompletionSource>? woken)
+    private void ReleaseLocked(RowLockOwner owner, ref List<TaskCompletionSource>? woken)
     {
         DequeueLocked(owner, ref woken);
-        foreach (Grant grant in owner.Grants)
+        foreach (RowLockGrant grant in owner.Grants)
         {
             if (!grant.Level.IsNone)
                 LowerLocked(grant, default, ref woken);
@@ -569,7 +471,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         ForgetIfIdleLocked(owner);
     }
 
-    private void DequeueLocked(Owner owner, ref List<TaskCompletionSource>? woken)
+    private void DequeueLocked(RowLockOwner owner, ref List<TaskCompletionSource>? woken)
     {
         if (owner.Waiter is not { } waiter)
             return;
@@ -579,13 +481,14 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         ServeQueueLocked(waiter.Key, ref woken);
     }
 
-    private void LowerLocked(Grant grant, RowLockLevel level, ref List<TaskCompletionSource>? woken)
+    private void LowerLocked(RowLockGrant grant, RowLockLevel level, ref List<TaskCompletionSource>? woken)
     {
         LockedKey key = grant.Key;
+        key.SeemsExclusive |= grant is { Level.IsExclusive: true, IsCommitting: false } && !level.IsExclusive;
         (grant.Level, grant.LoweredAt) = (level, ++_lowerCount);
         if (level.IsNone && key.First == grant)
             key.First = grant.Next;
-        for (Grant? before = level.IsNone ? key.First : null; before is not null; before = before.Next)
+        for (RowLockGrant? before = level.IsNone ? key.First : null; before is not null; before = before.Next)
         {
             if (before.Next == grant)
                 before.Next = grant.Next;
@@ -601,8 +504,8 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         bool mayOutliveRow = false;
         for (int at = 0; at < key.Waiters?.Count; at++)
         {
-            Waiter waiter = key.Waiters[at];
-            Grant? awaited = FindAwaited(waiter);
+            RowLockWaiter waiter = key.Waiters[at];
+            RowLockGrant? awaited = waiter.FindAwaited();
             if (awaited?.Number > waiter.LastGrant)
             {
                 (waiter.LastGrant, waiter.HasMetLaterHolder) = (_lastGrant, true);
@@ -613,7 +516,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                 }
             }
 
-            if (awaited is not null || (at > 0 && WaitersAhead(waiter).Any()))
+            if (awaited is not null || (at > 0 && waiter.WaitersAhead().Any()))
                 continue;
             GrantLocked(key, waiter.Owner, waiter.Level);
             (woken ??= []).Add(waiter.Woken);
