@@ -18,6 +18,14 @@ public sealed class ScheduleTests
     [Test]
     public Task Schedules_on_three_nodes_run_as_on_PostgreSQL() => CompareClusterAsync(nodes: 3);
 
+    [Category("Slow")]
+    [Test]
+    public async Task Schedules_that_reuse_freed_keys_run_as_on_PostgreSQL([Values(1, 3)] int nodes)
+    {
+        await using ShardForgeTestCluster cluster = await TestSettings.StartHealthyClusterAsync(nodes);
+        await CompareAsync(_ => [cluster.ConnectionStrings()], 30, ReusedKeySchedules.Generate);
+    }
+
     /// <summary>For long runs, in which PostgreSQL then runs each schedule only once.</summary>
     [Explicit]
     [Test]
@@ -47,7 +55,7 @@ public sealed class ScheduleTests
         await CompareAsync(_ => [cluster.ConnectionStrings()], 200);
     }
 
-    private static async Task CompareAsync(Func<PostgresServer, string[][]> clustersOf, int usualCount)
+    private static async Task CompareAsync(Func<PostgresServer, string[][]> clustersOf, int usualCount, Func<int, List<Step>>? make = null)
     {
         using PostgresServer? postgres = PostgresServer.TryStart();
         if (postgres is null)
@@ -58,7 +66,7 @@ public sealed class ScheduleTests
         {
             foreach (string[] nodes in clustersOf(postgres))
                 tallies.Add(new Tally(await ScheduleServer.ConnectAsync(nodes, deadlockTimeout: "5ms"), nodes.Length));
-            await CompareAsync(reference, tallies, usualCount);
+            await CompareAsync(reference, tallies, usualCount, make);
         }
         finally
         {
@@ -67,7 +75,7 @@ public sealed class ScheduleTests
         }
     }
 
-    private static async Task CompareAsync(ScheduleServer reference, List<Tally> tallies, int usualCount)
+    private static async Task CompareAsync(ScheduleServer reference, List<Tally> tallies, int usualCount, Func<int, List<Step>>? make)
     {
         string[] workloads = TestSettings.List("SHARDFORGE_WORKLOADS"), named = TestSettings.List("SHARDFORGE_SEED_LIST");
         int first = TestSettings.Number("SHARDFORGE_FIRST_SEED", 1), count = TestSettings.Number("SHARDFORGE_SCHEDULES", usualCount);
@@ -80,7 +88,7 @@ public sealed class ScheduleTests
         {
             if (seed % 500 == 0)
                 Report($"-- At the seed {seed} after {Stopwatch.GetElapsedTime(begun).TotalSeconds:0} s.");
-            List<Step> schedule = ScheduleGenerator.Generate(seed, workloads);
+            List<Step> schedule = make?.Invoke(seed) ?? ScheduleGenerator.Generate(seed, workloads);
             ScheduleRecorder recorded = await ScheduleRecorder.RecordAsync(reference, schedule);
             if (recorded.InternalError is { } error)
             {

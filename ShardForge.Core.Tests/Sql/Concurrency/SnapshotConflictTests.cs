@@ -63,22 +63,31 @@ public sealed class SnapshotConflictTests
             Assert.That(await _node.RunAsync($"select id, code from t where {filter} order by id"), Is.EqualTo(expected), filter);
     }
 
-    [TestCase("table t")]
-    [TestCase("select count(*) from t")]
-    [TestCase("select n from t where id = 1")]
-    [TestCase("select count(*) from t where n = 0")]
-    [TestCase("select id from t where code = 10")]
-    [TestCase("update t set n = 1 where id = 1")]
-    [TestCase("fetch 1 from c")]
-    public async Task A_reused_key_cannot_be_read_until_the_insert_is_rolled_back(string read)
+    [TestCase("select id, n from t order by id, n desc", "1|7 1|0 2|0")]
+    [TestCase("select count(*) from t", "3")]
+    [TestCase("select n from t where id = 1 order by n", "0 7")]
+    [TestCase("select id from t where n = 0 order by id", "1 2")]
+    [TestCase("select n from t where code = 10 order by n desc", "7 0")]
+    [TestCase("select n from (values (1), (3)) v (id) join t using (id) order by n", "0 7")]
+    [TestCase("update t set n = n + 1 where id = 1 and n > 0 returning n", "8")]
+    [TestCase("delete from t where n = 7 returning id", "1")]
+    [TestCase("update t set n = 1 where id = 1", "40001")]
+    [TestCase("delete from t where n = 0", "40001")]
+    [TestCase("insert into child values (1)", "40001")]
+    [TestCase("fetch 1 from locking", "40001")]
+    [TestCase("fetch all from plain", "1|0 2|0")]
+    public async Task A_reused_key_has_two_rows_until_the_insert_is_rolled_back(string statement, string expected)
     {
         await using ShardForgeConnection session = await BeginAsync();
-        await session.RunAsync("declare c cursor for select id from t order by id for update");
+        await session.RunAsync("declare locking cursor for select id from t order by id for update");
+        await session.RunAsync("declare plain cursor for select id, n from t order by id");
         await _node.RunAsync("delete from t where id = 1");
-        await session.RunAsync("savepoint s; insert into t values (1, 10, 0)");
+        await session.RunAsync("savepoint s; insert into t values (1, 10, 7)");
+        Task<string> run = session.RunAsync(statement);
+        string state = await run.StateAsync();
 
-        Assert.That(await session.RunAsync(read).StateAsync(), Is.EqualTo("40001"));
-        Assert.That(await session.RunAsync("rollback to s; select id from t order by id"), Is.EqualTo("1 2"));
+        Assert.That(run.IsCompletedSuccessfully ? await run : state, Is.EqualTo(expected));
+        Assert.That(await session.RunAsync("rollback to s; select id, n from t order by id"), Is.EqualTo("1|0 2|0"));
     }
 
     [Test]

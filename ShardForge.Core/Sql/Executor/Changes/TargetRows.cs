@@ -148,6 +148,8 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
     private async ValueTask<(SqlValue[]? Row, bool IsLocked)> ReadOneAsync(StatementRun run, SqlValue[] seed)
     {
         TableScanNode lookup = (TableScanNode)source;
+        if (lookup.FindOldRows(run) is not null)
+            return ((await lookup.RunAsync(run, seed).FirstOrDefaultAsync(run.Cancellation).ConfigureAwait(false))?[0], false);
         return lookup.SingleKeyOf(run, seed) is { } key
             && (await run.Store.GetManyAsync([key], run.Cancellation).ConfigureAwait(false))[0] is { } value
             ? (lookup.RowOf(key, value, run, seed), false) : default;

@@ -84,7 +84,7 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
                     continue;
             }
 
-            if (right is TableScanNode { IsKeyLookup: true } table)
+            if (right is TableScanNode { IsKeyLookup: true } table && table.FindOldRows(run) is null)
             {
                 if (await table.JoinEachAsync(run, rows, isOuter, Matched).ConfigureAwait(false) is { Count: > 0 } found)
                     yield return found;

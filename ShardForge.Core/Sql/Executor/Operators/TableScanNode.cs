@@ -13,6 +13,7 @@ using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Storage;
 
 namespace ShardForge.Sql.Executor.Operators;
 
@@ -146,9 +147,11 @@ internal sealed class TableScanNode : PlanNode
     // Computed lazily, because the used columns are known only after the whole statement is planned.
     private int[] Slots => _places ??= [.. _names.Columns.Take(_table.Columns.Count).Select(static column => column.FilledSlot)];
 
-    private RowDecoder Decoder => field ??= _table.Storage.CreateDecoder(Slots) with { XminSlot = _names.TransactionSlot };
+    private RowDecoder Decoder => field ??= DecoderOf(Slots);
 
-    private IndexLayout Layout => field ??= _table.Storage.LayoutOf(_range.Index);
+    private RowDecoder DecoderOf(int[] places) => _table.Storage.CreateDecoder(places) with { XminSlot = _names.TransactionSlot };
+
+    public IndexLayout Layout => field ??= _table.Storage.LayoutOf(_range.Index);
 
     // An index-only scan: the index entries hold all needed columns, so no table row is read.
     private bool IsIndexOnly => _isCovered ??= !_range.Index.IsPrimary && KeySlot < 0 && _names.TransactionSlot < 0 && Layout.Covers(Slots);
@@ -175,13 +178,20 @@ internal sealed class TableScanNode : PlanNode
         List<byte[]> prefixes = _range.BuildPrefixes(_table.Storage, seed, run);
         if (IsReverse)
             prefixes.Reverse();
-        IAsyncEnumerable<List<SqlValue[]>> rows = LooksUpKeys ? LookUpAsync(prefixes, run, seed) : ScanAsync(prefixes, run, seed);
+        IAsyncEnumerable<List<SqlValue[]>> rows = FindOldRows(run) is { } old
+            ? new FreedRowScan(this, old, OrderDecoder, run, seed).RunAsync(PlacesOf(prefixes, run, seed))
+            : LooksUpKeys ? LookUpAsync(prefixes, run, seed) : ScanAsync(prefixes, run, seed);
         return OrderCheck.Apply(rows, Order, run);
     }
 
+    /// <summary>Returns the rows whose keys the transaction has reused, or null. Only <see cref="RunAsync"/> can show them.</summary>
+    public SortedMap? FindOldRows(StatementRun run) => (run.Store as StoreView)?.FindOldRows(_table, _range.Index);
+
+    private RowDecoder OrderDecoder => field ??= DecoderOf([.. _names.Columns.Take(Slots.Length).Select(static column => column.UsedSlot)]);
+
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
-        if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushStagesDown)
+        if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushStagesDown || FindOldRows(run) is not null)
             return base.RunThroughAsync(stage, run, seed);
         CountScans(run, 1);
         PushdownProgram program = new(Decoder, _filter, stage, seed, run);
@@ -211,7 +221,7 @@ internal sealed class TableScanNode : PlanNode
     /// <summary>Reads the start of what the scan will read for each of the outer rows, all at once.</summary>
     public async ValueTask PrefetchAsync(List<SqlValue[]> seeds, int entriesMax, StatementRun run)
     {
-        if (PrefetchedIn(run) is { WasLocal: true })
+        if (PrefetchedIn(run) is { WasLocal: true } || FindOldRows(run) is not null)
             return;
         List<byte[]> keys = [];
         List<PlacedRange> ranges = [];

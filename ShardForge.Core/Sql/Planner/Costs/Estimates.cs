@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
@@ -59,7 +60,7 @@ internal sealed class Estimates(StatisticsCache? cache, ShardLocality? locality 
         TableSampler.Scanner scan = session.Transaction is { Level: SqlIsolationLevel.Serializable, Store: { } open }
             ? (range, options, token) =>
                 session.Engine.Client.ScanAsync(range, options with { AtTimestamp = open.Transaction.Start }, token)
-            : store.ScanAsync;
+            : ((store as StoreView)?.WithoutFreedKeys() ?? store).ScanAsync;
         foreach ((Table table, StatisticsCache.Entry entry, _) in _tables)
         {
             if (entry.IsDue(evaluation.StatementStart))

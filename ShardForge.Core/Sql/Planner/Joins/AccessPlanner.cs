@@ -148,7 +148,9 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         }
 
         PlanNode union = new AppendNode(scans);
-        return new AccessPath(operands.Length > ExcludedScansMax ? new DistinctNode(union, [.. item.ReadKey()]) : union, single.Rows, cost)
+        if (operands.Length > ExcludedScansMax)
+            union = new DistinctNode(union, [.. item.ReadIdentity()]);
+        return new AccessPath(union, single.Rows, cost)
         {
             UsesRange = !item.IsOwn(choice),
         };

@@ -39,6 +39,10 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
     public IEnumerable<SlotValue> ReadKey() =>
         Table.PrimaryKey.Columns.Select(key => Names.Columns[Table.IndexOfColumn(key.ColumnId)].Read(table: null, isStored: true));
 
+    /// <summary>Reads what identifies a row. The key alone does not, in a transaction that has reused one (<c>FreedKeys</c>).</summary>
+    public IEnumerable<SlotValue> ReadIdentity() => ReadKey()
+        .Concat(Names.Columns.Where(static column => column.IsSystem).Select(static xmin => xmin.Read(table: null, isStored: true)));
+
     public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         new AccessPlanner(plan, this).Choose(conditions, goal.Order);
 

@@ -113,7 +113,7 @@ internal static class RowVersions
             return gone;
         if (store.Transaction.Writes.Contains(key))
         {
-            store.FreedKeys?.RequireReadable(key);
+            store.FreedKeys?.RequireOwnRow(key, row.Value);
             return result.IsPresent && row.Value is null ? new LockedRow(RowState.Changed, key, result.Value)
                 : result.IsPresent && !run.View.HasWritten(key) && result.Value.AsSpan().SequenceEqual(row.Value) ? unchanged
                 : row.Level.Writes && !run.View.HasWritten(key) && ReferenceEquals(key, row.Key) ? throw ChangedByFunction() : gone;

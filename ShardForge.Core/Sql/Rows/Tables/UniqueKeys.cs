@@ -116,16 +116,23 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
         ReadOnlyMemory<byte>[] freed = [.. keys.Where((key, i) => key.Item.Keep != RowLockKeep.Never
             && results[i].Outcome == RowLockOutcome.Absent && results[i].Written > store.Snapshot
             && !store.SnapshotCatalog.IsHidden(key.Item.Key)).Select(static key => key.Item.Key)];
-        byte[]?[] old = freed.Length == 0 ? [] : await store.At(store.Snapshot).GetManyAsync(freed, run.Cancellation).ConfigureAwait(false);
-        for (int i = 0; i < old.Length; i++)
-        {
-            if (old[i] is null)
-                continue;
+        if (freed.Length == 0)
+            return;
+        byte[]?[] old = await store.At(store.Snapshot).GetManyAsync(freed, run.Cancellation).ConfigureAwait(false);
+        int[] reused = [.. Enumerable.Range(0, old.Length).Where(i => old[i] is not null)];
 
-            // The transaction may have read the old row, and a written key is validated only from the time of its lock (R62).
-            if (store.Level == SqlIsolationLevel.Serializable)
-                throw RowVersions.Conflict();
-            (store.FreedKeys ??= new FreedKeys(store.Transaction)).Add(table, freed[i].ToArray());
+        // The transaction may have read the old row, and a written key is validated only from the time of its lock (R62).
+        if (reused.Length > 0 && store.Level == SqlIsolationLevel.Serializable)
+            throw RowVersions.Conflict();
+        ReadOnlyMemory<byte>[] rowKeys = Array.ConvertAll(reused, i =>
+            Array.Find(Storage.UniqueIndexes, index => Storage.LayoutOf(index).RangeOf([]).ContainsOfNamespace(freed[i].Span)) is { } unique
+                ? Storage.RowKeyOf(unique, freed[i].Span, old[i]) : freed[i]);
+        byte[]?[] rows = await store.At(store.Snapshot, seesOwnWrites: false).GetManyAsync(rowKeys, run.Cancellation).ConfigureAwait(false);
+        using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
+        for (int i = 0; i < rows.Length; i++)
+        {
+            if (rows[i] is { } row)
+                (store.FreedKeys ??= new FreedKeys()).Add(table, freed[reused[i]].ToArray(), rowKeys[i].ToArray(), row);
         }
     }
 

@@ -1,52 +1,84 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Tables;
-using ShardForge.Transactions;
+using ShardForge.Sql.Types;
+using ShardForge.Storage;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Sql.Rows.Transactions;
 
 /// <summary>The unique keys that other transactions have freed since a REPEATABLE READ snapshot, and that its transaction reuses.</summary>
 /// <remarks>
-/// Example: the snapshot has a row with id 1, another transaction deletes it, and this one inserts id 1. The insert is valid, but the
-/// transaction's view now has two rows with one key. PostgreSQL shows both. Here the new row would hide the old one and the index entries
-/// that they share, so a later lookup of that key, and any later scan of the table or its indexes, fails instead. A freed key counts only
-/// while the transaction has written it, so a rollback to a savepoint makes the table readable again.
+/// Example: the snapshot has a row with id 1, another transaction deletes it, and this one inserts id 1. The insert is valid, and the
+/// transaction now sees two rows with one key, as in PostgreSQL. The new row's writes would hide the old row and the index entries that
+/// they share, so the old row is kept here with its entries, and scans merge it in. A reader that can handle only one row for a key, such
+/// as a foreign key check, fails instead.
 /// </remarks>
-internal sealed class FreedKeys(ClientTransaction transaction)
+internal sealed class FreedKeys
 {
-    private readonly Dictionary<long, (KeyRange Range, HashSet<byte[]> Keys)> _byStorage = [];
+    private readonly Dictionary<long, OfTable> _byStorage = [];
 
-    public void Add(Table table, byte[] key)
+    private sealed record OfTable(KeyRange Range, HashSet<long> Indexes)
     {
-        if (!_byStorage.ContainsKey(table.StorageId))
-            _byStorage.Add(table.StorageId, (RowSnapshot.RangeOf(table.Storage.TablePrefix).Keys, new(ByteOrder.Instance)));
-        _byStorage[table.StorageId].Keys.Add(key);
+        public HashSet<byte[]> Reused { get; } = new(ByteOrder.Instance);
+
+        public SortedMapEditor Old { get; } = new(SortedMap.Empty);
     }
 
-    /// <exception cref="TransactionConflictException">The transaction has reused this key.</exception>
-    public void RequireReadable(ReadOnlySpan<byte> key)
+    /// <summary>Notes a reused key, and the row that has this key in the snapshot.</summary>
+    public void Add(Table table, byte[] key, byte[] rowKey, byte[] rowValue)
     {
-        if (transaction.Writes.MayContain(key) && FindKeysOfTable(key)?.Contains(key.ToArray()) == true)
+        TableStorage storage = table.Storage;
+        TableIndex[] indexes =
+            [.. table.Indexes.Where(index => table.Catalog?.UnreadableIndexes?.Contains(index) != true && !storage.IsOutdated(index))];
+        IEnumerable<long> ids = indexes.Select(static index => (long)index.StorageId);
+        if (!_byStorage.TryGetValue(table.StorageId, out OfTable? freed))
+            _byStorage.Add(table.StorageId, freed = new(RowSnapshot.RangeOf(storage.TablePrefix).Keys, [.. ids]));
+        freed.Indexes.IntersectWith(ids);
+        SqlValue[] row = storage.Read(rowKey, rowValue);
+        StoredEntry?[] entries =
+            Array.ConvertAll(indexes, index => index.IsPrimary ? new StoredEntry(rowKey, rowValue) : storage.EntryOf(index, row));
+        foreach (StoredEntry entry in entries.OfType<StoredEntry>())
+            freed.Old.Put(entry.Key, entry.Value);
+        freed.Reused.Add(key);
+    }
+
+    /// <summary>Returns a table's old rows with their entries, or null if there are none or the index is newer than they are.</summary>
+    public SortedMap? FindOldRows(Table table, TableIndex index) =>
+        _byStorage.GetValueOrDefault(table.StorageId) is { } freed && freed.Indexes.Contains(index.StorageId) ? freed.Old.ToMap() : null;
+
+    /// <summary>Checks a row that is to be locked under a key that the transaction has written. The value is null if unknown.</summary>
+    /// <exception cref="TransactionConflictException">It may be the old row, which another transaction has changed.</exception>
+    public void RequireOwnRow(byte[] key, byte[]? value)
+    {
+        if (Find(key)?.Old.TryGet(key, out byte[]? old) == true && (value is null || UniqueKeys.IsSame(old, value)))
             throw Conflict();
     }
 
-    /// <exception cref="TransactionConflictException">The transaction has reused a key of the table that the range is in.</exception>
-    public void RequireScannable(KeyRange range)
+    /// <exception cref="TransactionConflictException">The writes have reused this key.</exception>
+    public void RequireReadable(ReadOnlySpan<byte> key, OwnWrites own)
     {
-        if (FindKeysOfTable(range.Start.Span)?.Any(key => transaction.Writes.MayContain(key)) == true)
+        if (Find(key)?.Reused.Contains(key.ToArray()) == true && own.MayHave(key))
             throw Conflict();
     }
 
-    private HashSet<byte[]>? FindKeysOfTable(ReadOnlySpan<byte> key)
+    /// <exception cref="TransactionConflictException">The writes have reused a key of the table that the range is in.</exception>
+    public void RequireScannable(KeyRange range, OwnWrites own)
     {
-        foreach ((KeyRange range, HashSet<byte[]> keys) in _byStorage.Values)
+        if (Find(range.Start.Span)?.Reused.Any(key => own.MayHave(key)) == true)
+            throw Conflict();
+    }
+
+    private OfTable? Find(ReadOnlySpan<byte> key)
+    {
+        foreach (OfTable freed in _byStorage.Values)
         {
-            if (range.ContainsOfNamespace(key))
-                return keys;
+            if (freed.Range.ContainsOfNamespace(key))
+                return freed;
         }
 
         return null;
     }
 
     private static TransactionConflictException Conflict() =>
-        new("The transaction has reused the key of a row that its snapshot still has, and cannot read both rows. Nothing was written.");
+        new("The transaction has reused the key of a row that another transaction has changed since its snapshot. Nothing was written.");
 }

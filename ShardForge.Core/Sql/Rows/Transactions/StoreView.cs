@@ -1,5 +1,8 @@
 using ShardForge.Common;
 using ShardForge.Replication.Reads;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Storage;
 using ShardForge.Transactions.Reads;
 using ShardForge.Transactions.Staging;
 
@@ -13,6 +16,7 @@ namespace ShardForge.Sql.Rows.Transactions;
 internal class StoreView(TransactionStore? owner) : IRowStore
 {
     private Dictionary<byte[], byte[]?>? _written;
+    private bool _ignoresFreed;
 
     public TransactionStore Owner => owner ?? (TransactionStore)this;
 
@@ -111,8 +115,26 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     private bool IsHidden(ReadOnlySpan<byte> key) => HidesLaterStorages && Owner.SnapshotCatalog.IsHidden(key);
 
-    /// <summary>The reused keys that this view cannot show. A view of the latest rows has none.</summary>
-    private FreedKeys? Freed => HidesLaterStorages ? Owner.FreedKeys : null;
+    /// <summary>The keys that have two rows in this view. A view of the latest rows has none.</summary>
+    private FreedKeys? Freed => HidesLaterStorages && !_ignoresFreed ? Owner.FreedKeys : null;
+
+    /// <summary>See <see cref="FreedKeys.FindOldRows"/>.</summary>
+    public SortedMap? FindOldRows(Table table, TableIndex index) =>
+        Freed?.FindOldRows(table, index) is { } old && !IsHidden(RowSnapshot.RowsOf(table).Keys.Start.Span) ? old : null;
+
+    /// <summary>Returns the same view, in which a reused key has only the transaction's own row.</summary>
+    public StoreView WithoutFreedKeys()
+    {
+        StoreView view = Copy(Frozen);
+        view._ignoresFreed = true;
+        return view;
+    }
+
+    /// <summary>Scans the view as if its snapshot lacked some keys. The options must have no limit.</summary>
+    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanExceptAsync(
+        SortedMap lacking, PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
+        Own.MergeAsync(Reads.ScanAsync(range, MomentOf(range.Keys.Start.Span), OwnWrites.None, options, cancellationToken)
+            .Where(entry => !lacking.TryGet(entry.Key, out _)), range, options, cancellationToken);
 
     public ValueTask<byte[]?> GetSharedAsync(SharedKey key, CancellationToken cancellationToken)
     {
@@ -134,7 +156,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
         for (int i = 0; i < values.Length; i++)
         {
             ReadOnlySpan<byte> key = keys[i].Span;
-            Freed?.RequireReadable(key);
+            Freed?.RequireReadable(key, Own);
             if (TryGetOwn(key, out values[i]) || IsHidden(key))
                 continue;
             if (IsValidated(key))
@@ -149,7 +171,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken)
     {
-        Freed?.RequireScannable(range.Keys);
+        Freed?.RequireScannable(range.Keys, Own);
         IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries = IsHidden(range.Keys.Start.Span)
             ? Own.MergeAsync(AsyncEnumerable.Empty<KeyValuePair<byte[], byte[]>>(), range, options, cancellationToken)
             : Reads.ScanAsync(range, MomentOf(range.Keys.Start.Span), Own, options, cancellationToken);
@@ -159,7 +181,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     /// <remarks>Own writes in the range allow pushdown only if they are frozen, since otherwise they may be newer than the scan.</remarks>
     public IAsyncEnumerable<IScanResult>? TryPushDown(KeyRange range, IScanPushdown program, CancellationToken cancellationToken)
     {
-        Freed?.RequireScannable(range);
+        Freed?.RequireScannable(range, Own);
         return IsValidated(range.Start.Span) || IsHidden(range.Start.Span) ? null
             : !Own.HasAny(range) ? Reads.ComputeAsync(range, MomentOf(range.Start.Span), program, cancellationToken)
             : Frozen is not { } frozen || frozen.Staged?.Overlaps(range) == true ? null
