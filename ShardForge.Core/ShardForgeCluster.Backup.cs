@@ -1,7 +1,4 @@
-using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Backup;
-using ShardForge.Backup.Archive;
 using ShardForge.Backup.Produce;
 
 namespace ShardForge;
@@ -52,10 +49,7 @@ public sealed partial class ShardForgeCluster
         ArgumentNullException.ThrowIfNull(store);
         ArgumentNullException.ThrowIfNull(options);
         _node.ThrowIfDisposed();
-        ILogger logger = (_node.Config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Backup");
-        string cluster = BackupSource.Of(_client, _node.GetStatus()).Cluster;
-        return new BackupArchive(
-            await ArchiveSender.StartAsync(_client, store, options, cluster, logger, cancellationToken).ConfigureAwait(false));
+        return new BackupArchive(await _node.Archives.StartOwnedAsync(store, options, cancellationToken).ConfigureAwait(false));
     }
 
     /// <summary>

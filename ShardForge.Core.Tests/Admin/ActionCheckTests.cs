@@ -18,7 +18,7 @@ public sealed class ActionCheckTests
         GroupInfo group = state.FindShard(s_first)!.Group;
         string leader = group.NodeOf(state.FindShard(s_first)!.PreferredLeader)!, next = leader == "n1" ? "n2" : "n1";
         ReplicaId target = group.ReplicaOn(next)!.Value.Replica;
-        AdminAction action = ActionCheck.MoveLeader(state, s_first, next, leader, static _ => true);
+        AdminAction action = ActionCheck.MoveLeader(state, s_first, next, leader, static _ => true, static _ => true);
         Assert.That((action.IsPossible, action.IsDone), Is.EqualTo((true, false)));
         Assert.That(action.Text, Does.StartWith($"Shard 1 would be led by node {next} instead of {leader}. In exchange, shard "));
 
@@ -33,7 +33,8 @@ public sealed class ActionCheckTests
     public void An_impossible_leader_move_is_refused_with_the_reason(int shard, string node, string text)
     {
         ClusterState state = States.Formation(nodeCount: 3, shardCount: 3, replicationFactor: 3);
-        AdminAction action = ActionCheck.MoveLeader(state, new ShardId(shard), node, leader: "n2", static node => node != "n3");
+        AdminAction action = ActionCheck.MoveLeader(
+            state, new ShardId(shard), node, leader: "n2", static node => node != "n3", static _ => true);
         Assert.That((action.IsPossible, action.Text), Is.EqualTo((false, text)));
     }
 

@@ -10,7 +10,8 @@ namespace ShardForge.Admin;
 /// </summary>
 internal static class ActionCheck
 {
-    public static AdminAction MoveLeader(ClusterState state, ShardId shard, string nodeId, string? leader, Func<string, bool> isReachable)
+    public static AdminAction MoveLeader(
+        ClusterState state, ShardId shard, string nodeId, string? leader, Func<string, bool> isReachable, Func<string, bool> mayLead)
     {
         if (state.FindShard(shard) is not { } info)
             return NoSuchShard(state, shard);
@@ -24,6 +25,16 @@ internal static class ActionCheck
             return Yes($"Node {nodeId} leads shard {shard.Value} already.");
         if (!isReachable(nodeId))
             return No($"Node {nodeId} cannot be reached, so it cannot lead shard {shard.Value}.");
+        if (!mayLead(nodeId))
+            return No($"The disk of node {nodeId} is full or failing, so it cannot lead.");
+        LeaderRanks ranks = LeaderRanks.Of(state);
+        if (info.Group.Replicas.Any(other => isReachable(other.NodeId) && mayLead(other.NodeId)
+            && state.FindNode(other.NodeId) is { IsActive: true } node && ranks.RankOf(node) < ranks.RankOf(state.FindNode(nodeId)!)))
+        {
+            return No($"Node {nodeId} would not keep the lead of shard {shard.Value}, because "
+                + $"{(ranks.IsDrained(nodeId) ? "it is drained" : "leader.preference prefers another node")}.");
+        }
+
         string moved = $"Shard {shard.Value} would be led by node {nodeId} instead of {leader ?? "none"}.";
         return LeaderExchange.Find(state, shard, target.Replica, isReachable) is { } exchange
             ? Yes($"{moved} In exchange, shard {exchange.Shard.Value} would be led by node "

@@ -125,7 +125,7 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
 
     public Task<ConsistencyReport> CheckAsync(CancellationToken cancellationToken = default) =>
         host.Sql.Client.Context.Tasks.RunCancellableAsync(
-            "consistency check", detail: null, (_, token) => ConsistencyCheck.RunAsync(host.Sql, token), cancellationToken);
+            "consistency check", detail: null, (job, token) => ConsistencyCheck.RunAsync(host.Sql, job, token), cancellationToken);
 
     public Task<BackupOverview> GetBackupsAsync(CancellationToken cancellationToken = default) =>
         ScheduledBackups.DescribeAsync(host.Scheduler, cancellationToken);
@@ -226,7 +226,8 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
                 : PlacementPreview.Of(change, StateOrThrow(), setting, value is null ? null : wanted, host.IsReachable, cancellationToken);
         }
 
-        now = await host.SetSettingAsync(setting, value, by is null ? null : OneLine(by), cancellationToken).ConfigureAwait(false);
+        now = (await host.SetSettingAsync(setting, value, ifRevision: null, by is null ? null : OneLine(by), cancellationToken)
+            .ConfigureAwait(false))!;
         return new AdminAction { IsDone = true, Text = $"{name} is {now.Value}." };
     }
 
@@ -245,9 +246,7 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         ArgumentException.ThrowIfNullOrEmpty(nodeId);
         ClusterState state = StateOrThrow();
         ShardId shard = new(shardId);
-        AdminAction action = ActionCheck.MoveLeader(state, shard, nodeId, LeaderOf(shardId), host.IsReachable);
-        if (action.IsPossible && !host.MayLead(nodeId))
-            action = new AdminAction { IsPossible = false, Text = $"The disk of node {nodeId} is full or failing, so it cannot lead." };
+        AdminAction action = ActionCheck.MoveLeader(state, shard, nodeId, LeaderOf(shardId), host.IsReachable, host.MayLead);
         if (dryRun)
             return action;
         ThrowIfImpossible(action);
@@ -318,10 +317,18 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         if (dryRun)
             return action;
         ThrowIfImpossible(action);
-        string[] drained = SettingText.ParseList(StateOrThrow().ChangedSettings.Get(ClusterSetting.DrainedNodes, SettingText.None));
-        string wanted = SettingText.NormalizeList(
-            string.Join(',', ends ? drained.Where(other => other != nodeId) : drained.Append(nodeId)));
-        await host.SetSettingAsync(ClusterSetting.DrainedNodes, wanted, by: null, cancellationToken).ConfigureAwait(false);
+        for (SettingValue? changed = null; changed is null;)
+        {
+            // Another node may be drained at the same time, so the list is changed only if it is still as it was read.
+            SettingValue before = (await host.GetSettingsAsync(cancellationToken).ConfigureAwait(false))
+                .First(static setting => setting.Name == ClusterSetting.DrainedNodes.Name);
+            string[] drained = SettingText.ParseList(before.Value);
+            string wanted = SettingText.NormalizeList(
+                string.Join(',', ends ? drained.Where(other => other != nodeId) : drained.Append(nodeId)));
+            changed = await host.SetSettingAsync(ClusterSetting.DrainedNodes, wanted, before.Revision, by: null, cancellationToken)
+                .ConfigureAwait(false);
+        }
+
         if (ends)
             return new AdminAction { IsDone = true, Text = $"Node {nodeId} leads again." };
         while (GetLeaders() is var leaders && StateOrThrow().Shards.Any(shard =>

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.Tables;
@@ -39,7 +40,7 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
     private TableStorage Storage => table.Storage;
 
     /// <summary>Checks all tables except temporary ones.</summary>
-    public static async Task<ConsistencyReport> RunAsync(SqlEngine engine, CancellationToken cancellationToken)
+    public static async Task<ConsistencyReport> RunAsync(SqlEngine engine, BackgroundJob job, CancellationToken cancellationToken)
     {
         ClientTransaction reading = await engine.Client.BeginTransactionAsync(s_reading, cancellationToken).ConfigureAwait(false);
         try
@@ -50,8 +51,10 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
             List<ConsistencyProblem> problems = [];
             List<string> skipped = [];
             ConsistencyReport report = new() { At = reading.Start.Time, Problems = problems, Skipped = skipped };
-            foreach (Table table in catalog.Tables.Where(static table => !table.IsSystemTable && !SchemaNames.IsTemporary(table.Schema))
-                .OrderBy(static table => table.Schema, StringComparer.Ordinal).ThenBy(static table => table.Name, StringComparer.Ordinal))
+            Table[] tables = [.. catalog.Tables.Where(static table => !table.IsSystemTable && !SchemaNames.IsTemporary(table.Schema))
+                .OrderBy(static table => table.Schema, StringComparer.Ordinal).ThenBy(static table => table.Name, StringComparer.Ordinal)];
+            job.ShowProgress("tables", () => (report.Tables, tables.Length));
+            foreach (Table table in tables)
             {
                 ConsistencyCheck check = new(catalog, table, snapshot, cancellationToken);
                 await check.CheckTableAsync().ConfigureAwait(false);

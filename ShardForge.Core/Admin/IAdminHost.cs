@@ -89,7 +89,9 @@ internal interface IAdminHost
 
     Task<IReadOnlyList<SettingChange>> GetSettingHistoryAsync(ClusterSetting? setting, CancellationToken cancellationToken);
 
-    Task<SettingValue> SetSettingAsync(ClusterSetting setting, string? value, string? by, CancellationToken cancellationToken);
+    /// <returns>Null if the setting no longer has the revision <paramref name="ifRevision"/>.</returns>
+    Task<SettingValue?> SetSettingAsync(
+        ClusterSetting setting, string? value, long? ifRevision, string? by, CancellationToken cancellationToken);
 }
 
 /// <summary>A node's report about itself, for a cluster overview. It is sent as JSON, so fields may be added.</summary>

@@ -21,8 +21,6 @@ internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
     private readonly SqlSession _session = new(engine);
     private List<string> _notices = [];
 
-    private bool IsReadOnly { get; init; }
-
     private bool IsInTransaction => _session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false };
 
     /// <summary>Opens a session as if a role had logged in, so that it cannot return to the administrator's privileges.</summary>
@@ -30,7 +28,8 @@ internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
     {
         Role login = (await engine.Roles.ReadAsync(cancellationToken).ConfigureAwait(false)).Find(role)
             ?? throw new ShardForgeSqlException(new SqlException(SqlState.InvalidAuthorization, $"role \"{role}\" does not exist"));
-        LocalSqlSession opened = new(engine) { IsReadOnly = isReadOnly };
+        LocalSqlSession opened = new(engine);
+        opened._session.IsObserver = isReadOnly;
         opened._session.Settings.LogIn(login, new PostgresListenerOptions().ConnectionsMax);
         opened._session.Settings.UseAsDefaults();
         return opened;
@@ -148,7 +147,7 @@ internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
         try
         {
             ScriptRun run = _session.Start(text, [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true, cancellationToken);
-            if (!IsReadOnly)
+            if (!_session.IsObserver)
                 return run;
 
             // Without COMMIT and SET, the whole text is one transaction that stays read-only. The setting is renewed for each text,

@@ -14,6 +14,7 @@ internal sealed class NodeArchives(
 
     private readonly SemaphoreSlim _turn = new(1);
     private readonly SortedDictionary<string, (string Store, ArchiveSender Sender)> _archives = new(StringComparer.Ordinal);
+    private readonly List<(string Chain, ArchiveSender Sender)> _owned = [];
 
     /// <summary>Runs an archive until it is stopped or the caller cancels.</summary>
     public async Task<ArchiveStatus> RunAsync(string name, IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken)
@@ -42,11 +43,45 @@ internal sealed class NodeArchives(
         started.Set(options.Chain, folder);
     }
 
-    /// <summary>Reports the archives that ended with the node's last run.</summary>
-    public IEnumerable<HealthProblem> FindProblems(string nodeId) => FindEnded().Select(ended => HealthProblem.Degraded(
-        HealthProblemKinds.ArchiveStopped, nodeId, $"Node {nodeId} has not archived the chain '{ended.Chain}' since it restarted.",
-        $"On that node, repeat `shardforge archive start`, or run `shardforge archive stop --chain {ended.Chain}`. "
-        + "An archive that is turned on with the setting backup.archive survives restarts."));
+    /// <summary>Starts an archive that its caller owns and stops. The node only reports its problems.</summary>
+    public async Task<ArchiveSender> StartOwnedAsync(IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken)
+    {
+        ArchiveSender sender = await start(store, options, cancellationToken).ConfigureAwait(false);
+        lock (_archives)
+        {
+            _owned.RemoveAll(static each => each.Sender.Ended.IsCompleted);
+            _owned.Add((options.Chain, sender));
+        }
+
+        return sender;
+    }
+
+    /// <summary>Reports the archives that keep failing, and those that ended with the node's last run.</summary>
+    public IEnumerable<HealthProblem> FindProblems(string nodeId)
+    {
+        foreach (ArchiveStatus ended in FindEnded())
+        {
+            yield return HealthProblem.Degraded(
+                HealthProblemKinds.ArchiveStopped, nodeId, $"Node {nodeId} has not archived the chain '{ended.Chain}' since it restarted.",
+                $"On that node, repeat `shardforge archive start`, or run `shardforge archive stop --chain {ended.Chain}`. "
+                + "An archive that is turned on with the setting backup.archive survives restarts.");
+        }
+
+        (string Chain, ArchiveSender Sender)[] running;
+        lock (_archives)
+            running = [.. _archives.Select(static each => (each.Key, each.Value.Sender)), .. _owned];
+
+        // An archive may be started before the first backup of its chain.
+        foreach ((string chain, ArchiveSender sender) in running.Where(static each => !each.Sender.Ended.IsCompleted))
+        {
+            if (sender is { LastingProblem: { } why } and not { IsWaitingForBackup: true, RestorableUntil.IsZero: true })
+            {
+                yield return HealthProblem.Degraded(HealthProblemKinds.ArchiveStopped, nodeId,
+                    $"The archive of the chain '{chain}' on node {nodeId} has stopped. {why}",
+                    "Make sure that the node can write to the store. If the archive has a gap, make a new backup.");
+            }
+        }
+    }
 
     private async Task<ArchiveSender> AddAsync(string name, IObjectStore store, ArchiveOptions options, CancellationToken cancellationToken)
     {

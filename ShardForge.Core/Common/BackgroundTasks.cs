@@ -68,6 +68,16 @@ internal sealed class BackgroundTasks(TimeProvider timeProvider, string nodeId =
         }
     }
 
+    /// <summary>Records the last error of a recurring task that reports its own health problem.</summary>
+    public void NoteError(string name, Exception error)
+    {
+        lock (_gate)
+        {
+            Loop loop = FindLocked(name);
+            (loop.Error, loop.ErrorAt) = (error.Message, timeProvider.GetUtcNow());
+        }
+    }
+
     /// <summary>Records that a round of a recurring task has succeeded.</summary>
     public void NoteSuccess(string name)
     {
@@ -92,9 +102,15 @@ internal sealed class BackgroundTasks(TimeProvider timeProvider, string nodeId =
         }
         catch (OperationCanceledException error) when (token.IsCancellationRequested && !cancellationToken.IsCancellationRequested)
         {
-            throw new ShardForgeException($"An administrator cancelled the {name} on node {nodeId}.", isTransient: false, error);
+            throw new ShardForgeException($"An administrator cancelled the {name} on node {nodeId}.", isTransient: false, error)
+            {
+                Source = nameof(BackgroundTasks),
+            };
         }
     }
+
+    /// <summary>Whether a job ended with this error because an administrator cancelled it.</summary>
+    public static bool IsCancellation(Exception error) => error is ShardForgeException { Source: nameof(BackgroundTasks) };
 
     /// <summary>Asks a job to stop. Returns false if there is no such running job, or it cannot be cancelled.</summary>
     public bool TryCancel(long id)

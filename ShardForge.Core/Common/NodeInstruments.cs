@@ -87,7 +87,7 @@ internal sealed class NodeInstruments : IDisposable
         }
     }
 
-    /// <summary>The timestamp up to which this node has backed up the cluster since it started, or zero if it has not.</summary>
+    /// <summary>The timestamp up to which this node knows the cluster to be backed up, or zero if it knows of no backup.</summary>
     public Timestamp BackedUpTo => new(Volatile.Read(ref _backedUpTo));
 
     /// <summary>Records that a backup or an archive segment is complete.</summary>

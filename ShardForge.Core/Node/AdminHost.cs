@@ -186,9 +186,9 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
     public Task<IReadOnlyList<SettingChange>> GetSettingHistoryAsync(ClusterSetting? setting, CancellationToken cancellationToken) =>
         node.Settings.GetHistoryAsync(setting, cancellationToken);
 
-    public async Task<SettingValue> SetSettingAsync(
-        ClusterSetting setting, string? value, string? by, CancellationToken cancellationToken) =>
-        (await node.Settings.SetAsync(setting, value, ifRevision: null, by, cancellationToken).ConfigureAwait(false))!;
+    public Task<SettingValue?> SetSettingAsync(
+        ClusterSetting setting, string? value, long? ifRevision, string? by, CancellationToken cancellationToken) =>
+        node.Settings.SetAsync(setting, value, ifRevision, by, cancellationToken);
 
     /// <summary>
     /// Verifies the node's files online. Each engine writes a checkpoint of hard links and that copy is verified, so that files cannot

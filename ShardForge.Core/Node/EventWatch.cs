@@ -10,7 +10,6 @@ internal sealed class EventWatch(EventHistory history, string nodeId)
     private readonly Lock _gate = new();
     private readonly HashSet<string> _lost = new(StringComparer.Ordinal);
     private ClusterState? _last;
-    private long _linkChanges;
 
     public void OnLink(string peer, bool isConnected)
     {
@@ -18,7 +17,7 @@ internal sealed class EventWatch(EventHistory history, string nodeId)
         {
             if (isConnected ? !_lost.Remove(peer) : !_lost.Add(peer))
                 return;
-            history.Note($"link {nodeId} {_linkChanges++}", EventHistory.Node,
+            history.Note(key: null, EventHistory.Node,
                 isConnected ? $"Node {nodeId} reaches node {peer} again." : $"Node {nodeId} has lost its link to node {peer}.");
         }
     }

@@ -14,7 +14,7 @@ internal sealed class NodeAdministration : IAsyncDisposable
     private readonly AdminServer _server;
     private readonly MetricRecorder _metrics;
     private readonly LocalPipe? _pipe;
-    private readonly NodeArchives _archives;
+    private readonly NotedEventFile? _events;
 
     /// <param name="node">The node. Its client and network exist, but it does not accept peers yet.</param>
     /// <param name="hasFolder">Whether the data directory is on the real file system, so that other programs can find it.</param>
@@ -24,8 +24,10 @@ internal sealed class NodeAdministration : IAsyncDisposable
         ILogger logger = (config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Admin");
         AdminHost host = new(node);
         _metrics = host.Metrics;
-        _archives = host.Archives;
-        node.Monitor.Own.Add(() => _archives.FindProblems(config.NodeId));
+        Archives = host.Archives;
+        node.Monitor.Own.Add(() => Archives.FindProblems(config.NodeId));
+        if (config.DataDirectory is not null)
+            _events = new NotedEventFile(node.Client.Events, node.Location.Files, node.Location.Path, config.TimeProvider);
         Admin = new ClusterAdmin(host);
         _server = new AdminServer(Admin, config.NodeId, logger);
         node.Network.Register(PeerService.Admin, new AdminPeers(host));
@@ -38,13 +40,19 @@ internal sealed class NodeAdministration : IAsyncDisposable
 
     public IClusterAdmin Admin { get; }
 
+    public NodeArchives Archives { get; }
+
+    public void SaveEvents() => _events?.Save();
+
     public async ValueTask DisposeAsync()
     {
+        if (_events is not null)
+            await _events.DisposeAsync().ConfigureAwait(false);
         _metrics.Dispose();
         if (_pipe is not null)
             await _pipe.DisposeAsync().ConfigureAwait(false);
         await _server.DisposeAsync().ConfigureAwait(false);
-        await _archives.DisposeAsync().ConfigureAwait(false);
+        await Archives.DisposeAsync().ConfigureAwait(false);
     }
 
     private async Task ServeAsync(ITransportConnection connection)

@@ -104,6 +104,8 @@ internal sealed class NodeRuntime
     /// <summary>The node's administration API.</summary>
     public IClusterAdmin Admin => _administration.Admin;
 
+    public NodeArchives Archives => _administration.Archives;
+
     /// <summary>SQL on this node, for programs in this process and for administrators.</summary>
     public SqlEngine Sql { get; private set; } = null!;
 
@@ -492,6 +494,7 @@ internal sealed class NodeRuntime
             await TransferLeadershipAsync().ConfigureAwait(false);
             using CancellationTokenSource sequenceLimit = new(s_drainLimit);
             await Sql.Sequences.Server.GiveBackAsync(sequenceLimit.Token).ConfigureAwait(false);
+            _administration.SaveEvents();
         }
 
         await _core.EndStepAsync("administration", _administration.DisposeAsync).ConfigureAwait(false);

@@ -14,8 +14,8 @@ namespace ShardForge.Transactions;
 /// key     | "events/" | timestamp 8, big-endian | operation id 16 |       in the catalog's slot
 /// value   | the ClusterEvent as JSON |
 /// </code>
-/// A noted event stays in this node's memory. That is for what every node sees anyway, such as a lost node, which may be the very reason
-/// why nothing can be stored.
+/// A noted event stays on this node. That is for what every node sees anyway, such as a lost node, which may be the very reason why nothing
+/// can be stored.
 /// </remarks>
 internal sealed class EventHistory(StoreClient client, string nodeId)
 {
@@ -79,7 +79,19 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
         Write(transaction, NewKey(now), Create(Ddl, text, role));
 
     /// <summary>Keeps an event in memory. Nodes that notice the same event give it the same <paramref name="key"/>.</summary>
-    public void Note(string key, string kind, string text) => Note(key, Create(kind, text, user: null));
+    /// <remarks>The key is null for an event that no other node notices.</remarks>
+    public void Note(string? key, string kind, string text) => Note(key ?? Context.NextId().ToString(), Create(kind, text, user: null));
+
+    /// <summary>Puts the events of the node's earlier runs before those of this run.</summary>
+    public void RestoreNoted(List<NotedEvent> earlier)
+    {
+        lock (_noted)
+        {
+            NotedEvent[] all = [.. earlier.Concat(_noted).TakeLast(NotedMax)];
+            _noted.Clear();
+            Array.ForEach(all, _noted.Enqueue);
+        }
+    }
 
     public List<NotedEvent> GetNoted()
     {
@@ -185,4 +197,5 @@ internal sealed record NotedEvent(string Key, ClusterEvent Event);
 
 [JsonSourceGenerationOptions(DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull)]
 [JsonSerializable(typeof(ClusterEvent))]
+[JsonSerializable(typeof(List<NotedEvent>))]
 internal sealed partial class EventJson : JsonSerializerContext;

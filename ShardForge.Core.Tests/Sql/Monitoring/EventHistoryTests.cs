@@ -62,6 +62,20 @@ public sealed class EventHistoryTests
     }
 
     [Test]
+    public async Task A_split_is_kept_over_a_restart_of_all_nodes()
+    {
+        using TempFolder data = new();
+        await using (ShardForgeCluster first = await OpenNodeAsync(config => config with { DataDirectory = data }))
+        {
+            await first.Admin.SplitShardAsync(1);
+            await SqlCalls.UntilAsync(async () => (await UntilCompleteAsync(first)).Any(static each => each.Kind == "move"), "the event");
+        }
+
+        await using ShardForgeCluster db = await OpenNodeAsync(config => config with { DataDirectory = data });
+        Assert.That((await UntilCompleteAsync(db)).Select(static each => each.Text), Has.One.StartsWith("A split has made shard"));
+    }
+
+    [Test]
     public async Task The_oldest_stored_events_are_deleted()
     {
         await using ShardForgeCluster db = await OpenNodeAsync();

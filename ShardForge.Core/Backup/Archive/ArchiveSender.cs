@@ -66,8 +66,10 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
         _holds = new HistoryHolds(client);
         _time = client.Context.TimeProvider;
         _streak = new FailureStreak(_time);
-        _running = RunAsync();
+        _running = client.Context.Tasks.Watch(TaskName, RunAsync());
     }
+
+    private string TaskName => $"archive of chain {_options.Chain}";
 
     private string HoldName => _guestHold ?? $"archive/{_options.Chain}";
 
@@ -142,6 +144,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
                 // Catch whatever a store or key service throws, because an archive that stops silently is only missed at restore time.
                 _problem = error.Message;
                 _streak.Note(error);
+                _client.Context.Tasks.NoteError(TaskName, error);
                 LogFailed(_logger, _options.Chain, error);
                 bool isEnding = _ending.IsCancellationRequested;
                 if (error is ConfigurationException)

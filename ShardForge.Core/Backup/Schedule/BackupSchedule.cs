@@ -35,6 +35,10 @@ internal sealed record BackupSchedule(
 
     public DateTimeOffset NextDue(ScheduleRecord record) => record.LastBackup + Interval ?? record.Since;
 
+    /// <summary>Whether a backup is to begin. One that was cancelled is put off, but not until it is overdue.</summary>
+    public bool IsDue(ScheduleRecord record, DateTimeOffset now) =>
+        record.BegunOn is not null || (now >= NextDue(record) && !(now < record.CancelledAt + (Interval / 4)));
+
     public bool NeedsFull(ScheduleRecord record, DateTimeOffset now) => now >= (record.LastFull ?? record.Since) + FullInterval;
 
     /// <summary>Whether a due backup has failed, or has not been completed within half an interval.</summary>

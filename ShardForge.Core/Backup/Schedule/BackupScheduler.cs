@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using Microsoft.Extensions.Logging;
 using ShardForge.Backup.Produce;
+using ShardForge.Common;
 using ShardForge.Transactions;
 
 namespace ShardForge.Backup.Schedule;
@@ -31,7 +32,7 @@ internal sealed partial class BackupScheduler(
     private readonly ScheduledArchive _archive = new(client, logger);
     private readonly SemaphoreSlim _wake = new(0);
     private volatile ScheduleRecord? _record;
-    private volatile FailedBackup? _failure;
+    private volatile FailedBackup? _failure, _pruneFailure;
 
     private sealed record FailedBackup(BackupSchedule Schedule, DateTimeOffset At, string Message);
 
@@ -84,8 +85,15 @@ internal sealed partial class BackupScheduler(
         current.Store is null ? "No backup store is chosen: the setting backup.store is none."
         : FindStore(current) is null ? $"Node {nodeId} has no backup store named '{current.Store}'." : null;
 
-    public async Task<ScheduleRecord> ReadAsync(BackupSchedule current, CancellationToken cancellationToken) =>
-        _record = await ScheduleRecord.ReadAsync(client, current, cancellationToken).ConfigureAwait(false);
+    public async Task<ScheduleRecord> ReadAsync(BackupSchedule current, CancellationToken cancellationToken)
+    {
+        ScheduleRecord record = _record = await ScheduleRecord.ReadAsync(client, current, cancellationToken).ConfigureAwait(false);
+
+        // The metric of the last backup's age must not vanish with a restart, or an alert on it could not fire.
+        if (record.LastBackup is { } last)
+            client.Context.Instruments.BackedUp(new Timestamp((ulong)last.ToUnixTimeMilliseconds() << Timestamp.CounterBits));
+        return record;
+    }
 
     /// <summary>Makes a backup now, after one that is in progress on any node. The schedule continues from it.</summary>
     public async Task<BackupInfo> BackUpNowAsync(BackupSchedule current, bool isFull, CancellationToken cancellationToken)
@@ -128,6 +136,13 @@ internal sealed partial class BackupScheduler(
                 "Make sure that the nodes can write to the store, and run `shardforge backup now`."));
         }
 
+        if (_pruneFailure is { } pruning && pruning.Schedule == current && !(record.LastPruned > pruning.At))
+        {
+            problems.Add(HealthProblem.Degraded(HealthProblemKinds.TaskFailing, nodeId,
+                $"Node {nodeId} could not remove old backups from '{current.Store}': {pruning.Message}",
+                "Make sure that the nodes may delete from the store, and run `shardforge backup now --full`."));
+        }
+
         if (current.IsArchiving && _archive.FindProblem(record, Now) is { } stopped)
         {
             problems.Add(Stopped($"The archive to '{current.Store}' has stopped. {stopped}",
@@ -149,7 +164,7 @@ internal sealed partial class BackupScheduler(
         {
             // The cluster's clock decides, because it also dates the backups. A node's own clock could make every round find one due.
             DateTimeOffset now = (await client.TakeTimestampAsync(stopping).ConfigureAwait(false)).Time;
-            if (now < current.NextDue(record) && record.BegunOn is null)
+            if (!current.IsDue(record, now))
                 return;
             HeldLease lease = await HeldLease.TryTakeAsync(client, LeaseName, TimeSpan.Zero, stopping).ConfigureAwait(false);
             await using (lease.ConfigureAwait(false))
@@ -159,7 +174,7 @@ internal sealed partial class BackupScheduler(
 
                 // With the lease in hand, a backup that is marked as begun was interrupted.
                 record = await ReadAsync(current, stopping).ConfigureAwait(false);
-                if (now >= current.NextDue(record) || record.BegunOn is not null)
+                if (current.IsDue(record, now))
                     await BackUpAsync(current, record, store, isFull: false, lease, stopping).ConfigureAwait(false);
             }
         }
@@ -190,16 +205,20 @@ internal sealed partial class BackupScheduler(
         catch (Exception error) when (!lease.Lost.IsCancellationRequested && !stopping.IsCancellationRequested)
         {
             // Whatever a store throws is caught, because backups that stop silently are missed only at a restore.
-            bool isCancelled = cancellationToken.IsCancellationRequested;
+            bool isCancelled = cancellationToken.IsCancellationRequested || BackgroundTasks.IsCancellation(error);
             if (!isCancelled)
             {
                 _failure = new FailedBackup(current, Now, error.Message);
                 LogFailed(logger, current.Store!, error);
             }
 
-            await RecordAsync(
-                current, before => before with { BegunOn = null, FailedOn = isCancelled ? before.FailedOn : nodeId }, stopping)
-                .ConfigureAwait(false);
+            DateTimeOffset? cancelledAt = BackgroundTasks.IsCancellation(error) ? client.Context.Timestamps.LastKnown.Time : null;
+            await RecordAsync(current, before => before with
+            {
+                BegunOn = null,
+                FailedOn = isCancelled ? before.FailedOn : nodeId,
+                CancelledAt = cancelledAt ?? before.CancelledAt,
+            }, stopping).ConfigureAwait(false);
             throw;
         }
 
@@ -210,6 +229,7 @@ internal sealed partial class BackupScheduler(
         {
             BegunOn = null,
             FailedOn = null,
+            CancelledAt = null,
             LastBackup = at,
             LastFull = made.IsFull ? at : before.LastFull,
         }, stopping).ConfigureAwait(false);
@@ -230,6 +250,7 @@ internal sealed partial class BackupScheduler(
         }
         catch (Exception error) when (!cancellationToken.IsCancellationRequested)
         {
+            _pruneFailure = new FailedBackup(current, at, error.Message);
             LogNotPruned(logger, current.Store!, error);
         }
     }

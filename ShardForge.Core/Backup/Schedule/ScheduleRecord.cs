@@ -25,6 +25,9 @@ internal sealed record ScheduleRecord(string Store, string Chain, DateTimeOffset
     /// <summary>The node on which the last attempt failed, or null if that attempt succeeded.</summary>
     public string? FailedOn { get; init; }
 
+    /// <summary>When a backup was last cancelled, or null if one has been completed since.</summary>
+    public DateTimeOffset? CancelledAt { get; init; }
+
     /// <summary>Reads the record of the schedule's store and chain, and creates it if there is none.</summary>
     public static async Task<ScheduleRecord> ReadAsync(StoreClient client, BackupSchedule schedule, CancellationToken cancellationToken)
     {

@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Globalization;
 
 namespace ShardForge.Cli;
@@ -5,6 +6,11 @@ namespace ShardForge.Cli;
 /// <summary>Formats numbers and times for table cells, independently of the culture.</summary>
 internal static class Cell
 {
+    /// <summary>Users' texts may contain line breaks, tabs and a terminal's escape sequences, which become spaces.</summary>
+    [return: NotNullIfNotNull(nameof(text))]
+    public static string? Text(string? text) =>
+        text is null ? null : string.Concat(text.Select(static letter => char.IsControl(letter) ? ' ' : letter));
+
     public static string? Of(long? number) => number?.ToString(CultureInfo.InvariantCulture);
 
     public static string? Of(double? number) => number?.ToString("0.###", CultureInfo.InvariantCulture);

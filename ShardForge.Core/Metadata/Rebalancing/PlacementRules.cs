@@ -22,16 +22,19 @@ internal sealed class PlacementRules(string[] required, string[] forbidden)
                 .All(alternatives => alternatives.Any(label => NodeLabels.Has(labels, label))));
 
     /// <summary>Explains why too few nodes satisfy the rules, or returns null if there are enough.</summary>
-    public string? WhyUnmet(ClusterState state)
+    /// <remarks>With <paramref name="isReachable"/>, only the nodes that are up count.</remarks>
+    public string? WhyUnmet(ClusterState state, Func<string, bool>? isReachable = null)
     {
         if (IsEmpty)
             return null;
-        string[] allowed = [.. state.Nodes.Where(node => node.IsActive && Allows(node.Labels)).Select(static node => node.NodeId)];
-        int wanted = Math.Min(state.ReplicationFactor, state.Nodes.Count(static node => node.IsActive));
+        NodeInfo[] active = [.. state.Nodes.Where(node => node.IsActive && isReachable?.Invoke(node.NodeId) != false)];
+        string[] allowed = [.. active.Where(node => Allows(node.Labels)).Select(static node => node.NodeId)];
+        int wanted = Math.Min(state.ReplicationFactor, active.Length);
         if (allowed.Length >= wanted)
             return null;
         string nodes = allowed.Length == 0 ? "no node" : $"only {string.Join(", ", allowed)}";
-        return $"The placement rules ({this}) admit {nodes}, but each shard needs {(wanted == 1 ? "1 replica" : $"{wanted} replicas")}.";
+        return $"The placement rules ({this}) admit {nodes}{(isReachable is null ? "" : " of the nodes that are up")}, "
+            + $"but each shard needs {(wanted == 1 ? "1 replica" : $"{wanted} replicas")}.";
     }
 
     public override string ToString()

@@ -164,7 +164,7 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
         }
 
         PlacementRules rules = PlacementRules.Of(state);
-        if (rules.WhyUnmet(state) is { } unmet)
+        if ((rules.WhyUnmet(state) ?? rules.WhyUnmet(state, core.IsReachable)) is { } unmet)
         {
             yield return HealthProblem.Degraded(HealthProblemKinds.Placement, node: null, unmet,
                 "Add nodes with the right labels, relax the rules, or lower replication.factor.");

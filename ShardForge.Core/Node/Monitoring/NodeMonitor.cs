@@ -73,7 +73,7 @@ internal sealed class NodeMonitor
                 if (round % RoundsPerLoadSample == 0)
                     _load.Sample();
                 if (round % RoundsPerCertificateLoad == 0)
-                    Own.LoadCertificate();
+                    Own.LoadCertificates();
                 await Peers.PollAsync(_core.Metadata.State).ConfigureAwait(false);
                 _core.Tasks.NoteSuccess(TaskName);
             }
@@ -114,7 +114,7 @@ internal sealed class NodeMonitor
     {
         VolumeSpace? space = _disk.Measure();
         _disk.Review();
-        Own.LoadCertificate();
+        Own.LoadCertificates();
         List<ReplicaReport> replicas = [];
         List<StorageStatistics> engines = [];
         foreach (ShardReplica replica in _replicas.Shards)

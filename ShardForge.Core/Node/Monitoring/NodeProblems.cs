@@ -1,18 +1,17 @@
-using System.Security.Cryptography.X509Certificates;
 using ShardForge.Metadata;
 using ShardForge.Transactions.History;
 
 namespace ShardForge.Node.Monitoring;
 
 /// <summary>Finds the health problems that only this node can see. <see cref="PeerHealth"/> carries them to the other nodes.</summary>
-/// <remarks>Only <see cref="LoadCertificate"/> does I/O. Thread-safe.</remarks>
+/// <remarks>Only <see cref="LoadCertificates"/> does I/O. Thread-safe.</remarks>
 internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHealth disk, ReplicaLag lag, SnapshotWatch snapshots)
 {
-    /// <summary>A certificate is reported this long before it expires, or in the last tenth of its life if that is shorter.</summary>
-    private static readonly TimeSpan s_certificateWarning = TimeSpan.FromDays(14);
+    // The sample alert on held history fires at the same age.
+    private static readonly TimeSpan s_longSnapshot = TimeSpan.FromHours(6);
 
+    private readonly WatchedCertificate[] _certificates = [.. WatchedCertificate.AllOf(core.Config)];
     private volatile Func<IEnumerable<HealthProblem>>[] _sources = [];
-    private volatile Validity? _certificate;
 
     /// <summary>
     /// Adds a source of problems, while the node is being wired. The source is called for every status, on any thread, and must answer from
@@ -41,14 +40,20 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
                 "Synchronize the clocks of all nodes, for example with NTP."));
         }
 
-        if (snapshots.Look().Problem is { } idleScans)
-            problems.Add(HealthProblem.Degraded(HealthProblemKinds.HistoryHeld, node, idleScans, SnapshotWatch.Remedy));
-        if (DescribeCertificate() is { } certificate)
+        (TimeSpan? oldestAge, string? idleScans) = snapshots.Look();
+        if (idleScans is not null)
         {
-            problems.Add(HealthProblem.Degraded(HealthProblemKinds.Certificate, node, $"The certificate of node {node} {certificate}",
-                "Give the node a valid certificate in PeerTls. Without one, it cannot open new connections to other nodes."));
+            problems.Add(HealthProblem.Degraded(HealthProblemKinds.HistoryHeld, node, idleScans, SnapshotWatch.Remedy));
+        }
+        else if (oldestAge > s_longSnapshot)
+        {
+            problems.Add(HealthProblem.Degraded(HealthProblemKinds.HistoryHeld, node,
+                $"A transaction or scan on node {node} has been open for {(int)oldestAge.Value.TotalHours} hours, and every value since "
+                + "then is kept for it.", "Let it finish, or find it with `shardforge sessions list` and terminate it."));
         }
 
+        DateTime now = core.Config.TimeProvider.GetUtcNow().UtcDateTime;
+        problems.AddRange(_certificates.Select(each => each.FindProblem(node, now)).OfType<HealthProblem>());
         if (core.Resources.Reads.IsDirectRefused)
         {
             problems.Add(HealthProblem.Degraded(HealthProblemKinds.DirectReads, node,
@@ -62,35 +67,8 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
         return problems;
     }
 
-    /// <summary>Loads the certificate, which may have been renewed. This calls the user's function or reads a file.</summary>
-    public void LoadCertificate()
-    {
-        if (core.Config.PeerTls is not { } tls)
-            return;
-        try
-        {
-            X509Certificate2 certificate = tls.Certificate();
-            _certificate = new Validity(certificate.NotBefore.ToUniversalTime(), certificate.NotAfter.ToUniversalTime(), Error: null);
-        }
-        catch (Exception error)
-        {
-            _certificate = new Validity(default, default, error.Message);
-        }
-    }
-
-    private string? DescribeCertificate()
-    {
-        if (_certificate is not { } valid)
-            return null;
-        if (valid.Error is { } error)
-            return $"cannot be loaded: {ProblemText.Sentence(error)}";
-        DateTime now = core.Config.TimeProvider.GetUtcNow().UtcDateTime;
-        TimeSpan left = valid.Until - now;
-        return now < valid.From ? $"is not valid before {valid.From:u}."
-            : left <= TimeSpan.Zero ? $"expired at {valid.Until:u}."
-            : left < s_certificateWarning && left < (valid.Until - valid.From) / 10 ? $"expires at {valid.Until:u}."
-            : null;
-    }
+    /// <summary>Loads the certificates, which may have been renewed. This calls the user's functions or reads files.</summary>
+    public void LoadCertificates() => Array.ForEach(_certificates, static each => each.Load());
 
     // A failed log stops all replicas for the same reason, which makes one problem.
     private IEnumerable<HealthProblem> FindStopped(ClusterState state) =>
@@ -124,6 +102,4 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
             }
         }
     }
-
-    private sealed record Validity(DateTime From, DateTime Until, string? Error);
 }

@@ -13,6 +13,7 @@ using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
@@ -52,7 +53,14 @@ internal sealed partial class SqlSession
         StatementPlan.Create(statement, catalog, evaluation, parameters);
 
     Task<bool> IExecutorSession.SignalAsync(ServerView server, int processId, bool terminates, CancellationToken cancellationToken) =>
-        Engine.Clients.SignalAsync(server, processId, terminates ? ClientSignal.Terminate : ClientSignal.Cancel, cancellationToken);
+        IsObserver ? throw RefuseAction(terminates ? "pg_terminate_backend" : "pg_cancel_backend")
+        : Engine.Clients.SignalAsync(server, processId, terminates ? ClientSignal.Terminate : ClientSignal.Cancel, cancellationToken);
+
+    /// <summary>Whether the session may not act on other sessions or on statistics, as a read-only transaction may.</summary>
+    public bool IsObserver { get; set; }
+
+    private static SqlException RefuseAction(string function) =>
+        new(SqlState.ReadOnlyTransaction, $"cannot execute {function}() in a read-only session");
 
     async ValueTask<int[]> IExecutorSession.FindBlockersAsync(int processId, StatementRun run)
     {
@@ -62,7 +70,8 @@ internal sealed partial class SqlSession
     }
 
     ValueTask<SqlValue> IExecutorSession.CallMonitoringAsync(string function, SqlValue[] arguments, bool isByName, StatementRun run) =>
-        MonitoringFunctions.CallAsync(function, arguments, isByName, run);
+        IsObserver && function == "pg_stat_statements_reset" ? throw RefuseAction(function)
+        : MonitoringFunctions.CallAsync(function, arguments, isByName, run);
 
     void IPgCatalogSession.Notify(string channel, string payload) => Channels.Notify(channel, payload);
 

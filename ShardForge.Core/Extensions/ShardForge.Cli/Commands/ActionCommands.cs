@@ -85,7 +85,7 @@ internal static class ActionCommands
         if (session.Output.IsJson)
             await session.Output.WriteJsonAsync(action, CliJson.Default.AdminAction);
         else if (action.IsPossible)
-            await session.Output.WriteLineAsync(action.Text);
+            await session.Output.WriteLineAsync(Cell.Text(action.Text));
         if (!session.Output.IsJson && action.Moves.Count > 0)
         {
             await session.Output.WriteRowsAsync(

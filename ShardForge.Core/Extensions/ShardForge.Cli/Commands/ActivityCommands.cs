@@ -115,13 +115,9 @@ internal static class ActivityCommands
     private static async Task<int> WriteAsync<T>(
         Session session, ClusterListing<T> listing, JsonTypeInfo<IReadOnlyList<T>> type, string[] columns, Func<T, string?[]> row)
     {
-        await session.Output.WriteListAsync(listing.Items, type, columns, item => Array.ConvertAll(row(item), OneLine));
+        await session.Output.WriteListAsync(listing.Items, type, columns, item => Array.ConvertAll(row(item), Cell.Text));
         foreach (string warning in listing.Warnings)
             await session.TellAsync($"{warning}");
         return listing.Warnings.Count == 0 ? ExitCode.Done : ExitCode.Difference;
     }
-
-    // Users' texts may contain line breaks, tabs and a terminal's escape sequences.
-    private static string? OneLine(string? text) =>
-        text is null ? null : string.Concat(text.Select(static letter => char.IsControl(letter) ? ' ' : letter));
 }

@@ -57,7 +57,7 @@ internal static class ClusterCommands
         Option<bool> hot = new("--hot") { Description = "Sort by reads and writes, busiest first." };
         Option<bool> problems = new("--problems")
         {
-            Description = "Only shards without a leader, or with a stopped or lagging replica.",
+            Description = "Only shards without a leader, or with a missing, stopped or lagging replica.",
         };
         ToolCommand command = new("shards", "Lists the shards: their slots, leaders and replicas.",
             "shardforge shards --data /var/lib/orders --problems")
@@ -66,9 +66,11 @@ internal static class ClusterCommands
         };
         return host.RunOnNode(command, async (session, admin, token) =>
         {
-            IEnumerable<ShardOverview> shards = (await admin.GetStatusAsync(token)).Shards;
+            ClusterOverview status = await admin.GetStatusAsync(token);
+            IEnumerable<ShardOverview> shards = status.Shards;
+            HashSet<int> named = [.. status.ProblemDetails.SelectMany(static problem => problem.Shards)];
             if (session.Get(problems))
-                shards = shards.Where(HasProblem);
+                shards = shards.Where(shard => named.Contains(shard.Id) || HasProblem(shard));
             if (session.Get(hot))
                 shards = shards.OrderByDescending(static shard => shard.Reads + shard.Writes);
             string[] columns = ["shard", "slots", "leader", "replicas", "size", "reads", "writes"];
@@ -112,6 +114,7 @@ internal static class ClusterCommands
                 one.Id, Cell.Of(one.Since), Cell.Of(one.Locks), Cell.Of(one.Awaited), Cell.Of(one.ProcessId), one.Node,
                 Cell.Of(session.Console.Time.GetUtcNow() - one.Since), string.Join(' ', one.WaitsFor),
             ]);
+            await TellSilentNodesAsync(session, admin, token);
             return ExitCode.Done;
         });
 
@@ -126,9 +129,10 @@ internal static class ClusterCommands
             await session.Output.WriteListAsync(locks, CliJson.Default.IReadOnlyListLock, columns, static held =>
             [
                 held.Key, held.Shard == 0 ? null : Cell.Of(held.Shard), held.Transaction, Cell.Of(held.Since), Cell.Of(held.IsAwaited),
-                held.Kind, held.Mode, held.Index is null ? held.Table : $"{held.Table} ({held.Index})", Cell.Of(held.ProcessId), held.Node,
-                Cell.Of(!held.IsWaiting), string.Join(' ', held.WaitsFor),
+                held.Kind, held.Mode, Cell.Text(held.Index is null ? held.Table : $"{held.Table} ({held.Index})"), Cell.Of(held.ProcessId),
+                held.Node, Cell.Of(!held.IsWaiting), string.Join(' ', held.WaitsFor),
             ]);
+            await TellSilentNodesAsync(session, admin, token);
             return ExitCode.Done;
         });
 
@@ -150,6 +154,16 @@ internal static class ClusterCommands
                     [[Cell.Of(place.Shard), Cell.Of(place.Slot), place.Leader, string.Join(' ', place.Replicas)]]);
             return place.Leader is null ? ExitCode.Difference : ExitCode.Done;
         });
+    }
+
+    private static async Task TellSilentNodesAsync(Session session, IClusterAdmin admin, CancellationToken cancellationToken)
+    {
+        ClusterOverview status = await admin.GetStatusAsync(cancellationToken);
+        foreach (HealthProblem problem in status.ProblemDetails
+            .Where(static problem => problem.Kind is HealthProblemKinds.NodeGone or HealthProblemKinds.NodeSilent))
+        {
+            await session.TellAsync($"The locks of node {problem.Node} may be missing. {problem.Text}");
+        }
     }
 
     internal static string Describe(SlotSpan slots) => $"{Cell.Of(slots.First)}-{Cell.Of(slots.Last)}";

@@ -132,7 +132,7 @@ internal static class RecoverCommand
 
         ConsistencyReport found = await created.Admin.CheckAsync(cancellationToken);
         foreach (ConsistencyProblem problem in found.Problems)
-            await session.TellAsync($"{problem.Table}, {problem.Name}: {problem.Description} ({problem.Count:N0} times).");
+            await session.TellAsync($"{Cell.Text($"{problem.Table}, {problem.Name}: {problem.Description}")} ({problem.Count:N0} times).");
         string result = found.IsConsistent ? "Every transaction is whole, and all indexes and constraints hold."
             : "The recovered tables are inconsistent. If a shard was taken for idle, try again with --strict.";
         await session.TellAsync($"{result}");

@@ -42,6 +42,10 @@ internal sealed class NodeServer(WebApplication app) : IAsyncDisposable
     /// <summary>Creates loggers that write to standard error. The section <c>Logging</c> of the settings can change their levels.</summary>
     public static ILoggerFactory CreateLoggers(IConfiguration settings, LogLevel level) => LoggerFactory.Create(logging => logging
         .SetMinimumLevel(level)
+
+        // Slow statements are logged only on request, and the console's actions are a record of who did what.
+        .AddFilter("ShardForge.Sql", level == LogLevel.Warning ? LogLevel.Information : level)
+        .AddFilter("ShardForge.Console", level == LogLevel.Warning ? LogLevel.Information : level)
         .AddConfiguration(settings.GetSection("Logging"))
         .AddFilter("Microsoft", LogLevel.Warning)
 

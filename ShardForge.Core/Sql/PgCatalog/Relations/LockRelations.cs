@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.Types.Cell;
 
@@ -47,8 +48,14 @@ internal static class LockRelations
         ["waitstart"] = static row => Optional(row.WaitingSince),
     };
 
-    public static async ValueTask LoadAsync(ServerView server, StatementRun run) =>
-        server.Loaded.Waits ??= await server.OwnSession.Engine.Locks.CollectAsync(run.Cancellation).ConfigureAwait(false);
+    public static async ValueTask LoadAsync(ServerView server, StatementRun run)
+    {
+        if (server.Loaded.Waits is not null)
+            return;
+        ClusterLocks locks = server.OwnSession.Engine.Locks;
+        WaitForGraph graph = await locks.CollectAsync(run.Cancellation).ConfigureAwait(false);
+        server.Loaded.Waits = ActivityRelations.Take(server, new Collected<WaitForGraph>(graph, [.. locks.DescribeMissing(graph)]));
+    }
 
     /// <returns>The kind of lock that a session waits for, or null if it waits for none.</returns>
     public static string? WaitEventOf(WaitForGraph graph, int processId) =>

@@ -2,6 +2,7 @@ using System.Text.Json;
 using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Rows.Locks;
@@ -55,6 +56,12 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     /// </summary>
     public async Task<WaitForGraph> CollectAsync(CancellationToken cancellationToken) =>
         (await CollectDirectlyAsync(cancellationToken).ConfigureAwait(false)).ToGraph();
+
+    /// <summary>Returns a warning for each node whose sessions a graph lacks.</summary>
+    public IEnumerable<string> DescribeMissing(WaitForGraph graph) => _peers.State.NodesExcept(_peers.NodeId)
+        .Where(node => !graph.Reports.Any(report => report.Node == node.NodeId))
+        .Select(static node => node.SupportedFeatureLevel < FeatureLevels.Locks
+            ? $"Node {node.NodeId} runs an older version, which does not report its locks." : ClusterMonitor.DescribeSilent(node.NodeId));
 
     /// <summary>Collects the graph for a deadlock check. If some node cannot be reached from here, the others are asked for
     /// theirs.</summary>
