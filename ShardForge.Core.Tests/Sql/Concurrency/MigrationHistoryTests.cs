@@ -2,7 +2,9 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using ShardForge.Testing;
 using ShardForge.Tests.Cluster.Chaos;
+using ShardForge.Tests.Sql.LargeTransactions;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
@@ -116,6 +118,9 @@ public sealed class MigrationHistoryTests
         {
             if (HistoryTests.Choose(cluster, client == 1 ? nemesis.Nodes : nemesis.Well, random) is not { } node)
                 continue;
+
+            // Now and then every write is staged, as those of a large transaction are.
+            node.Staging().BufferBytes = i / 25 % 3 == 1 ? 0 : StagedOutcomes.DefaultBufferBytes;
             if (client > 0)
             {
                 Count(await workload.CallAsync(node, $"{client}/{i}", random));

@@ -2,6 +2,8 @@ using System.Diagnostics;
 using System.Globalization;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.Execution;
+using ShardForge.Tests.Sql.LargeTransactions;
+using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
@@ -24,6 +26,28 @@ public sealed class ScheduleTests
     {
         await using ShardForgeTestCluster cluster = await TestSettings.StartHealthyClusterAsync(nodes);
         await CompareAsync(_ => [cluster.ConnectionStrings()], 30, ReusedKeySchedules.Generate);
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task Schedules_with_staged_writes_run_as_on_PostgreSQL()
+    {
+        await using ShardForgeTestCluster cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);
+        for (int node = 0; node < cluster.Count; node++)
+            cluster[node].Staging().BufferBytes = 0;
+        await CompareAsync(_ => [cluster.ConnectionStrings()], 60);
+    }
+
+    /// <summary>A write may wait for the leases of the node that is cut off, so this run is slow.</summary>
+    [Explicit]
+    [Test]
+    public async Task Schedules_beside_a_node_that_is_cut_off_run_as_on_PostgreSQL()
+    {
+        await using ShardForgeTestCluster cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);
+        await cluster[2].RunAsync("create table leased (id int)");
+        cluster.Partition([0, 1], [2]);
+        await SqlCalls.UntilAsync(async () => await cluster[0].RunAsync("drop table if exists leased").StateAsync() == "done", "leaders");
+        await CompareAsync(_ => [cluster.ConnectionStrings()[..2]], 200);
     }
 
     /// <summary>For long runs, in which PostgreSQL then runs each schedule only once.</summary>
