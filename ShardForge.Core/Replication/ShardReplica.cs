@@ -282,8 +282,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _pointReads.TryGetNow(known, epoch, readAt, out value);
 
     /// <summary>Reads the newest version that this replica has applied. On a follower it may be out of date.</summary>
+    /// <remarks>A commit validates only the version's timestamp, so a replica that may have wrong data gives none (R66).</remarks>
     public bool TryPeek(ReadOnlySpan<byte> key, Epoch epoch, out VersionRead version) =>
-        _pointReads.TryReadApplied(key, epoch, Timestamp.Max, out version);
+        _pointReads.TryReadApplied(key, epoch, Timestamp.Max, out version) && Handle.IsSound;
 
     /// <summary>See <see cref="PointReads.ReadNow"/>.</summary>
     public void ReadNow(ReadBatch batch, Span<int> places, Epoch epoch, Timestamp readAt) =>

@@ -120,10 +120,13 @@ public sealed class PushdownTests
     }
 
     [Category("Slow")]
-    [Test]
-    public async Task Pages_that_span_many_time_slices_return_the_same_rows_during_concurrent_writes([Values(1, 3)] int nodes)
+    [TestCase(1, 1)]
+    [TestCase(3, 1)]
+    [TestCase(3, 3)]
+    public async Task Pages_that_span_many_time_slices_return_the_same_rows_during_concurrent_writes(int nodes, int replicas)
     {
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, ShardCount = 3 });
+        await using ShardForgeTestCluster cluster =
+            await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, ShardCount = 3, ReplicationFactor = replicas });
         await using ShardForgeConnection reader = await cluster[0].OpenAsync(
             "create table t (id int primary key, a int); insert into t select i, i from generate_series(1, 4000) i");
         await reader.RunAsync("begin isolation level repeatable read");
@@ -141,9 +144,9 @@ public sealed class PushdownTests
 
     [Category("Slow")]
     [Test]
-    public async Task Queries_on_a_sharded_table_match_the_same_queries_on_a_subquery_of_its_rows()
+    public async Task Queries_on_a_sharded_table_match_the_same_queries_on_a_subquery_of_its_rows([Values(1, 3)] int replicas)
     {
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ReplicationFactor = replicas });
         await using ShardForgeConnection connection = await cluster[1].Sql.OpenConnectionAsync();
         await SqlAnswers.AnswerAsync(
             connection,

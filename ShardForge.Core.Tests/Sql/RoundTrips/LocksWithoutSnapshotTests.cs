@@ -1,5 +1,8 @@
+using ShardForge.Node;
+using ShardForge.Routing;
 using ShardForge.Sql;
 using ShardForge.Testing;
+using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Sql.Concurrency;
 using ShardForge.Tests.Sql.SchemaChanges;
 
@@ -90,6 +93,20 @@ public sealed class LocksWithoutSnapshotTests
             (string text, string answer) = steps[step % steps.Length];
             Assert.That(await node.RunAsync(text), Is.EqualTo(answer), $"step {step}");
         }
+    }
+
+    [Test]
+    public async Task R93_A_follower_that_differs_from_the_others_gives_no_guess()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(HealthWaits.Calm with { ShardCount = 1 });
+        await cluster[0].PutAsync("k", "v");
+        NodeRuntime follower = cluster[(cluster.LeaderOf("k"u8.ToArray()) + 1) % 3].Node;
+        LocalReads local = follower.Client.Context.Local!;
+        await SqlCalls.UntilAsync(
+            () => Task.FromResult(local.TryPeekAtFollower("k"u8, out _, out _) && local.SeemsAbsent("other"u8, out _)), "a guess");
+        follower.Replicas.Single().Handle.Divergence = "It differs.";
+
+        Assert.That((local.TryPeekAtFollower("k"u8, out _, out _), local.SeemsAbsent("other"u8, out _)), Is.EqualTo((false, false)));
     }
 
     [Test]

@@ -31,6 +31,7 @@ public sealed class RoundTripBudgetTests
             create table item (id int primary key, n int);
             create table note (id int generated always as identity primary key, body text);
             create table job (id int primary key, state text);
+            create table large (id int primary key, n int); insert into large select i, i from generate_series(1, 3000) i;
             insert into customer select i, 'c' || i from generate_series(1, 20) i;
             insert into product select i, i from generate_series(1, 20) i;
             insert into sale (customer, product) select 1 + i % 20, 1 + i % 7 from generate_series(1, 100) i;
@@ -50,6 +51,7 @@ public sealed class RoundTripBudgetTests
     [TestCase("select id from sale where customer = 3", 1.7)]
     [TestCase("select name, (select count(*) from sale where customer = c.id) from customer c order by id limit 10", 1.7)]
     [TestCase("select name, price from sale s join customer c on c.id = s.customer join product p on p.id = s.product", 1.7)]
+    [TestCase("select (select count(*) from large), (select sum(n) from large where id > 5)", 1.7)]
     [TestCase("update item set n = n + 1 where id = 7", 1)]
     [TestCase("insert into item values (7, 0) on conflict (id) do update set n = 1", 1)]
     [TestCase("insert into note (body) values ('a')", 1.7)]
@@ -151,6 +153,12 @@ public sealed class RoundTripBudgetTests
         Assert.That(plan, Does.Match("Round Trips: [0-9]+ Planning Time"));
         return plan.Contains("Round Trips: 1 ", StringComparison.Ordinal) || plan.Contains("Round Trips: 2 ", StringComparison.Ordinal);
     }, "a timestamp and a barrier");
+
+    [TestCase("select 1", 0)]
+    [TestCase("select name from customer where id = 7", 0.7)]
+    public Task Explain_analyze_counts_the_path_that_the_query_takes(string text, double bound) =>
+        RequireMeanAsync(bound, async connection => int.Parse(
+            (await connection.RunAsync($"explain analyze {text}")).Split("Round Trips: ")[1].Split(' ')[0], CultureInfo.InvariantCulture));
 
     private Task RequireAsync(double bound, Func<ShardForgeConnection, Task> work, string? prepare = null) =>
         RequireMeanAsync(bound, connection => TripCalls.CountAsync(() => work(connection)), prepare);

@@ -59,6 +59,14 @@ internal sealed class FollowerReads(ReplicaCore core, PointReads points, ScanRea
     {
         try
         {
+            if (read.Request is ScanRequest { Program: not null } scan)
+            {
+                ShardShape shape = Core.Shape;
+                return Core.Fault is null && read.Epoch == shape.Epoch && MayRead(scan.ReadAt)
+                    && await scans.ReadInTurnsAsync(shape, scan, cancellationToken).ConfigureAwait(false) is { Status: ShardStatus.Ok } page
+                    ? page : null;
+            }
+
             return read.Request is ScanRequest ? Read(read) : await points.DeferAsync(
                 (Reads: this, Call: read), static state => state.Reads.Read(state.Call), cancellationToken).ConfigureAwait(false);
         }

@@ -39,26 +39,30 @@ internal sealed class ScanReads(
             ShardResponse? early = Rules.R07ReadsAfterTheWait ? null : ReadPage(shape, request);
             if (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false) && Rules.R09WaitersMoveOn)
                 return NotLeader();
-            if (early is not null)
-                return early;
-
-            // The engine now has all versions of the range up to the timestamp, so the page may pause and resume even if leadership
-            // changes.
-            ScanPage page = new(request, takesTurns: true);
-            while (true)
-            {
-                ShardResponse response;
-                using (ColdWaits.Watch(cancellationToken))
-                    response = ReadOn(shape, request, page);
-                if (!page.IsPaused || response.Status != ShardStatus.Ok)
-                    return response;
-                await ThreadPoolYield.Wait();
-                page.IsPaused = false;
-            }
+            return early ?? await ReadInTurnsAsync(shape, request, cancellationToken).ConfigureAwait(false);
         }
         catch (OperationCanceledException error)
         {
             return Responses.TimedOut("writes in the range", error);
+        }
+    }
+
+    /// <summary>
+    /// Reads a page at a timestamp up to which the engine has all versions of the range. The page may therefore pause and resume, even if
+    /// leadership changes.
+    /// </summary>
+    public async ValueTask<ShardResponse> ReadInTurnsAsync(ShardShape shape, ScanRequest request, CancellationToken cancellationToken)
+    {
+        ScanPage page = new(request, takesTurns: true);
+        while (true)
+        {
+            ShardResponse response;
+            using (ColdWaits.Watch(cancellationToken))
+                response = ReadOn(shape, request, page);
+            if (!page.IsPaused || response.Status != ShardStatus.Ok)
+                return response;
+            await ThreadPoolYield.Wait();
+            page.IsPaused = false;
         }
     }
 

@@ -42,6 +42,10 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
         && (run.Context.Server?.Session as IRowsSession)?.Engine.Locality.Current is { IsSingleNode: false } shards
             ? Math.Clamp(RequestsMax / shards.All, WindowMin, WindowMax) : 0;
 
+    /// <summary>Returns how many rows an index scan fetches first. If some shards have no replica here, each batch is a trip.</summary>
+    public static int FirstBatchOf(StatementRun run) =>
+        (run.Context.Server?.Session as IRowsSession)?.Engine.Locality.Current.Remote > 0 ? EntriesMax : 1;
+
     public async ValueTask ReadRangesAsync(List<PlacedRange> ranges, bool isReverse, int entriesMax)
     {
         ScanOptions options = new() { Reverse = isReverse, Limit = entriesMax };

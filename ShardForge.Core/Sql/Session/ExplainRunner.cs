@@ -8,6 +8,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.FastPath;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -94,9 +95,12 @@ internal sealed class ExplainRunner
                 cancellationToken.ThrowIfCancellationRequested();
         }
 
-        using Interrupts.Scope interrupts = Interrupts.Watch(cancellationToken);
+        TimeSpan execution = Stopwatch.GetElapsedTime(begun);
         int? roundTrips = _hasSummary && _isAnalyze && session.Engine.Monitor.HasPeers ? RoundTripCounter.Current?.Sequential : null;
-        return Show(plan, planning, Stopwatch.GetElapsedTime(begun), roundTrips);
+        if (roundTrips > 0 && session.Transaction.Status == TransactionStatus.Idle)
+            roundTrips = await FastPathRunner.CountTripsAsync(session, script, plan).ConfigureAwait(false) ?? roundTrips;
+        using Interrupts.Scope interrupts = Interrupts.Watch(cancellationToken);
+        return Show(plan, planning, execution, roundTrips);
     }
 
     private StatementResult Show(StatementPlan plan, TimeSpan planning, TimeSpan execution, int? roundTrips)

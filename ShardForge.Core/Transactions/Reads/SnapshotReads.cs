@@ -11,8 +11,7 @@ namespace ShardForge.Transactions.Reads;
 
 /// <summary>Reads at a timestamp whose snapshot the caller keeps open. These reads are not validated at commit.</summary>
 /// <remarks>
-/// Each read is tried on this node first (<see cref="LocalReads"/>), and again after a read barrier (R80). A pushdown scan goes to the
-/// leaders, so that all nodes share its work. Thread-safe.
+/// Each read is tried on this node first (<see cref="LocalReads"/>), and again after a read barrier (R80). Thread-safe.
 /// </remarks>
 internal sealed class SnapshotReads(TransactionContext context)
 {
@@ -25,7 +24,7 @@ internal sealed class SnapshotReads(TransactionContext context)
     // Each buffered write divides a pushdown scan's range, which costs another request to every shard.
     private const int OwnWritesOfProgramMax = 32;
 
-    private readonly ScanSettings _settings = new(context.StartDeadline, context.Limits.ScanPageBytesMax);
+    private readonly ScanSettings _settings = new(context.StartDeadline, context.Limits.ScanPageBytesMax, FromNearest: true);
 
     /// <summary>
     /// Reads a key locally, and returns false if that needs a request. Pass <see cref="Timestamp.Max"/> for the newest value.
@@ -223,7 +222,7 @@ internal sealed class SnapshotReads(TransactionContext context)
 
     private IAsyncEnumerable<KeyValuePair<byte[], byte[]>> AskAsync(
         PlacedRange range, Timestamp readAt, bool reverse, long wanted, CancellationToken cancellationToken) =>
-        new MergedScan(context.Router, _settings with { FromNearest = true })
+        new MergedScan(context.Router, _settings)
             .RunAsync(range, _ => new(readAt), reverse, (int)Math.Min(wanted, PageEntriesMax), cancellationToken);
 
     private sealed class EntryPage(int entriesMax) : List<KeyValuePair<byte[], byte[]>>, IScanResult

@@ -495,7 +495,7 @@ internal sealed class TableScanNode : PlanNode
         ScanOptions options = new() { Reverse = IsReverse, Limit = CountWanted(run, seed) };
         List<SqlValue[]> rows = [];
         List<ReadOnlyMemory<byte>>? keys = null;
-        int batchRows = Math.Clamp(options.Limit ?? 1, 1, BatchRowsMax);
+        int batchRows = Math.Clamp(options.Limit ?? (SecondaryIndex is null ? 1 : PrefetchedReads.FirstBatchOf(run)), 1, BatchRowsMax);
         long batchBytes = 0;
         PrefetchedReads? ahead = PrefetchedIn(run);
         int window = ahead is null && prefixes.Count > 1 ? PrefetchedReads.WindowOf(run) : 0;

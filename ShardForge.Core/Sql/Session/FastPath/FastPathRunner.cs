@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
@@ -63,14 +64,8 @@ internal static class FastPathRunner
     /// <summary>Runs an autocommit query such as <c>select 1</c> under the catalog lease, without a timestamp.</summary>
     public static StatementResult? TryRunWithoutTables(SqlSession session, ScriptRun script, int index, TransactionOptions options)
     {
-        if (script.Text.FindPlan(index) is not { Rows.Node: SingleRowNode, Writes: false, CallsVolatileRoutine: false } plan
-            || script.ComputeParameters is not null || session.HasTemporarySchema
-            || !session.Engine.Catalogs.IsLeased(plan.Catalog, Timestamp.Max)
-            || !PureExpressions.AreStable(plan.Rows.Columns.Select(static column => column.Value)))
-        {
+        if (script.Text.FindPlan(index) is not { } plan || script.ComputeParameters is not null || !NeedsNoSnapshot(session, plan))
             return null;
-        }
-
         EvaluationContext evaluation = session.CreateContext(plan.Catalog).WithCancellation(script.Cancellation);
         if (!ReferenceEquals(script.Text.GetPlan(index, plan.Catalog, script.Parameters, evaluation, session.Settings.View.Key), plan))
             return null;
@@ -85,6 +80,28 @@ internal static class FastPathRunner
             Rows = ResultRows.ReadAsync(plan, run),
         };
     }
+
+    /// <summary>
+    /// Counts the round trips of an autocommit query that needs no snapshot, for EXPLAIN ANALYZE, whose own execution has taken one.
+    /// </summary>
+    /// <returns>Null if the query would take the general path.</returns>
+    public static async ValueTask<int?> CountTripsAsync(SqlSession session, ScriptRun script, StatementPlan plan)
+    {
+        if (NeedsNoSnapshot(session, plan))
+            return 0;
+        if ((plan.FastPaths & FastPaths.PointRead) == FastPaths.None)
+            return null;
+        RoundTripCounter trips = new();
+        trips.Enter();
+        StatementResult? found = await new KeyQuery(plan, TypesOf(script.Parameters), session.Settings.View.Key)
+            .TryRunAsync(session, script.Parameters, store: null, script.Cancellation).ConfigureAwait(false);
+        return found is null ? null : trips.Sequential;
+    }
+
+    private static bool NeedsNoSnapshot(SqlSession session, StatementPlan plan) =>
+        plan is { Rows.Node: SingleRowNode, Writes: false, CallsVolatileRoutine: false } && !session.HasTemporarySchema
+        && session.Engine.Catalogs.IsLeased(plan.Catalog, Timestamp.Max)
+        && PureExpressions.AreStable(plan.Rows.Columns.Select(static column => column.Value));
 
     private static List<SqlValue[]>? TryRunTimed(
         SqlSession session, KeyQuery query, StatementShape shape, StatementParameter[] parameters, List<SqlValue[]> room)
