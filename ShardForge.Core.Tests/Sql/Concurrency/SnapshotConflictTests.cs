@@ -73,6 +73,8 @@ public sealed class SnapshotConflictTests
     [TestCase("delete from t where n = 7 returning id", "1")]
     [TestCase("update t set n = 1 where id = 1", "40001")]
     [TestCase("delete from t where n = 0", "40001")]
+    [TestCase("update t set n = 1 from (values (7), (0)) v (x) where n = x and id = 1", "40001")]
+    [TestCase("analyze t", "")]
     [TestCase("insert into child values (1)", "40001")]
     [TestCase("fetch 1 from locking", "40001")]
     [TestCase("fetch all from plain", "1|0 2|0")]

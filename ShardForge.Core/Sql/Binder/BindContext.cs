@@ -110,7 +110,10 @@ internal abstract class BindContext
         TableLocks[at] = TableLocks[at].Mode < mode ? new TableLock(table, mode) : TableLocks[at];
     }
 
-    public bool CallsVolatileRoutine { get; set; }
+    /// <summary>Whether each row must be done before the next is begun. A write that reads the numbers which it draws counts too.</summary>
+    public bool CallsVolatileRoutine { get => field || (Targets.Count > 0 && Sequences.ReadsWhatItDraws); set; }
+
+    public SequenceUse Sequences { get; } = new();
 
     /// <summary>
     /// The bound bodies of inlined functions, so that each is bound once. A null entry means that the function runs as a plan step.

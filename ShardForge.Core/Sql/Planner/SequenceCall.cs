@@ -30,6 +30,11 @@ internal static class SequenceCall
         BoundExpression[] cast = !fits ? throw Unknown() : [.. arguments.Select((argument, i) => plan.Types.Convert(
             argument, s_types[i], TypeModifier.None, i == 0 ? CastContext.Explicit : CastContext.Implicit, call.Position)
                 ?? throw Unknown())];
+        uint oid = cast is [ConstantValue { Value.IsNull: false } named, ..] ? (uint)named.Value.Integer : 0;
+        if (function is "nextval" or "setval")
+            plan.Sequences.NoteDraw(oid);
+        else
+            plan.Sequences.NoteRead(oid);
         int slot = plan.Layout.Allocate();
         SlotValue value = new(SqlTypes.Int8, TypeModifier.None, slot);
         QueryPlan query = new(new SequenceNode(function, cast, slot), [new OutputColumn(function, value)], IsCorrelated: true);
@@ -67,6 +72,7 @@ internal static class SequenceCall
         NextValueNode node = new(plan.Catalog.GetSequence(column.SequenceId!.Value), column.Identity == IdentityKind.None, value.Slot);
         QueryPlan query = new(node, [new OutputColumn("nextval", value)], IsCorrelated: true);
         plan.NeedsLocks = true;
+        plan.Sequences.NoteDraw(node.Oid);
         scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, value.Slot) { Arguments = [] });
         return value;
     }

@@ -76,7 +76,7 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
         await store.Rows.LockSystemKeyAsync(StoredStatistics.KeyOf(table), cancellationToken).ConfigureAwait(false);
         await store.RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
         long now = plan.Evaluation.StatementStart;
-        TableStatistics found = await new TableSampler(table, store.ScanAsync, cancellationToken)
+        TableStatistics found = await new TableSampler(table, store.WithoutFreedKeys().ScanAsync, cancellationToken)
             .AnalyzeAsync(new SessionRandom((ulong)table.Id)).ConfigureAwait(false);
         EvaluationContext asOwner = plan.Evaluation.As(plan.Catalog.Security.GetOwner(Oids.Of(table.Id)));
         if (columns.Length > 0 && found.Rows > 0 && Authorization.FindIndexDenial(asOwner, table, table.Indexes) is { } denial)

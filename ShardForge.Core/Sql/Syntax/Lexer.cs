@@ -37,6 +37,7 @@ internal sealed class Lexer
     private LiteralRows? _lastList;
     private bool _hasUnderscoreInNumber;
     private int _at;
+    private int _signsEnd;            // the end of a run of + and - that are tokens of their own
     private int _positionAt;          // the text index that _position corresponds to
     private int _position = 1;
 
@@ -314,10 +315,16 @@ internal sealed class Lexer
     /// <summary>Reads the longest run of operator characters, except for characters that belong to the next token.</summary>
     private void ReadOperator()
     {
-        int end = _at;
+        int end = _at + 1;
+        if (_at < _signsEnd)
+        {
+            Add(TokenKind.Symbol, _text[_at..end], _at, end);
+            return;
+        }
+
         while (end < _text.Length && OperatorChars.Contains(_text[end], StringComparison.Ordinal))
         {
-            if (end > _at && (StartsComment(end) || StartsParameter(end)))
+            if (StartsComment(end) || StartsParameter(end))
                 break;
             end++;
         }
@@ -325,6 +332,7 @@ internal sealed class Lexer
         // A trailing + or - is a sign, as in a=-1, unless the run has a character that standard SQL operators do not use.
         if (!_text.AsSpan(_at, end - _at).ContainsAny(s_unusualOperatorChars))
         {
+            _signsEnd = end;
             while (end - _at > 1 && _text[end - 1] is '+' or '-')
                 end--;
         }

@@ -159,6 +159,14 @@ internal sealed class StoredTexts(DdlContext context)
         }
     }
 
+    /// <summary>Rewrites the texts of some objects for a renamed column of the relation whose row type they use.</summary>
+    public void RenameField(IEnumerable<long> objects, uint relation, string old, string name) => Rewrite([.. objects], text =>
+    {
+        TokenEdits edits = new(text.Text);
+        text.RenameField(edits, relation, old, name);
+        return edits.ToString();
+    }, static (_, value) => value);
+
     /// <summary>Finishes a catalog change, and rejects it if a stored text no longer binds correctly.</summary>
     public static async ValueTask FinishAndVerifyAsync(DdlContext context)
     {

@@ -60,6 +60,10 @@ internal sealed class AlterRunner(DdlContext context)
         }
 
         AlterSteps steps = new(actions);
+        RowTypeUsers expressions = new(context, table.Id);
+        Array.ForEach(actions, expressions.Follow);
+        if (actions is [RenameColumn])
+            table = context.Change.GetCurrent(table.Id);
         if (actions is [RenameColumn renamed])
             routines.Follow(renamed.Column, renamed.NewName);
         else if (actions.OfType<AddColumn>().Select(static add => add.Column.Name).ToArray() is [_, ..] added)
@@ -67,6 +71,8 @@ internal sealed class AlterRunner(DdlContext context)
         while (steps.Take() is var (action, column))
             table = await RunAsync(table, action, column, steps).ConfigureAwait(false);
         context.Change.Finish();
+        if (Array.Exists(actions, static action => action is AddColumn or RenameColumn))
+            await expressions.VerifyAsync().ConfigureAwait(false);
 
         // Reject the rename if a routine could not be rewritten for it, for example because the column is in a USING clause.
         if (actions is [RenameColumn] && routines.HasUsers)

@@ -143,6 +143,7 @@ internal sealed class ViewBuilder(DdlContext context)
         View view = relation.View!;
         if (action is RenameColumn renamed)
             new RoutineColumns(context, view.Id).Follow(renamed.Column, renamed.NewName);
+        new RowTypeUsers(context, view.Id).Follow(action);
         context.Change.Put(action is RenameColumn rename && relation.GetColumn(rename.Column).Name is var name
             ? view with
             {

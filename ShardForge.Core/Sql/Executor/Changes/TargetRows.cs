@@ -127,6 +127,7 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
     /// </summary>
     private async ValueTask<bool> WasPassedAsync(SqlValue[] row, StatementRun run)
     {
+        run.Transaction.FreedKeys?.RequireOwnRow(KeyOf(row), row[target.ValueSlot].Bytes);
         if (recheck is null || !run.Transaction.Rows.LocksRowsOf(target.Table))
             return false;
         await run.Transaction.Transaction.Staging.RecallAsync([KeyOf(row)], run.Cancellation).ConfigureAwait(false);

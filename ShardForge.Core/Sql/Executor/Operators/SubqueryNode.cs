@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Pushdown;
@@ -58,9 +59,10 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
     {
         SubqueryCache?[]? known = null;
         long rowCount = 0;
+        bool isRowByRow = _isRowByRow || (run.IsRowByRow && queries.Any(static query => query.Query.Node is SequenceNode or NextValueNode));
         await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
-            using (new SequenceBatch(run, _nextValues, rows.Count))
+            using (new SequenceBatch(run, _nextValues, isRowByRow ? 0 : rows.Count))
             {
                 int window = rows.Count > 1 ? PrefetchedReads.WindowOf(run) : 0;
                 for (int at = 0; at < rows.Count; at++)
@@ -77,12 +79,12 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
                             ? await EvaluateAsync(queries[i], known?[i], row, run).ConfigureAwait(false) : SqlValue.Null;
                     }
 
-                    if (_isRowByRow)
+                    if (isRowByRow)
                         yield return [row];
                 }
             }
 
-            if (!_isRowByRow)
+            if (!isRowByRow)
                 yield return rows;
         }
     }

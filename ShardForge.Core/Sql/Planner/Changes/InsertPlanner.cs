@@ -33,13 +33,17 @@ internal sealed class InsertPlanner(PlanContext plan)
         bool[] isGiven = new bool[values.Length];
         PlanNode source = insert.Source is { Body: ValuesBody body, OrderBy: [], Limit: null, Offset: null, With: null }
             && !RowBinder.HasStar(body.Rows[0])
-            ? BindValues(table, ordinals, body, insert, around, values, isGiven)
+            ? BindValuesInOrder(table, ordinals, body, insert, around, values, isGiven)
             : BindQuery(table, ordinals, insert, around, values, isGiven);
         Scope defaults = new(outer: null);
         int[] missing = [.. Enumerable.Range(0, values.Length)
             .Where(i => !isGiven[i] || (insert.OverridesSystemValue == false && table.Columns[i].Identity != IdentityKind.None))];
         foreach (int i in missing)
+        {
             values[i] = _changes.BindDefault(table.Columns[i], defaults);
+            if (table.Columns[i].SequenceId is { } drawn)
+                plan.Sequences.NoteDraw(Oids.Of(drawn));
+        }
 
         // A default that calls a sequence function, such as currval('orders_id_seq'), must see the values that earlier columns drew.
         if (defaults.Subqueries.Count > 0 && missing.Any(i => table.Columns[i].SequenceId is not null))
@@ -134,8 +138,30 @@ internal sealed class InsertPlanner(PlanContext plan)
 
     // ---- VALUES: literals get the types of their columns, and DEFAULT is allowed
 
-    private PlanNode BindValues(
+    /// <summary>Binds the list. If it calls <c>currval</c>, the columns draw their numbers in PostgreSQL's order.</summary>
+    /// <remarks>A single row is computed in the order of the table's columns, and a row of a longer list from left to right.</remarks>
+    private PlanNode BindValuesInOrder(
         Table table, int[] ordinals, ValuesBody body, Insert insert, Scope around, BoundExpression?[] values, bool[] isGiven)
+    {
+        int readCount = plan.Sequences.ReadCount;
+        PlanNode list = BindValues(table, ordinals, body, insert, around, values, isGiven, drawsInList: false);
+        if (plan.Sequences.ReadCount == readCount || !table.Columns.Where((_, i) => !isGiven[i]).Any(static each => each.SequenceId > 0))
+            return list;
+        if (body.Rows is not [var row] || insert.Columns.Any(static target => target.Path is not ColumnReference))
+            return BindValues(table, ordinals, body, insert, around, values, isGiven, drawsInList: true);
+        Scope scope = new(around);
+        foreach ((int i, Column column) in table.Columns.Index().Where(each => isGiven[each.Index] || each.Item.SequenceId is not null))
+        {
+            values[i] = isGiven[i] ? BindValue(column, row[Array.IndexOf(ordinals, i)], isGiven: true, scope)
+                : _changes.BindAnyDefault(column, scope);
+            isGiven[i] = true;
+        }
+
+        return SubqueryBinder.Apply(new SingleRowNode(), scope);
+    }
+
+    private PlanNode BindValues(Table table, int[] ordinals, ValuesBody body, Insert insert, Scope around, BoundExpression?[] values,
+        bool[] isGiven, bool drawsInList)
     {
         Scope scope = new(around);
         int count = body.Rows[0].Count;
@@ -146,7 +172,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             Column column = table.Columns[ordinals[i]];
             bool isDefault = body.Rows.All(row => row.Count > i && row[i] is DefaultValue);
             slots[i] = plan.Layout.Allocate();
-            if (isDefault)
+            if (isDefault && !(drawsInList && column is { SequenceId: not null, Identity: IdentityKind.None }))
                 continue;
             CheckIdentity(column, insert);
             isGiven[ordinals[i]] = true;

@@ -10,13 +10,14 @@ namespace ShardForge.Sql.Types.Functions;
 internal sealed class NumberTemplateReader(string text, NumberTemplate template)
 {
     private readonly StringBuilder _digits = new();
+    private readonly HashSet<string> _kinds = new(template.Pieces, StringComparer.Ordinal);
     private int _at;
     private int? _fractionDigits;       // null until the decimal point is read
     private bool? _isNegative;
 
     private char Next => _at < text.Length ? text[_at] : '\0';
 
-    private bool Has(string piece) => template.Pieces.Contains(piece);
+    private bool Has(string piece) => _kinds.Contains(piece);
 
     public SqlNumeric Read()
     {

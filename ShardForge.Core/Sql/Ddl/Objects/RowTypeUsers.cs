@@ -1,0 +1,58 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.Objects;
+
+/// <summary>
+/// Keeps the defaults, checks and generated columns of tables and domains right while a relation changes whose row type they use.
+/// </summary>
+/// <remarks>Such an expression may list the fields by position, as in <c>row(1, 2)::t</c>, so none may go or change its type.</remarks>
+internal sealed class RowTypeUsers(DdlContext context, long relation)
+{
+    private readonly uint _oid = Oids.Of(relation);
+    private readonly StoredTexts _texts = new(context);
+
+    private long[] Users => field ??= [.. TextUsers.Reaching(context.Catalog, relation, context.Catalog.Objects.GetRelation(relation).Name)
+        .Where(id => BindAll(id).Any(UsesRowType))];
+
+    /// <summary>Rewrites the expressions for a renamed column, and refuses an action that they cannot follow.</summary>
+    public void Follow(AlterAction action)
+    {
+        if (action is RenameColumn renamed && Users.Length > 0)
+        {
+            _texts.RenameField(Users, _oid, renamed.Column, renamed.NewName);
+        }
+        else if (action is DropColumn or SetColumnType && Users is [long first, ..])
+        {
+            string name = context.Catalog.Objects.GetRelation(relation).Name;
+            string user = NamedObject.Find(context.Catalog, Oids.Of(first))!.Name;
+            throw new SqlException(SqlState.FeatureNotSupported,
+                $"cannot alter table \"{name}\" because an expression of \"{user}\" uses its row type");
+        }
+    }
+
+    /// <summary>Refuses a finished change after which one of the expressions no longer binds.</summary>
+    public async ValueTask VerifyAsync()
+    {
+        if (Users.Length > 0)
+            StoredTexts.Verify(context, await context.ReloadAsync().ConfigureAwait(false), Users);
+    }
+
+    private bool UsesRowType(BoundText text) => text.Names.Fields.Exists(field => CatalogTypes.SourceOf(field.Row.Oid) == _oid)
+        || text.Objects.Any(used => (used.Oid & CatalogTypes.RowBit) != 0 && CatalogTypes.SourceOf(used.Oid) == _oid);
+
+    private IEnumerable<BoundText> BindAll(long id)
+    {
+        if (context.Catalog.FindTable(id) is { } table)
+        {
+            return table.Columns.Select(static column => column.Default ?? column.Generated).OfType<string>()
+                .Concat(table.Checks.Select(static check => check.Condition)).Select(text => _texts.Bind(text, table.Columns));
+        }
+
+        return context.Catalog.Defined.Find(Oids.Of(id)) is not UserType domain ? []
+            : domain.Checks.Select(static check => check.Condition).Append(domain.Default).OfType<string>()
+                .Select(text => _texts.Bind(text, domain, isDefault: false));
+    }
+}
