@@ -41,8 +41,8 @@ internal sealed class DataLocation
         IFileSystem files = environment.FileSystem ?? (config.DataDirectory is null ? new InMemoryFileSystem()
             : new PhysicalFileSystem(
                 config.DataDirectoryMode is { } mode ? new(mode) : FilePermissions.Like(System.IO.Path.Combine(path, "LOCK"))));
-        if (files.FileExists(path))
-            throw Refused($"{path} is a file", null);
+        if (DiskPlan.WhyNoDirectory(files, path) is { } why)
+            throw Refused($"{path} {why}", null);
 
         bool isFormed;
         NodeIdentity? identity;

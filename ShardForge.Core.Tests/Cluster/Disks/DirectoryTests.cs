@@ -55,6 +55,8 @@ public sealed class DirectoryTests
         await RefusedAsync(s_spread with { ShardDirectories = [s_a, s_b, s_a] }, "ShardDirectories", "twice");
         await RefusedAsync(s_spread with { ShardDirectories = [s_a, s_b, "/var"] }, "ShardDirectories", "Empty it");
         await RefusedAsync(s_spread with { ShardDirectories = [s_a, s_b, "/data/node"] }, "ShardDirectories", "is a file");
+        await RefusedAsync(s_spread with { ShardDirectories = [s_a, s_b, "/new", "/data/node/x"] }, "ShardDirectories", "below the file");
+        await RefusedAsync(s_plain with { DataDirectory = "/data/node/x" }, "DataDirectory", "below the file");
         await RefusedAsync(s_spread with { ShardDirectories = [s_a, " "] }, "ShardDirectories", "blank");
         await RefusedAsync(s_spread with { LogDirectory = "/data/log" }, "LogDirectory", "overlaps");
         await RefusedAsync(s_spread with { LogDirectory = "/other" }, "LogDirectory", "Empty it");
@@ -86,6 +88,36 @@ public sealed class DirectoryTests
             Assert.That(error!.Message, Does.Contain(text));
             Assert.That(files.TakeLog().Where(static line => !line.StartsWith("open", StringComparison.Ordinal)), Is.Empty, text);
         }
+    }
+
+    [Test]
+    public async Task A_directory_that_cannot_be_created_or_locked_leaves_the_others_as_they_were([Values] bool isNewNode)
+    {
+        using TempFolder root = new();
+        string data = Path.Combine(root, "new", "data"), empty = Path.Combine(root, "empty"), busy = Path.Combine(root, "busy");
+        string tooLong = Path.Combine(root, "new", "deep", new string('x', 300));
+        ShardForgeConfig config = s_plain with { DataDirectory = data, ShardCount = 1 };
+        if (!isNewNode)
+            await (await ShardForgeCluster.OpenAsync(config)).DisposeAsync();
+        Directory.CreateDirectory(empty);
+        Directory.CreateDirectory(busy);
+        using IDisposable? held = PhysicalFileSystem.Instance.TryLock(Path.Combine(busy, "LOCK"));
+        string[] before = Entries(), others = [Path.Combine(root, "new", "a"), Path.Combine(root, "new", "b", "db"), empty];
+
+        foreach ((ShardForgeConfig wrong, string setting) in new[]
+        {
+            (config with { ShardDirectories = [.. others, tooLong] }, "ShardDirectories"),
+            (config with { ShardDirectories = [.. others, busy] }, "ShardDirectories"),
+            (config with { ShardDirectories = others, LogDirectory = busy }, "LogDirectory"),
+            (config with { DataDirectory = tooLong }, "DataDirectory"),
+        })
+        {
+            await Assert.ThatAsync(() => ShardForgeCluster.OpenAsync(wrong),
+                Throws.InstanceOf<ConfigurationException>().With.Property("Setting").EqualTo(setting));
+            Assert.That(Entries(), Is.EquivalentTo(before), setting);
+        }
+
+        string[] Entries() => Directory.GetFileSystemEntries(root, "*", SearchOption.AllDirectories);
     }
 
     [Test]

@@ -87,9 +87,10 @@ internal sealed class DataDirectory : IAsyncDisposable
         IFileSystem files, string path, string nodeId, string clusterName, string engine, NodeLogOptions? options = null,
         LogPlace? logPlace = null)
     {
-        IDisposable held = TakeLock(files, path, "DataDirectory");
+        DirectoryLock held = DirectoryLock.Take(files, path, "DataDirectory");
         try
         {
+            held.Keep();
             NodeIdentity? found = NodeIdentity.Read(files, path);
             found?.Check(path, nodeId, clusterName, engine);
             NodeIdentity identity = (found ?? new NodeIdentity { NodeId = nodeId, ClusterName = clusterName, Engine = engine, InstanceId = Guid.NewGuid() });
@@ -145,26 +146,6 @@ internal sealed class DataDirectory : IAsyncDisposable
             await Reserve.DisposeAsync().ConfigureAwait(false);
         await Log.DisposeAsync().ConfigureAwait(false);
         _lock.Dispose();
-    }
-
-    /// <summary>Creates a directory of a node if it is missing, and locks it. An error names the given setting.</summary>
-    public static IDisposable TakeLock(IFileSystem files, string path, string setting)
-    {
-        try
-        {
-            DurableDirectory.Create(files, path);
-
-            // Set permissions on an empty directory even if the operator created it. A directory that holds other files is left as it is.
-            if (files is PhysicalFileSystem physical && files.ListFiles(path).Count + files.ListDirectories(path).Count == 0)
-                physical.Permissions.Apply(path);
-            return files.TryLock(System.IO.Path.Combine(path, "LOCK"))
-                ?? throw new ConfigurationException(
-                    setting, $"{path} is in use: another node, of this process or another one, holds its LOCK.");
-        }
-        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
-        {
-            throw new ConfigurationException(setting, $"{path} cannot be used: {error.Message}", error);
-        }
     }
 
     // If this fails, the log is stopped as in a crash: its end file is still there, and nothing was appended.

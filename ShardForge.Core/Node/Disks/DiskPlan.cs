@@ -87,6 +87,18 @@ internal sealed class DiskPlan
     /// <summary>The setting that an error about a directory names.</summary>
     public static string SettingOf(Disk disk, Disk logDisk) => disk == logDisk && !disk.IsListed ? Log : Shards;
 
+    /// <summary>Says that a path or one of its parents is a file, or returns null if a directory can be there.</summary>
+    public static string? WhyNoDirectory(IFileSystem files, string path)
+    {
+        for (string? at = path; at is not null && !files.DirectoryExists(at); at = Path.GetDirectoryName(at))
+        {
+            if (files.FileExists(at))
+                return at.Length == path.Length ? "is a file" : $"is below the file {at}";
+        }
+
+        return null;
+    }
+
     private Disk Examine(string setting, string path, bool isListed, DiskIdentity? found, DiskRecord? expected)
     {
         if (found is not null && found.InstanceId != _identity?.InstanceId)
@@ -122,7 +134,8 @@ internal sealed class DiskPlan
     {
         try
         {
-            return _files.FileExists(path) ? throw Refused(setting, $"names {path}, which is a file") : DiskIdentity.Read(_files, path);
+            return WhyNoDirectory(_files, path) is { } why ? throw Refused(setting, $"names {path}, which {why}")
+                : DiskIdentity.Read(_files, path);
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {

@@ -9,7 +9,7 @@ namespace ShardForge.Node.Disks;
 /// <summary>Carries out a <see cref="DiskPlan"/> before the node log is opened: locks and adds directories, and moves the log.</summary>
 /// <remarks><code>
 /// step                                               after a crash at this point
-/// 1. lock every directory
+/// 1. lock every directory, or else leave them as found
 /// 2. give a new node its log and identity            it is an ordinary data directory
 /// 3. write the identity file of each new directory   the next open finds the identity, and adds the directory
 /// 4. write the disk map, and flag the identity       builds that know only one directory refuse the node
@@ -28,21 +28,29 @@ internal static class DiskSetup
             return location.Plan;
 
         // The node takes this lock again when it opens the directory. Until then, the locks of the other disks keep a second opener out.
-        using IDisposable held = DataDirectory.TakeLock(files, location.Path, nameof(config.DataDirectory));
-        NodeIdentity? identity = NodeIdentity.Read(files, location.Path);
-        DiskPlan plan = new(config, files, location.Path, identity, random);
+        using DirectoryLock held = DirectoryLock.Take(files, location.Path, nameof(config.DataDirectory));
+        List<DirectoryLock> locks = [held];
+        DiskPlan plan = location.Plan;
         try
         {
+            NodeIdentity? identity = NodeIdentity.Read(files, location.Path);
+            plan = new(config, files, location.Path, identity, random);
             foreach (Disk disk in plan.Disks.Where(static disk => disk is { IsHome: false, Missing: null }))
-                disk.Held = DataDirectory.TakeLock(files, disk.Path, DiskPlan.SettingOf(disk, plan.LogDisk));
+            {
+                locks.Add(DirectoryLock.Take(files, disk.Path, DiskPlan.SettingOf(disk, plan.LogDisk)));
+                disk.Held = locks[^1];
+            }
+
+            locks.ForEach(static taken => taken.Keep());
             identity ??= await CreateNodeAsync(config, files, plan.Disks[0], logOptions).ConfigureAwait(false);
             Arrange(plan, files, identity, logger);
             return plan;
         }
         catch (Exception error)
         {
-            foreach (Disk disk in plan.Disks)
-                await disk.ReleaseAsync().ConfigureAwait(false);
+            // The first lock that needed a common parent has created it, so the last one is undone first.
+            foreach (DirectoryLock taken in Enumerable.Reverse(locks))
+                taken.Undo();
             if (error is not (IOException or UnauthorizedAccessException))
                 throw;
             throw new ConfigurationException(

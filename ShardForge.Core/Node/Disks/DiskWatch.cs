@@ -103,7 +103,7 @@ internal sealed class DiskWatch(NodeCore core, OpenReplicas replicas, ReplicaFau
 
     private void OnReturned(Disk disk)
     {
-        disk.Held = DataDirectory.TakeLock(_files, disk.Path, nameof(ShardForgeConfig.ShardDirectories));
+        disk.Held = DirectoryLock.Take(_files, disk.Path, nameof(ShardForgeConfig.ShardDirectories));
         core.Disks.StartReserve(disk);
         (disk.Failure, disk.Missing) = (null, null);
         _isSaveDue = true;

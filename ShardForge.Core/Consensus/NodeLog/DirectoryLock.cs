@@ -1,0 +1,94 @@
+using ShardForge.Common;
+
+namespace ShardForge.Consensus.NodeLog;
+
+/// <summary>The lock on a directory of a node. It remembers what it created, so that a refused open leaves nothing behind.</summary>
+internal sealed class DirectoryLock : IDisposable
+{
+    private const string FileName = "LOCK";
+
+    private readonly IFileSystem _files;
+    private readonly string _path;
+
+    /// <summary>The directory and its parents that did not exist, innermost first.</summary>
+    private readonly List<string> _missing = [];
+    private IDisposable? _held;
+    private bool _isFileNew;
+
+    private DirectoryLock(IFileSystem files, string path) => (_files, _path) = (files, path);
+
+    private string FilePath => Path.Combine(_path, FileName);
+
+    /// <summary>Creates a directory if it is missing, and locks it.</summary>
+    /// <exception cref="ConfigurationException">The directory is in use or unusable. The error names the given setting.</exception>
+    public static DirectoryLock Take(IFileSystem files, string path, string setting)
+    {
+        DirectoryLock taken = new(files, path);
+        try
+        {
+            return taken.TryLock() ? taken : throw new ConfigurationException(
+                setting, $"{path} is in use: another node, of this process or another one, holds its LOCK.");
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            taken.Undo();
+            throw new ConfigurationException(setting, $"{path} cannot be used: {error.Message} Nothing was changed.", error);
+        }
+    }
+
+    /// <summary>Sets the permissions of a directory that has nothing but its lock yet, even if the operator created it.</summary>
+    public void Keep()
+    {
+        if (_files is PhysicalFileSystem physical && CountEntries(_path) == 1)
+            physical.Permissions.Apply(_path);
+    }
+
+    /// <summary>Releases the lock, and removes the file and the directories that were created for it.</summary>
+    public void Undo()
+    {
+        // Unix would delete the file under its next holder, so it goes while it is held. Windows deletes only a file that nobody holds.
+        if (OperatingSystem.IsWindows())
+            Dispose();
+        if (_isFileNew)
+            TryRemove(() => _files.Delete(FilePath));
+        Dispose();
+        foreach (string directory in _missing)
+            TryRemove(() => DeleteIfEmpty(directory));
+    }
+
+    public void Dispose() => Interlocked.Exchange(ref _held, null)?.Dispose();
+
+    private static void TryRemove(Action remove)
+    {
+        try
+        {
+            remove();
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            // It was never created, or somebody else uses it by now. The caller reports why the open was refused.
+        }
+    }
+
+    private bool TryLock()
+    {
+        for (string? at = Path.GetFullPath(_path); at is not null && !_files.DirectoryExists(at); at = Path.GetDirectoryName(at))
+            _missing.Add(at);
+        DurableDirectory.Create(_files, _path);
+        bool existed = _files.FileExists(FilePath);
+        _held = _files.TryLock(FilePath);
+        _isFileNew = _held is not null && !existed;
+        return _held is not null;
+    }
+
+    // Another node may be creating its own directory below the same parent, so a real directory is never deleted recursively.
+    private void DeleteIfEmpty(string directory)
+    {
+        if (_files is PhysicalFileSystem)
+            Directory.Delete(directory);
+        else if (CountEntries(directory) == 0)
+            _files.DeleteDirectory(directory);
+    }
+
+    private int CountEntries(string directory) => _files.ListFiles(directory).Count + _files.ListDirectories(directory).Count;
+}
