@@ -16,7 +16,7 @@ internal sealed record TransactionStart(IStorageSnapshot Snapshot, long Sequence
 /// transactions that began before them conflict (as in FoundationDB's resolvers).
 /// <para>The engine numbers its writes in the order in which they become visible. The engine must call <see cref="Begin"/>,
 /// <see cref="TryFindConflict"/> and <see cref="Record"/> under the lock (or on the thread) that orders its writes, and take the snapshot
-/// there too. <see cref="End"/> may be called from any thread.</para>
+/// there too. Calls of <see cref="Record"/> may overlap each other, and <see cref="End"/> may be called from any thread.</para>
 /// </remarks>
 internal sealed class WriteHistory(int entriesMax = WriteHistory.EntriesDefault)
 {

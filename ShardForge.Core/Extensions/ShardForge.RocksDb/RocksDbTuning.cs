@@ -104,7 +104,6 @@ internal sealed unsafe class RocksDbTuning(RocksDbOptions options, RocksDbResour
             ("max_background_jobs", resources.BackgroundJobs),
             ("max_file_opening_threads", 1),
             ("disable_auto_compactions", !compacts),
-            ("allow_concurrent_memtable_write", false),
 
             // Writes are stopped but never delayed, because RocksDB delays a write by putting its thread to sleep. With four or more
             // memtables it would delay them too.

@@ -4,7 +4,7 @@ using static ShardForge.RocksDb.RocksDbNative;
 
 namespace ShardForge.RocksDb;
 
-/// <summary>Writes batches into RocksDB, one at a time, without ever making a pool thread wait for an fsync or a flush.</summary>
+/// <summary>Writes batches into RocksDB without ever making a pool thread wait for an fsync or a flush.</summary>
 /// <remarks>
 /// A write normally runs on its caller's thread. It goes through the queue of a <see cref="StorageWriter"/> if it has to wait for room, if
 /// a pool thread wants an fsync, or if earlier writes are still queued. The queue's thread does one fsync for a whole group.
@@ -30,9 +30,12 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
     private readonly WriteHistory _history = new();
     private readonly nint _options = rocksdb_writeoptions_create();
 
-    // Orders the writes, the conflict checks and the starts of transactions.
-    private readonly Lock _order = new();
-    private nint _batch = rocksdb_writebatch_create();
+    // Plain writes share this lock, so RocksDB can group them. A transaction's start and its commit hold it alone. Writes that overlap
+    // may be numbered in another order than RocksDB's, but no transaction starts between them, so no conflict check can tell.
+    private readonly ReaderWriterLockSlim _order = new();
+
+    // A writer that finds no spare batch creates one.
+    private nint _spareBatch;
     private long _sequence, _operations, _userBytes, _logBytes, _stallTicks;
     private int _queued;
 
@@ -88,11 +91,16 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
     public TransactionStart BeginTransaction()
     {
         using RocksDbHandle.Call call = _database.Enter();
-        lock (_order)
+        _order.EnterWriteLock();
+        try
         {
             TransactionStart start = new(new RocksDbSnapshot(_database), _sequence);
             _history.Begin(_sequence);
             return start;
+        }
+        finally
+        {
+            _order.ExitWriteLock();
         }
     }
 
@@ -137,7 +145,9 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         await _queue.DisposeAsync().ConfigureAwait(false);
-        rocksdb_writebatch_destroy(_batch);
+        _order.Dispose();
+        if (_spareBatch != 0)
+            rocksdb_writebatch_destroy(_spareBatch);
         rocksdb_writeoptions_destroy(_options);
     }
 
@@ -198,28 +208,25 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
     /// <returns>False if RocksDB has stopped writes until a flush or compaction ends. Nothing was written then.</returns>
     private bool TryWrite(ReadOnlySpan<byte> encoded, TransactionStart? start)
     {
-        nint error = 0;
-        lock (_order)
+        nint batch = Interlocked.Exchange(ref _spareBatch, 0), error;
+        if (batch == 0)
+            batch = rocksdb_writebatch_create();
+        try
         {
-            _database.Events.ThrowIfFailed();
-            if (start is not null && _history.TryFindConflict(encoded, start.Sequence, out TransactionConflictException? conflict))
-                throw conflict!;
-            (int operations, long bytes) = Fill(encoded);
-            rocksdb_write(_database.Db, _options, _batch, ref error);
-            if (encoded.Length > KeptBatchBytesMax)
-            {
-                rocksdb_writebatch_destroy(_batch);
-                _batch = rocksdb_writebatch_create();
-            }
-
+            (int operations, long bytes) = Fill(batch, encoded);
+            error = WriteInOrder(batch, encoded, start);
             if (error == 0)
             {
-                _history.Record(encoded, ++_sequence);
-                _operations += operations;
-                _userBytes += bytes;
-                _logBytes += _context.WriteAheadLog ? LogRecordBytes + encoded.Length : 0;
+                Interlocked.Add(ref _operations, operations);
+                Interlocked.Add(ref _userBytes, bytes);
+                Interlocked.Add(ref _logBytes, _context.WriteAheadLog ? LogRecordBytes + encoded.Length : 0);
                 return true;
             }
+        }
+        finally
+        {
+            if (encoded.Length > KeptBatchBytesMax || Interlocked.CompareExchange(ref _spareBatch, batch, 0) != 0)
+                rocksdb_writebatch_destroy(batch);
         }
 
         string message = RocksDbErrors.Take(error)!;
@@ -232,20 +239,47 @@ internal sealed class RocksDbWriter : IStorageCommitter, IAsyncDisposable
         throw mayBeLogged ? _database.Events.LoseLog(message) : _database.Events.Refuse(message);
     }
 
-    private (int Operations, long Bytes) Fill(ReadOnlySpan<byte> encoded)
+    /// <returns>RocksDB's error, or 0.</returns>
+    private nint WriteInOrder(nint batch, ReadOnlySpan<byte> encoded, TransactionStart? start)
+    {
+        if (start is null)
+            _order.EnterReadLock();
+        else
+            _order.EnterWriteLock();
+        try
+        {
+            _database.Events.ThrowIfFailed();
+            if (start is not null && _history.TryFindConflict(encoded, start.Sequence, out TransactionConflictException? conflict))
+                throw conflict!;
+            nint error = 0;
+            rocksdb_write(_database.Db, _options, batch, ref error);
+            if (error == 0)
+                _history.Record(encoded, Interlocked.Increment(ref _sequence));
+            return error;
+        }
+        finally
+        {
+            if (start is null)
+                _order.ExitReadLock();
+            else
+                _order.ExitWriteLock();
+        }
+    }
+
+    private static (int Operations, long Bytes) Fill(nint batch, ReadOnlySpan<byte> encoded)
     {
         (int operations, long bytes) = (0, 0);
-        rocksdb_writebatch_clear(_batch);
+        rocksdb_writebatch_clear(batch);
         for (StorageBatchReader reader = new(encoded); reader.MoveNext(); operations++)
         {
             ReadOnlySpan<byte> key = reader.Key, value = reader.Value;
             bytes += key.Length + value.Length;
             if (reader.Kind == StorageOperationKind.Put)
-                rocksdb_writebatch_put(_batch, key, (nuint)key.Length, value, (nuint)value.Length);
+                rocksdb_writebatch_put(batch, key, (nuint)key.Length, value, (nuint)value.Length);
             else if (reader.Kind == StorageOperationKind.Delete)
-                rocksdb_writebatch_delete(_batch, key, (nuint)key.Length);
+                rocksdb_writebatch_delete(batch, key, (nuint)key.Length);
             else
-                rocksdb_writebatch_delete_range(_batch, key, (nuint)key.Length, value, (nuint)value.Length);
+                rocksdb_writebatch_delete_range(batch, key, (nuint)key.Length, value, (nuint)value.Length);
         }
 
         return (operations, bytes);
