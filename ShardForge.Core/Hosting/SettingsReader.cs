@@ -59,11 +59,7 @@ internal static class SettingsReader
             tls with { TrustedRootsFile = value.IsNull ? null : value.Text() },
         [nameof(PeerTlsOptions.PinnedThumbprints)] = static (tls, value) => tls with { PinnedThumbprints = Thumbprints(value) },
         [nameof(PeerTlsOptions.AdminCertificates)] = static (tls, value) => tls with { AdminCertificates = Thumbprints(value) },
-        [nameof(PeerTlsOptions.Revocation)] = static (tls, value) => tls with
-        {
-            Revocation = value.Parse(static text => Enum.TryParse(text, ignoreCase: true, out X509RevocationMode mode) && Enum.IsDefined(mode) ? mode
-                : throw new FormatException($"'{text}' is not one of {string.Join(", ", Enum.GetNames<X509RevocationMode>())}.")),
-        },
+        [nameof(PeerTlsOptions.Revocation)] = static (tls, value) => tls with { Revocation = value.Choice<X509RevocationMode>() },
         [nameof(PeerTlsOptions.Certificate)] = static (_, value) => throw value.OnlyInCode(nameof(PeerTlsOptions.CertificateFile)),
         [nameof(PeerTlsOptions.TrustedRoots)] = static (_, value) => throw value.OnlyInCode(nameof(PeerTlsOptions.TrustedRootsFile)),
     };
@@ -167,8 +163,7 @@ internal static class SettingsReader
             config with { PartitionRule = value.Parse(PartitionRule.Parse) },
         [nameof(ShardForgeConfig.HistoryWindow)] = static (config, value) => config with { HistoryWindow = value.Time() },
         [nameof(ShardForgeConfig.OperationTimeout)] = static (config, value) => config with { OperationTimeout = value.Time() },
-        [nameof(ShardForgeConfig.StorageEngine)] = static (config, value) =>
-            config with { StorageEngine = value.Parse(StorageEngines.Parse) },
+        [nameof(ShardForgeConfig.StorageEngine)] = static (config, value) => config with { StorageEngine = Engine(value) },
         [nameof(ShardForgeConfig.ColdStorage)] = static (config, value) =>
             config with { ColdStorage = value.IsNull ? null : value.Read(ColdStorage, new ColdStorageOptions()) },
         [nameof(ShardForgeConfig.BackupStores)] = static (config, value) => config with
@@ -182,6 +177,15 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.StorageResources)] = static (config, value) =>
             config with { StorageResources = value.Read(Resources, config.StorageResources) },
     };
+
+    private static IStorageEngineFactory Engine(Setting value)
+    {
+        if (!value.IsSection)
+            return value.Parse(StorageEngines.Parse);
+        IStorageEngineFactory engine = value.Child(IConfigurableEngine.NameKey).Parse(StorageEngines.Parse);
+        return engine is IConfigurableEngine configurable ? configurable.With(value)
+            : value.Read(new(StringComparer.OrdinalIgnoreCase) { [IConfigurableEngine.NameKey] = static (same, _) => same }, engine);
+    }
 
     private static Func<string[]> Thumbprints(Setting value)
     {
@@ -214,11 +218,19 @@ internal static class SettingsReader
         /// </summary>
         public bool IsNull => section.Value is null && !section.GetChildren().Any();
 
+        public bool IsSection => section.Value is null && section.GetChildren().Any();
+
+        public Setting Child(string key) => new(section.GetSection(key));
+
         public string Text() => Value() ?? "";
 
         public T Number<T>() where T : struct, IBinaryInteger<T> =>
             Parse(static text => T.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out T number) ? number
             : throw new FormatException($"'{text}' is not a whole number in the range of the setting."));
+
+        public T Choice<T>() where T : struct, Enum =>
+            Parse(static text => Enum.TryParse(text, ignoreCase: true, out T choice) && Enum.IsDefined(choice) ? choice
+            : throw new FormatException($"'{text}' is not one of {string.Join(", ", Enum.GetNames<T>())}."));
 
         public bool Flag() => Parse(
             static text => bool.TryParse(text, out bool flag) ? flag : throw new FormatException($"'{text}' is neither true nor false."));

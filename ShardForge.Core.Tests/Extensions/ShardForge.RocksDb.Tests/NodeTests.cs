@@ -48,6 +48,29 @@ public sealed class NodeTests : IDisposable
     }
 
     [Test]
+    public async Task A_settings_file_sets_the_options()
+    {
+        IStorageEngineFactory factory = Read("Name=rocksdb", "compression=zstd", "BlockBytes=512", "MemtableBytes=131072");
+        await (await factory.OpenAsync(Data)).DisposeAsync();
+        string written = await File.ReadAllTextAsync(Directory.GetFiles(Path.Combine(Data, "rocksdb"), "OPTIONS-*").Max()!);
+        Assert.That(written, Does.Contain(" compression=kZSTD").And.Contain(" block_size=512").And.Contain(" write_buffer_size=131072"));
+        Assert.That(Read("Name=Sqlite").Name, Is.EqualTo("sqlite"));
+
+        Refused("Did you mean Compression?", "Name=rocksdb", "Compresion=Zstd");
+        Refused("not one of None, Lz4, Zstd", "Name=rocksdb", "Compression=zip");
+        Refused("BloomBitsPerKey is 65", "Name=rocksdb", "BloomBitsPerKey=65");
+        Refused("StorageEngine:Name is null", "Compression=Zstd");
+        Refused("Compression is not a setting", "Name=Lsm", "Compression=Zstd");
+
+        static IStorageEngineFactory Read(params string[] keys) => new ConfigurationBuilder()
+            .AddCommandLine([.. keys.Select(static key => $"--ShardForge:StorageEngine:{key}")]).Build()
+            .GetShardForgeConfig().StorageEngine;
+
+        static void Refused(string text, params string[] keys) =>
+            Assert.That(() => Read(keys), Throws.InstanceOf<ConfigurationException>().With.Message.Contain(text));
+    }
+
+    [Test]
     public async Task The_overview_shows_the_engine_and_its_use_of_the_memory_budget()
     {
         const long Budget = 64 * 1024 * 1024;

@@ -1,11 +1,21 @@
 using ShardForge.Common;
+using ShardForge.Hosting;
 using ShardForge.Storage;
 
 namespace ShardForge.RocksDb;
 
 /// <summary>Opens <see cref="RocksDbEngine"/>s. <see cref="AddOnEngines"/> finds this class by its name.</summary>
-internal sealed class RocksDbEngineFactory : IAddOnEngineFactory
+internal sealed class RocksDbEngineFactory : IAddOnEngineFactory, IConfigurableEngine
 {
+    private static readonly Dictionary<string, SettingsReader.Setter<RocksDbOptions>> s_settings = new(StringComparer.OrdinalIgnoreCase)
+    {
+        [IConfigurableEngine.NameKey] = static (options, _) => options,
+        [nameof(RocksDbOptions.MemtableBytes)] = static (options, value) => options with { MemtableBytes = value.Number<long>() },
+        [nameof(RocksDbOptions.BlockBytes)] = static (options, value) => options with { BlockBytes = value.Number<int>() },
+        [nameof(RocksDbOptions.BloomBitsPerKey)] = static (options, value) => options with { BloomBitsPerKey = value.Number<int>() },
+        [nameof(RocksDbOptions.Compression)] = static (options, value) => options with { Compression = value.Choice<RocksDbCompression>() },
+    };
+
     private readonly RocksDbOptions _options;
     private readonly bool _isCopyOnWrite;
 
@@ -21,6 +31,9 @@ internal sealed class RocksDbEngineFactory : IAddOnEngineFactory
     public string Name => AddOnEngines.RocksDbName;
 
     public IStorageEngineFactory CopyOnWrite => new RocksDbEngineFactory(_options, isCopyOnWrite: true);
+
+    public IStorageEngineFactory With(SettingsReader.Setting section) =>
+        new RocksDbEngineFactory(section.Read(s_settings, _options), _isCopyOnWrite);
 
     public void Load() => RocksDbLibrary.Load();
 
