@@ -88,8 +88,10 @@ internal abstract class RangeIterator : IStorageIterator
 
     public bool Seek(ReadOnlySpan<byte> key)
     {
-        _ = BeginMove();
+        Place from = BeginMove();
         StorageArguments.CheckBound(key);
+        if (from == Place.OnEntry && key.SequenceCompareTo(CurrentKey) > 0)
+            return SettleForward(SkipTo(key));
         if (key.SequenceCompareTo(_range.Start.Span) <= 0)
             return First();
         return !_range.IsEmpty && SettleForward(ToFirstAtOrAfter(key));
@@ -117,6 +119,9 @@ internal abstract class RangeIterator : IStorageIterator
     protected virtual void ThrowIfUnusable() => ObjectDisposedException.ThrowIf(IsDisposed, typeof(IStorageIterator));
 
     protected abstract bool ToFirstAtOrAfter(ReadOnlySpan<byte> key);
+
+    /// <summary>Like <see cref="ToFirstAtOrAfter"/>, for a key that lies after the current entry.</summary>
+    protected virtual bool SkipTo(ReadOnlySpan<byte> key) => ToFirstAtOrAfter(key);
 
     protected abstract bool ToLastAtOrBefore(ReadOnlySpan<byte> key);
 

@@ -103,6 +103,14 @@ internal sealed class LsmIterator : RangeIterator, IBatchIterator
         return FindForward(skipsKey: false);
     }
 
+    protected override bool SkipTo(ReadOnlySpan<byte> key)
+    {
+        if (_copied)
+            return ToFirstAtOrAfter(key);
+        _merge.SkipTo(key, EntryTrailer.Visible(_sequence));
+        return FindForward(skipsKey: false);
+    }
+
     protected override bool ToLastAtOrBefore(ReadOnlySpan<byte> key)
     {
         _merge.SeekBefore(key, EntryTrailer.Oldest);

@@ -64,6 +64,20 @@ internal sealed class MergeCursor : EntryCursor
         Rebuild(backward: false);
     }
 
+    /// <summary>Seeks forward from the current entry. Only the cursors that stand before the target have to move.</summary>
+    /// <remarks>The rows of a SQL table are often all in one sorted run, so the other runs already stand on a later table.</remarks>
+    public void SkipTo(ReadOnlySpan<byte> key, ulong trailer)
+    {
+        Invariant.Check(!_backward);
+        while (IsValid && EntryTrailer.Compare(Key, Trailer, key, trailer) < 0)
+        {
+            EntryCursor top = _heap[0];
+            top.PrepareSeek(key, trailer);
+            top.Seek(key, trailer);
+            FixTop(top);
+        }
+    }
+
     public override void SeekBefore(ReadOnlySpan<byte> key, ulong trailer)
     {
         foreach (EntryCursor cursor in Cursors)
