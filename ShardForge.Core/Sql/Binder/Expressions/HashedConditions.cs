@@ -16,6 +16,9 @@ internal sealed class HashedConditions
     /// <summary>The smallest list that is hashed. Shorter lists are evaluated one by one.</summary>
     public const int CountMin = 9;
 
+    // One by one, each condition of "lower(name) in ('a', 'b', 'c')" would call the function again.
+    private const int ComputedCountMin = 3;
+
     // A list of parameters is hashed anew in each execution, which does not pay for a few rows.
     private const int RowsBeforeHashing = 3;
 
@@ -30,6 +33,11 @@ internal sealed class HashedConditions
         (_conditions, _keys, _values) = (conditions, keys, values);
         _isConstant = Array.TrueForAll(values, static column => Array.TrueForAll(column, static value => value is ConstantValue));
     }
+
+    /// <summary>Returns whether a list is long enough to be hashed, which it is sooner if its key is a function's result.</summary>
+    public static bool MayPay(IReadOnlyList<BoundExpression> conditions) => conditions.Count >= CountMin
+        || (conditions.Count >= ComputedCountMin
+            && conditions[0] is FunctionValue { Operands: [FunctionValue or CastValue { Operand: FunctionValue }, _] });
 
     /// <summary>Returns null if the conditions have no key in common, or if one of them is volatile.</summary>
     public static HashedConditions? Of(BoundExpression[] conditions)

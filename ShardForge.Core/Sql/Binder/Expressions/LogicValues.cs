@@ -5,7 +5,7 @@ namespace ShardForge.Sql.Binder.Expressions;
 /// <summary>AND or OR over any number of operands, in three-valued logic.</summary>
 internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> operands) : BoundExpression(SqlTypes.Boolean)
 {
-    private readonly Lazy<HashedConditions?>? _list = isAnd || operands.Count < HashedConditions.CountMin
+    private readonly Lazy<HashedConditions?>? _list = isAnd || !HashedConditions.MayPay(operands)
         ? null : new(() => HashedConditions.Of([.. operands]), LazyThreadSafetyMode.PublicationOnly);
 
     public bool IsAnd { get; } = isAnd;

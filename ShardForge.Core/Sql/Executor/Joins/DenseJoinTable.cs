@@ -19,6 +19,7 @@ internal sealed class DenseJoinTable
     private readonly long _lowest;
     private readonly (ulong Present, int RowsBefore)[] _words;      // rows are numbered in the order of their keys
     private readonly Column[] _columns;
+    private readonly int[] _entries;
 
     private DenseJoinTable(long lowest, int[] byKey, JoinTable table)
     {
@@ -34,6 +35,7 @@ internal sealed class DenseJoinTable
             rows.Add(byKey[at] - 1);
         }
 
+        _entries = [.. rows];
         _columns = [.. table.Columns.Select(column => Column.Of(column.Slot, table, rows, column.Column))];
     }
 
@@ -41,7 +43,7 @@ internal sealed class DenseJoinTable
     /// <returns>The dense table, or null if the keys are not unique, dense integers.</returns>
     public static DenseJoinTable? TryCreate(JoinTable table, JoinSide side)
     {
-        if (side.Keys is not [{ Type.Format: IntegerFormat }] || (long)table.Count * (side.Slots.Length + 1) > ValuesMax)
+        if (side.Keys is not [{ Type.Format: IntegerFormat }] || (long)table.Count * table[0].Length > ValuesMax)
             return null;
         (long lowest, ulong span) = table.RangeOf(0);
         if (span >= (ulong)(PlacesPerRowMax * table.Count))
@@ -58,13 +60,17 @@ internal sealed class DenseJoinTable
         return new DenseJoinTable(lowest, byKey, table);
     }
 
+    /// <summary>Returns the number that the <see cref="JoinTable"/> has for a row of this table.</summary>
+    public int EntryOf(int number) => _entries[number];
+
     /// <summary>Copies the values of the row with a key into their slots. Returns false if there is no such row.</summary>
-    public bool TryCopyTo(SqlValue key, SqlValue[] row)
+    public bool TryCopyTo(SqlValue key, SqlValue[] row, out int number)
     {
+        number = 0;
         ulong at = unchecked((ulong)(key.Integer - _lowest)), bit = 1UL << (int)(at % WordKeys);
         if (key.IsNull || at / WordKeys >= (ulong)_words.Length)
             return false;
-        (ulong present, int number) = _words[at / WordKeys];
+        (ulong present, number) = _words[at / WordKeys];
         if ((present & bit) == 0)
             return false;
         number += BitOperations.PopCount(present & (bit - 1));

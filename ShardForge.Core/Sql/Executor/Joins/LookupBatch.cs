@@ -12,7 +12,9 @@ namespace ShardForge.Sql.Executor.Joins;
 /// <summary>The part of <see cref="LocalLookups"/> that one thread does. It shares no state that changes with other threads.</summary>
 /// <remarks><code>
 /// outer rows ─► ranges, sorted ─► entries, shard by shard ─► entries, by outer row ─► rows, by key ─► filter ─► joined rows
-/// </code></remarks>
+/// </code>
+/// A semi-join or an anti-join that needs no row besides its entries tests each as it is read, and asks no more shards after a match.
+/// </remarks>
 internal sealed class LookupBatch(
     TableScanNode scan, List<SqlValue[]> outer, bool isOuter, MatchedRows matched, StoreView view, StatementRun run) : IRangesResult
 {
@@ -23,9 +25,15 @@ internal sealed class LookupBatch(
     private readonly ByteList _bytes = new();       // the key and the value of each entry
     private readonly List<(int Row, int Item)> _entries = [];
     private readonly int[] _counts = new int[outer.Count];
+
+    // The match of each outer row, if entries are tested as they are read. An anti-join only needs to know that there is one.
+    private readonly SqlValue[]?[]? _firstMatches =
+        matched == MatchedRows.All || scan.IsKeyLookup || scan.SecondaryIndex is not null ? null : new SqlValue[outer.Count][];
+
     private int[] _rowOfRange = [];
     private SqlValue[]? _spare;
     private long _readBytes;
+    private int _testedCount;
     private int _joinedBefore;                      // the rows of the finished lookups
 
     /// <summary>The join's output for the first <see cref="Count"/> outer rows.</summary>
@@ -40,9 +48,9 @@ internal sealed class LookupBatch(
     public int RowsFound { get; private set; }
 
     /// <summary>The number of entries, where a large one counts several times.</summary>
-    public long Weight => _entries.Count + ((_bytes.Bytes + _readBytes) / EntryBytes);
+    public long Weight => _entries.Count + _testedCount + ((_bytes.Bytes + _readBytes) / EntryBytes);
 
-    private bool IsFull => _entries.Count >= EntriesMax || _bytes.Bytes >= BytesMax;
+    private bool IsFull => _entries.Count + _testedCount >= EntriesMax || _bytes.Bytes + _readBytes >= BytesMax;
 
     private bool HasMatch => Joined.Count > _joinedBefore;
 
@@ -50,8 +58,12 @@ internal sealed class LookupBatch(
     {
         try
         {
-            if (scan.IsKeyLookup ? TryListKeys() : TryReadEntries())
+            if (!(scan.IsKeyLookup ? TryListKeys() : TryReadEntries()))
+                return;
+            if (_firstMatches is null)
                 Join();
+            else
+                FinishTests(_firstMatches);
         }
         catch (SqlException)
         {
@@ -61,13 +73,40 @@ internal sealed class LookupBatch(
         Joined.RemoveRange(_joinedBefore, Joined.Count - _joinedBefore);
     }
 
-    public bool Wants(int range) => _counts[_rowOfRange[range]] < _lookupEntriesMax && !IsFull;
+    public bool Wants(int range) =>
+        _rowOfRange[range] is int row && _counts[row] < _lookupEntriesMax && _firstMatches?[row] is null && !IsFull;
 
     public void Add(int range, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
-        _counts[_rowOfRange[range]]++;
-        _entries.Add((_rowOfRange[range], _bytes.Add(key)));
-        _bytes.Add(value);
+        int row = _rowOfRange[range];
+        _counts[row]++;
+        if (_firstMatches is null)
+        {
+            _entries.Add((row, _bytes.Add(key)));
+            _bytes.Add(value);
+            return;
+        }
+
+        (_testedCount, _readBytes) = (_testedCount + 1, _readBytes + value.Length);
+        outer[row].AsSpan().CopyTo(_spare ??= new SqlValue[outer[row].Length]);
+        if (!scan.TryRead(key, value, _spare, run))
+            return;
+        _firstMatches[row] = _spare;
+        if (matched == MatchedRows.First)
+            _spare = null;
+    }
+
+    private void FinishTests(SqlValue[]?[] matches)
+    {
+        for (; Count < outer.Count && (matches[Count] is not null || _counts[Count] < _lookupEntriesMax); Count++)
+        {
+            RowsRead += _counts[Count];
+            RowsFound += matches[Count] is null ? 0 : 1;
+            if (matches[Count] is null ? isOuter : matched == MatchedRows.First)
+                Joined.Add(matches[Count] ?? outer[Count]);
+        }
+
+        _joinedBefore = Joined.Count;
     }
 
     private bool TryListKeys()
@@ -95,10 +134,12 @@ internal sealed class LookupBatch(
 
         Span<PlacedRange> sorted = CollectionsMarshal.AsSpan(ranges);
         sorted.Sort(_rowOfRange.AsSpan(0, sorted.Length), static (x, y) => x.Keys.Start.Span.SequenceCompareTo(y.Keys.Start.Span));
-        if (!view.Reads.TryScan(sorted, view.ReadAt, this) || IsFull)
-            return false;
+        return view.Reads.TryScan(sorted, view.ReadAt, this) && !IsFull;
+    }
 
-        // A counting sort by outer row. The entries of one row that come from several shards are then sorted by key.
+    // A counting sort by outer row. The entries of one row that come from several shards are then sorted by key.
+    private void SortEntries()
+    {
         int[] ends = new int[outer.Count];
         for (int row = 1; row < ends.Length; row++)
             ends[row] = ends[row - 1] + _counts[row - 1];
@@ -108,11 +149,12 @@ internal sealed class LookupBatch(
         Comparison<(int Row, int Item)> byKey = (x, y) => _bytes[x.Item].SequenceCompareTo(_bytes[y.Item]);
         for (int row = 0; row < ends.Length && !scan.IsInOneShard; row++)
             entries.Slice(ends[row] - _counts[row], _counts[row]).Sort(byKey);
-        return true;
     }
 
     private void Join()
     {
+        if (!scan.IsKeyLookup)
+            SortEntries();
         bool fetches = scan.IsKeyLookup || scan.SecondaryIndex is not null;
         for (int first = 0; first < _entries.Count; first += KeysAtOnce)
         {

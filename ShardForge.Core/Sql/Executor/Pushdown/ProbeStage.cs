@@ -14,7 +14,7 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
     // Limited, because the build keys are sent to remote nodes with each page request.
     private const int DemandedKeysMax = 4_096;
 
-    private readonly DenseJoinTable? _dense = Join.KeepsBuild ? null : DenseJoinTable.TryCreate(Table, Build);
+    private readonly DenseJoinTable? _dense = DenseJoinTable.TryCreate(Table, Build);
 
     public MatchedRows Matched { get; init; } = Join.Matched;
 
@@ -62,12 +62,28 @@ internal sealed record ProbeStage(HashJoinNode Join, JoinTable Table, JoinSide B
 
         public override void Add(SqlValue[] row)
         {
-            bool isMatched = _dense is null ? PassAll(row) : _dense.TryCopyTo(_denseKey!.Evaluate(row, run), row) && TryPass(row);
+            bool isMatched = _dense is null ? PassAll(row) : PassOnly(_dense, row);
             if (isMatched || !stage.Join.KeepsProbe)
                 return;
             foreach (int place in stage.Build.Slots)
                 row[place] = stage.Seed[place];
             Next.Add(row);
+        }
+
+        private bool PassOnly(DenseJoinTable dense, SqlValue[] row)
+        {
+            if (!dense.TryCopyTo(_denseKey!.Evaluate(row, run), row, out int number))
+                return false;
+            if (stage.MatchedEntries is not { } marks)
+                return TryPass(row);
+            ref bool mark = ref marks[dense.EntryOf(number)];
+            if ((mark && _matched == MatchedRows.None) || !TryPass(row))
+                return false;
+
+            // Writing a mark again would take its cache line away from the other threads.
+            if (!mark)
+                mark = true;
+            return true;
         }
 
         private bool PassAll(SqlValue[] row)
