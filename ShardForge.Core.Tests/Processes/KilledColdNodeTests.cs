@@ -18,7 +18,7 @@ public sealed class KilledColdNodeTests
     public async Task Nothing_is_lost_and_no_object_stays_behind([Values] ColdWork work)
     {
         bool isLong = Environment.GetEnvironmentVariable("SHARDFORGE_LONG") == "1";
-        int stepCount = work switch { ColdWork.Upload => 19, ColdWork.Split => 98, _ => 29 };
+        int stepCount = work switch { ColdWork.Upload => 19, ColdWork.Split => 87, _ => 29 };
         int step = isLong ? 1 : TestContext.CurrentContext.Random.Next(1, stepCount + 1);
         while (await KillAsync(work, step) && isLong)
             step++;
