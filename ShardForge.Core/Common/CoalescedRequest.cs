@@ -28,7 +28,7 @@ internal sealed class CoalescedRequest<T>
 
     private async Task<T> SendLaterAsync(Func<Task<T>> ask)
     {
-        await ThreadPoolYield.Wait();
+        await ThreadPoolYield.Briefly();
         lock (_gate)
             _unsent = null;
         return await SendAsync(ask).ConfigureAwait(false);

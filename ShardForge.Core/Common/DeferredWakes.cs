@@ -5,7 +5,8 @@ namespace ShardForge.Common;
 /// Example: a commit writes locks to three shards that this node leads, and to three that another node leads. If the first entry woke the
 /// log thread, it would fsync that entry by itself and the other two would wait for a second fsync. Each of the three requests would cost a
 /// write to the socket and a wake-up on the other node. Linux's block layer calls this plugging, and TCP calls it corking.
-/// <para>The scope must be short and must not wait for the work. A thread that is already awake takes the work at once.</para>
+/// <para>The scope must be short and must not wait for the work. A thread that is already awake takes the work at once. On the
+/// <see cref="EventLoop"/>, the whole round is such a scope.</para>
 /// </remarks>
 internal readonly ref struct DeferredWakes
 {
@@ -22,6 +23,9 @@ internal readonly ref struct DeferredWakes
     /// <summary>A thread or loop that sleeps while it has no work.</summary>
     internal interface IWakeable
     {
+        /// <summary>Whether it sends what others have queued, so that the <see cref="EventLoop"/> wakes it after them.</summary>
+        bool IsLast => false;
+
         /// <summary>Wakes it now. This may give work to others, whose wake-ups are still deferred.</summary>
         void WakeForWork();
     }
@@ -43,7 +47,7 @@ internal readonly ref struct DeferredWakes
     {
         if (s_isOpen && !(s_deferred ??= []).Contains(sleeper))
             s_deferred.Add(sleeper);
-        return s_isOpen;
+        return s_isOpen || EventLoop.TryDefer(sleeper);
     }
 
     public void Dispose()
@@ -63,7 +67,8 @@ internal readonly ref struct DeferredWakes
         s_deferred.RemoveAt(s_deferred.Count - 1);
         try
         {
-            last.WakeForWork();
+            if (!EventLoop.TryDefer(last))
+                last.WakeForWork();
         }
         finally
         {

@@ -10,19 +10,30 @@ namespace ShardForge.Common;
 /// </remarks>
 /// <param name="continuations">Pass <see cref="TaskCreationOptions.RunContinuationsAsynchronously"/> unless the waiter may resume inline in
 /// <see cref="TrySetResult"/>.</param>
-internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<T>
+internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<T>, IThreadPoolWorkItem
 {
     private ManualResetValueTaskSourceCore<T> _core = new()
     { RunContinuationsAsynchronously = continuations.HasFlag(TaskCreationOptions.RunContinuationsAsynchronously) };
     private CancellationTokenRegistration _registration;
     private int _isCompleted;
+    private volatile bool _waitsOnLoop;
+    private T? _result;
 
     /// <summary>Sets the result. Returns false if the promise was already completed.</summary>
     public bool TrySetResult(T value)
     {
         if (Interlocked.Exchange(ref _isCompleted, 1) != 0)
             return false;
-        _core.SetResult(value);
+        if (_waitsOnLoop && _core.RunContinuationsAsynchronously && EventLoop.Current is not null)
+        {
+            (_result, _core.RunContinuationsAsynchronously) = (value, false);
+            EventLoop.Queue(this);
+        }
+        else
+        {
+            _core.SetResult(value);
+        }
+
         return true;
     }
 
@@ -53,6 +64,11 @@ internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<
 
     ValueTaskSourceStatus IValueTaskSource<T>.GetStatus(short token) => _core.GetStatus(token);
 
-    void IValueTaskSource<T>.OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags) =>
+    void IValueTaskSource<T>.OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
+    {
+        _waitsOnLoop = EventLoop.Current is not null;
         _core.OnCompleted(continuation, state, token, flags);
+    }
+
+    void IThreadPoolWorkItem.Execute() => _core.SetResult(_result!);
 }

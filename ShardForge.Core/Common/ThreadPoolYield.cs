@@ -7,11 +7,14 @@ namespace ShardForge.Common;
 /// work from monopolizing threads. The default value does not yield.
 /// </summary>
 /// <remarks><c>ForceYielding</c> is not enough: it goes to the front of the thread's local queue, so no other work runs first.</remarks>
-internal readonly struct ThreadPoolYield(bool waits) : ICriticalNotifyCompletion
+internal readonly struct ThreadPoolYield(bool waits, bool staysOnLoop = false) : ICriticalNotifyCompletion
 {
     public bool IsCompleted => !waits;
 
     public static ThreadPoolYield Wait() => new(waits: true);
+
+    /// <summary>Yields for short work, which stays on the <see cref="EventLoop"/> if it is there.</summary>
+    public static ThreadPoolYield Briefly() => new(waits: true, staysOnLoop: true);
 
     public ThreadPoolYield GetAwaiter() => this;
 
@@ -20,6 +23,11 @@ internal readonly struct ThreadPoolYield(bool waits) : ICriticalNotifyCompletion
     public void OnCompleted(Action continuation) =>
         ThreadPool.QueueUserWorkItem(static continuation => continuation(), continuation, preferLocal: false);
 
-    public void UnsafeOnCompleted(Action continuation) =>
-        ThreadPool.UnsafeQueueUserWorkItem(static continuation => continuation(), continuation, preferLocal: false);
+    public void UnsafeOnCompleted(Action continuation)
+    {
+        if (staysOnLoop)
+            EventLoop.Queue(continuation);
+        else
+            ThreadPool.UnsafeQueueUserWorkItem(static continuation => continuation(), continuation, preferLocal: false);
+    }
 }

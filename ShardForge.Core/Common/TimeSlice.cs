@@ -34,7 +34,8 @@ internal struct TimeSlice(int unwatchedSteps)
 
         // Long work gets a shorter slice while other work is queued. Another caller's commit passes through the thread pool several
         // times, and each time it may have to wait for one slice of every long-running task.
-        if (passed < s_slice && !(_isLong && passed >= s_sharedSlice && ThreadPool.PendingWorkItemCount > 0))
+        bool isInTheWay = passed >= s_sharedSlice && (EventLoop.Current is not null || (_isLong && ThreadPool.PendingWorkItemCount > 0));
+        if (passed < s_slice && !isInTheWay)
         {
             _stepsLeft = _stepsBetweenLooks = Math.Clamp(2 * _stepsBetweenLooks, 1, StepsBetweenLooksMax);
             return false;

@@ -4,7 +4,7 @@ namespace ShardForge.Common;
 
 /// <summary>An asynchronous auto-reset event that wakes one loop. Any number of signals between two waits count as one.</summary>
 /// <remarks>
-/// Any thread may signal; only one waits. The loop resumes from the back of the thread pool's queue, so more work can accumulate first.
+/// Any thread may signal; only one waits. The loop resumes from the back of the work queue, so more work can accumulate first.
 /// </remarks>
 internal sealed class WorkSignal : IValueTaskSource, IThreadPoolWorkItem
 {
@@ -18,10 +18,10 @@ internal sealed class WorkSignal : IValueTaskSource, IThreadPoolWorkItem
         Waiting,
     }
 
-    public void Set()
+    public void Set(EventLoop? preferred = null)
     {
         if (Interlocked.Exchange(ref _state, State.Signalled) == State.Waiting)
-            ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+            EventLoop.Queue(this, preferred);
     }
 
     /// <summary>Completes once <see cref="Set"/> has been called since the previous wait ended.</summary>

@@ -213,6 +213,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         // A single-member group has nobody to send to, and commits the entry when it is durable.
         if (!Members.View.IsAlone)
             Node.Shipping.Add(Sender);
+        else
+            Node.Shipping.Loop = EventLoop.Current;
         return true;
     }
 

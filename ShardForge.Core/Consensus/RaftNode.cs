@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Collections.Concurrent;
+using ShardForge.Common;
 using ShardForge.Consensus.Elections;
 using ShardForge.Consensus.Entries;
 using ShardForge.Consensus.Members;
@@ -122,6 +123,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     {
         if (!RaftShipment.Is(message.Span))
             return;
+        Shipping.Loop = EventLoop.Current;
         Options.PeerLogEndReported(RaftShipment.ReadReach(message.Span));
         try
         {

@@ -90,6 +90,8 @@ internal sealed class FramePump : IThreadPoolWorkItem, DeferredWakes.IWakeable
             Start(isUrgent);
     }
 
+    bool DeferredWakes.IWakeable.IsLast => true;
+
     void DeferredWakes.IWakeable.WakeForWork() => Start(isUrgent: false);
 
     private void Start(bool isUrgent)
@@ -110,7 +112,7 @@ internal sealed class FramePump : IThreadPoolWorkItem, DeferredWakes.IWakeable
 
         // A single request is written at once. With many in flight, replies and the next requests arrive in bursts, so queue the pump after
         // the work that will send them and write once. The task is not awaited: it never fails, and EndedAsync waits for it.
-        if (isBusy && !isUrgent)
+        if (isBusy && !isUrgent && EventLoop.Current is null)
             QueuePump();
         else
             _ = PumpAsync();

@@ -1,17 +1,20 @@
 using System.Threading.Tasks.Sources;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
 /// <summary>A pending request, and the source of the ValueTask that its sender awaits.</summary>
 /// <remarks>
 /// The thread that removes the call from the connection's table completes it, exactly once. The connection's lock guards the two flags. The
-/// sender resumes on the thread pool, never on the link's read loop.
+/// sender resumes on the thread pool or the <see cref="EventLoop"/>, never inside the link's read loop.
 /// </remarks>
-internal sealed class PeerCall : IValueTaskSource<PeerBuffer>
+internal sealed class PeerCall : IValueTaskSource<PeerBuffer>, IThreadPoolWorkItem
 {
     private ManualResetValueTaskSourceCore<PeerBuffer> _core = new() { RunContinuationsAsynchronously = true };
     private readonly PeerCalls _table;
     private CancellationTokenRegistration _registration;
+    private volatile bool _waitsOnLoop;
+    private PeerBuffer? _answer;
 
     public PeerCall(PeerCalls table, long deadline)
     {
@@ -41,7 +44,18 @@ internal sealed class PeerCall : IValueTaskSource<PeerBuffer>
             _registration = cancellationToken.UnsafeRegister(static (call, token) => ((PeerCall)call!).Cancel(token), this);
     }
 
-    public void Complete(PeerBuffer answer) => _core.SetResult(answer);
+    public void Complete(PeerBuffer answer)
+    {
+        if (_waitsOnLoop)
+        {
+            (_answer, _core.RunContinuationsAsynchronously) = (answer, false);
+            EventLoop.Queue(this);
+        }
+        else
+        {
+            _core.SetResult(answer);
+        }
+    }
 
     public void Fail(Exception error) => _core.SetException(error);
 
@@ -54,8 +68,13 @@ internal sealed class PeerCall : IValueTaskSource<PeerBuffer>
     ValueTaskSourceStatus IValueTaskSource<PeerBuffer>.GetStatus(short token) => _core.GetStatus(token);
 
     void IValueTaskSource<PeerBuffer>.OnCompleted(
-        Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags) =>
+        Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
+    {
+        _waitsOnLoop = EventLoop.Current is not null;
         _core.OnCompleted(continuation, state, token, flags);
+    }
+
+    void IThreadPoolWorkItem.Execute() => _core.SetResult(_answer!);
 
     private void Cancel(CancellationToken token)
     {

@@ -1,6 +1,7 @@
 using System.IO.Pipelines;
 using System.Net;
 using System.Net.Sockets;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
@@ -53,7 +54,7 @@ internal sealed class TcpTransport : ITransport
             // it would block the peer's port.
             if (Equals(socket.LocalEndPoint, socket.RemoteEndPoint))
                 throw new IOException($"Nobody listens on {endPoint}: the socket connected to itself.");
-            return new TcpConnection(socket);
+            return new TcpConnection(socket, isAccepted: false);
         }
         catch (SocketException error)
         {
@@ -121,7 +122,7 @@ internal sealed class TcpTransport : ITransport
 
                 try
                 {
-                    return new TcpConnection(accepted);
+                    return new TcpConnection(accepted, isAccepted: true);
                 }
                 catch (SocketException)
                 {
@@ -142,13 +143,15 @@ internal sealed class TcpTransport : ITransport
         private readonly NetworkStream _stream;
         private int _ended;
 
-        public TcpConnection(Socket socket)
+        public TcpConnection(Socket socket, bool isAccepted)
         {
             socket.NoDelay = true;
             _socket = socket;
             Local = socket.LocalEndPoint;
             Remote = socket.RemoteEndPoint;
-            _stream = new NetworkStream(socket, ownsSocket: true);
+
+            // Requests and nearly all replies arrive over the connections that the peers have opened.
+            _stream = isAccepted ? new PolledStream(socket) : new NetworkStream(socket, ownsSocket: true);
             Input = PipeReader.Create(
                 _stream, new StreamPipeReaderOptions(bufferSize: BufferBytes, minimumReadSize: 4096, leaveOpen: true));
             Output = PipeWriter.Create(_stream, new StreamPipeWriterOptions(minimumBufferSize: BufferBytes, leaveOpen: true));
@@ -164,8 +167,10 @@ internal sealed class TcpTransport : ITransport
 
         public void Abort()
         {
-            if (Interlocked.Exchange(ref _ended, 1) == 0)
-                _socket.Close(0);                                                // resets: the other side is not left waiting
+            if (Interlocked.Exchange(ref _ended, 1) != 0)
+                return;
+            _socket.Close(0);       // resets: the other side is not left waiting
+            (_stream as PolledStream)?.Dispose();
         }
 
         public async ValueTask DisposeAsync()

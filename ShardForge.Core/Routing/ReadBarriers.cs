@@ -114,7 +114,7 @@ internal sealed class ReadBarriers(
 
     private Round JoinOrSend(string node, Timestamp readAt, ref bool isTrip)
     {
-        TaskCompletionSource<Dictionary<ShardId, ReadPromise>?> answer;
+        LoopCompletion<Dictionary<ShardId, ReadPromise>?> answer;
         Round round;
         lock (_gate)
         {
@@ -124,7 +124,7 @@ internal sealed class ReadBarriers(
                 return round;
             }
 
-            answer = new(TaskCreationOptions.RunContinuationsAsynchronously);
+            answer = new();
             _newest[node] = round = new Round(lastKnown(), answer.Task);
         }
 
@@ -133,7 +133,7 @@ internal sealed class ReadBarriers(
         return round;
     }
 
-    private async Task SendAsync(string node, Round round, TaskCompletionSource<Dictionary<ShardId, ReadPromise>?> answer)
+    private async Task SendAsync(string node, Round round, LoopCompletion<Dictionary<ShardId, ReadPromise>?> answer)
     {
         Dictionary<ShardId, ReadPromise>? promises = null;
         try
@@ -151,7 +151,7 @@ internal sealed class ReadBarriers(
         }
         finally
         {
-            answer.SetResult(promises);
+            answer.Complete(promises);
         }
     }
 

@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Consensus.Apply;
 
 /// <summary>Tracks the callers that wait for a log index to be applied, and wakes only those whose index was reached.</summary>
@@ -66,7 +68,7 @@ internal sealed class AppliedWaiters(LogIndex applied)
         }
     }
 
-    private sealed class Waiter(LogIndex index, Term? term) : TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)
+    private sealed class Waiter(LogIndex index, Term? term) : LoopCompletion<bool>
     {
         public LogIndex Index { get; } = index;
 
@@ -76,7 +78,7 @@ internal sealed class AppliedWaiters(LogIndex applied)
         public void Complete(Term? applied)
         {
             if (term is null || term == applied)
-                TrySetResult();
+                Complete(result: true);
             else
             {
                 string found = applied?.ToString() ?? "unknown";

@@ -27,7 +27,7 @@ internal sealed class StateMachineFeeder(RaftGroup group, LogIndex recovered)
     public void Start() => Ended = RunAsync();
 
     /// <summary>Signals new work: the commit index advanced, a snapshot was requested, or the replica is stopping.</summary>
-    public void Wake() => _signal.Set();
+    public void Wake() => _signal.Set(group.Node.Shipping.Loop);
 
     /// <summary>Has the state machine install a snapshot to which the log was just reset.</summary>
     public void Open(RaftSnapshot snapshot)

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus.Entries;
@@ -31,6 +32,7 @@ internal static class AtomicProposal
             logs[i] = log;
         }
 
+        ((RaftGroup)entries[0].Group).Node.Shipping.Loop = EventLoop.Current;
         if (!AtomicAppend.TryAppend(logs, entries))
             return false;
         foreach (AtomicProposalEntry entry in entries)

@@ -32,6 +32,9 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
     private List<HeartbeatItem> _beats = [], _beatsNow = [];
     private bool _isQueued;
 
+    /// <summary>The loop that has last brought entries to this node. The work that follows their fsync goes there too.</summary>
+    public EventLoop? Loop { get; set; }
+
     /// <summary>Queues a leader that may have something to send. The leader is visited once in a pass, however often it is added.</summary>
     public void Add(EntrySender sender)
     {
@@ -74,7 +77,7 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
                 return;
         }
 
-        ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+        WakeForWork();
     }
 
     private void SendAll()
@@ -106,7 +109,7 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
             WakeForWork();
     }
 
-    public void WakeForWork() => ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+    public void WakeForWork() => EventLoop.Queue(this, Loop);
 
     /// <summary>Adds entries for a follower to the current pass.</summary>
     public void Write(string nodeId, in RaftHeader header, in RaftAppendHead head, ReadOnlySpan<ReplicaLogEntry> entries) =>

@@ -163,7 +163,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
 
                 // Yield to the callers queued in the thread pool, so that the next request serves them all.
                 if (isBusy)
-                    await ThreadPoolYield.Wait();
+                    await ThreadPoolYield.Briefly();
             }
         }
     }

@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Runtime.InteropServices;
+using ShardForge.Common;
 using ShardForge.Replication.Feed;
 using ShardForge.Replication.Protocol;
 
@@ -86,15 +87,12 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         // A single write is proposed at once. Under load, more writes are waiting in the thread pool's queue, so proposing after them lets
         // one entry carry them all.
         if (leader.RegisteredCount > LoneWritesMax && !Options.RunContinuationsInline)
-        {
-            ThreadPool.UnsafeQueueUserWorkItem(
-                static state => state.Proposals.ProposeAll(state.Leader), (Proposals: this, Leader: leader), preferLocal: false);
-        }
+            ProposeLater(leader);
         else
-        {
             ProposeAll(leader);
-        }
     }
+
+    private void ProposeLater(LeaderState leader) => EventLoop.Queue(() => ProposeAll(leader));
 
     private void ProposeAll(LeaderState leader)
     {

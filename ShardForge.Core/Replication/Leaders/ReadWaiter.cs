@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Replication.Leaders;
 
 /// <summary>
@@ -5,7 +7,7 @@ namespace ShardForge.Replication.Leaders;
 /// </summary>
 internal sealed class ReadWaiter(TaskCreationOptions continuations)
 {
-    private readonly TaskCompletionSource<bool> _done = new(continuations);
+    private readonly LoopCompletion<bool> _done = new(continuations);
 
     /// <summary>The number of writes still awaited. Guarded by the gate.</summary>
     public int Remaining { get; set; }
@@ -16,5 +18,5 @@ internal sealed class ReadWaiter(TaskCreationOptions continuations)
     /// </summary>
     public Task<bool> Task => _done.Task;
 
-    public void Complete(bool reached) => _done.TrySetResult(reached);
+    public void Complete(bool reached) => _done.Complete(reached);
 }

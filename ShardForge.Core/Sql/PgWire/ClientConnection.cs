@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using System.Net.Sockets;
 using System.Security.Authentication;
+using ShardForge.Common;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.PgWire.Login;
 using ShardForge.Sql.PgWire.Messages;
@@ -22,7 +23,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
     private readonly CancellationTokenSource _closing = new();
     private readonly CancellationTokenSource _aborted = new();
 
-    public ClientPoll Poll { get; } = new(socket);
+    public BusyPoll Poll { get; } = new(() => socket.Poll(0, SelectMode.SelectRead));
 
     public RunningStatement Running { get; } = new(context.TimeProvider);
 

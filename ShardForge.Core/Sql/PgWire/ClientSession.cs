@@ -52,7 +52,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 if (_hasEndedBatch || _writer.IsFull || !_reader.HasMessage)
                     await _writer.FlushAsync(connection.Aborted).ConfigureAwait(false);
                 EndOfWaiting.ThrowIfCancellationRequested();
-                if (_hasEndedBatch && !_reader.HasMore)
+                if (_hasEndedBatch && !_reader.HasMore && !channel.IsPolled)
                     connection.Poll.Wait();
                 while (!_reader.TryRead(MessageReader.BytesMax))
                 {

@@ -50,7 +50,10 @@ internal sealed class CommitFinalizer(TransactionContext context, CommitSpec spe
     public async Task FinishAsync(Timestamp commit, bool isDecided, bool resolvesPrimary = false)
     {
         // Let the caller continue first.
-        await Task.Yield();
+        if (EventLoop.Current is null)
+            await Task.Yield();
+        else
+            await ThreadPoolYield.Briefly();
         RoundTripCounter.Leave();
         try
         {

@@ -3,6 +3,7 @@ using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
+using ShardForge.Common;
 using ShardForge.Sql.PgWire.Messages;
 
 namespace ShardForge.Sql.PgWire.Login;
@@ -25,7 +26,8 @@ internal sealed class ClientChannel : IDisposable
         }
 
         IsLocal = socket.RemoteEndPoint is not IPEndPoint address || IPAddress.IsLoopback(address.Address);
-        _stream = new NetworkStream(socket, ownsSocket: true);
+        PolledStream stream = new(socket);
+        (_stream, IsPolled) = (stream, stream.IsPolled);
         Reader = new MessageReader(_stream);
         Writer = new MessageWriter(_stream);
     }
@@ -37,6 +39,9 @@ internal sealed class ClientChannel : IDisposable
     /// <summary>Whether the client is on this machine (loopback or Unix socket).</summary>
     public bool IsLocal { get; }
 
+    /// <summary>Whether the <see cref="EventLoop"/> waits for the socket.</summary>
+    public bool IsPolled { get; }
+
     public bool IsUnixSocket => _socket.AddressFamily == AddressFamily.Unix;
 
     /// <summary>The server certificate in use, or null if the connection is not encrypted.</summary>
@@ -45,6 +50,9 @@ internal sealed class ClientChannel : IDisposable
     /// <summary>Returns the first byte without consuming it, or 0 if the client has disconnected.</summary>
     public async ValueTask<byte> PeekAsync(CancellationToken cancellationToken)
     {
+        // A wait in the socket itself would make the runtime's polling thread watch it too, and wake up for every message.
+        if (IsPolled)
+            _ = await _stream.ReadAsync(Memory<byte>.Empty, cancellationToken).ConfigureAwait(false);
         byte[] first = new byte[1];
         int count = await _socket.ReceiveAsync(first, SocketFlags.Peek, cancellationToken).ConfigureAwait(false);
         return count == 0 ? (byte)0 : first[0];

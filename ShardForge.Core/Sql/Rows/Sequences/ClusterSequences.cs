@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Sql.Catalog;
@@ -35,7 +36,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
     {
         public (SequenceRule Rule, SequenceScope Scope, long Cache) Source { get; } = (rule, scope, cache);
 
-        public Queue<(long Count, TaskCompletionSource<NumberRun> Answer)> Waiting { get; } = new();
+        public Queue<(long Count, LoopCompletion<NumberRun> Answer)> Waiting { get; } = new();
 
         public NumberRun Cached { get; set; }
 
@@ -53,7 +54,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
         SequenceRule rule = SequenceRule.Of(sequence);
         if (sequence.Cache <= 1 && Server.TryTakeNow(rule, scope, count, out NumberRun numbers))
             return new(numbers);
-        TaskCompletionSource<NumberRun> answer;
+        LoopCompletion<NumberRun> answer;
         Calls? calls;
         bool asks;
         lock (_gate)
@@ -70,7 +71,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
                 return new(numbers);
             }
 
-            calls.Waiting.Enqueue((count, answer = new(TaskCreationOptions.RunContinuationsAsynchronously)));
+            calls.Waiting.Enqueue((count, answer = new()));
             (asks, calls.IsAsking) = (!calls.IsAsking, true);
         }
 
@@ -124,13 +125,13 @@ internal sealed class ClusterSequences : IPeerRequestHandler
             }
 
             // Calls that arrived after the request was sent get none of its numbers, unless the sequence allows caching (R02).
-            List<(TaskCompletionSource<NumberRun> Answer, NumberRun Numbers)> served = [];
+            List<(LoopCompletion<NumberRun> Answer, NumberRun Numbers)> served = [];
             lock (_gate)
             {
                 bool hasNone = numbers.Count == 0;
                 while (calls.Waiting.Count > 0 && (hasNone ? served.Count < callCount : numbers.Count > 0))
                 {
-                    (long count, TaskCompletionSource<NumberRun> answer) = calls.Waiting.Dequeue();
+                    (long count, LoopCompletion<NumberRun> answer) = calls.Waiting.Dequeue();
                     (NumberRun taken, numbers) = numbers.Split(count);
                     served.Add((answer, taken));
                 }
@@ -138,8 +139,13 @@ internal sealed class ClusterSequences : IPeerRequestHandler
                 calls.Cached = numbers;
             }
 
-            foreach ((TaskCompletionSource<NumberRun> answer, NumberRun taken) in served)
-                _ = failure is null ? answer.TrySetResult(taken) : answer.TrySetException(failure);
+            foreach ((LoopCompletion<NumberRun> answer, NumberRun taken) in served)
+            {
+                if (failure is null)
+                    answer.Complete(taken);
+                else
+                    answer.TrySetException(failure);
+            }
         }
     }
 

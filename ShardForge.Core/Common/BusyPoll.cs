@@ -1,17 +1,14 @@
 using System.Diagnostics;
-using System.Net.Sockets;
 
-namespace ShardForge.Sql.PgWire;
+namespace ShardForge.Common;
 
-/// <summary>
-/// Busy-polls the socket briefly for a fast client's next request, before the connection falls back to an asynchronous wait.
-/// </summary>
+/// <summary>Busy-polls briefly for a fast client's next request, before the caller falls back to a real wait.</summary>
 /// <remarks>
 /// Waking a waiting connection takes two thread switches, which cost more than a primary-key lookup, and an idle pool thread would spin as
 /// long anyway. Polling stops as soon as other work is queued. Each miss doubles the number of requests for which polling is skipped, so a
 /// distant or slow client causes almost none.
 /// </remarks>
-internal sealed class ClientPoll(Socket socket)
+internal sealed class BusyPoll(Func<bool> hasRequest)
 {
     private const int SkipsMax = 256;
 
@@ -32,7 +29,7 @@ internal sealed class ClientPoll(Socket socket)
         long begun = Stopwatch.GetTimestamp();
         while (ThreadPool.PendingWorkItemCount == 0)
         {
-            if (socket.Poll(0, SelectMode.SelectRead))
+            if (hasRequest())
             {
                 _skipsAfterMiss = 0;
                 return;

@@ -1,0 +1,341 @@
+using System.Collections.Concurrent;
+using System.Diagnostics;
+using System.Diagnostics.CodeAnalysis;
+using System.Runtime.InteropServices;
+
+namespace ShardForge.Common;
+
+/// <summary>A thread that waits for the process's incoming sockets, and itself runs the short work that their messages cause.</summary>
+/// <remarks>
+/// <code>
+/// a round:   wait for sockets ─► run their readers ─► run what those have queued ─► wake the log, write to each peer once
+/// </code>
+/// The runtime's sockets pass each message through a polling thread and the thread pool, whose workers then spin. That costs several
+/// context switches, and more CPU than a short statement.
+/// <para>The loop is only a cheaper place for work that could run on the thread pool, and work moves there in three cases. A round that
+/// takes too long gives its queue away. A watchdog replaces a thread that is stuck in one work item, so blocking is safe. And while one
+/// thread is too few (<see cref="LoopLoad"/>), the loop is paused and only waits for sockets.</para>
+/// <para>A waiter resumes on the loop only if it began to wait there, so the application's code stays on its own threads. All nodes of a
+/// process share the loop, which ends with their last socket. Thread-safe.</para>
+/// </remarks>
+[SuppressMessage("Design", "CA1001", Justification = "Its threads dispose what it owns when they end.")]
+internal sealed class EventLoop
+{
+    // After this many rounds with only one socket, the loop polls briefly for that client's next request.
+    private const int LoneRoundsMin = 8;
+
+    private static readonly TimeSpan s_roundMax = TimeSpan.FromMilliseconds(5), s_pause = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan s_takeoverGapMin = TimeSpan.FromMilliseconds(50);
+    private static readonly Lock s_gate = new();
+    private static EventLoop? s_running;
+
+    [ThreadStatic]
+    private static Runner? s_runner;
+
+    private readonly Epoll _epoll;
+    private readonly ConcurrentDictionary<long, PolledStream> _streams = new();
+    private readonly AutoResetEvent _wakesWatchdog = new(initialState: false);
+    private readonly Lock _gate = new();
+    private readonly Queue<IThreadPoolWorkItem> _work = new();
+    private readonly List<DeferredWakes.IWakeable> _deferred = [];      // taken from the end
+    private volatile Runner? _runner;
+    private volatile bool _isPaused;
+    private bool _isWaiting, _isInterrupted, _isWatchdogAsleep, _isUnused, _hasEnded;
+    private long _steps, _pausedAt, _takenOverAt;
+    private long _lastId;       // this and the count are guarded by the static lock
+    private int _streamCount;
+
+    private EventLoop(Epoll epoll) => _epoll = epoll;
+
+    /// <summary>The loop that the calling thread runs, or null if there is none or it is paused.</summary>
+    public static EventLoop? Current => s_runner is { Loop: { _isPaused: false } loop } runner && loop._runner == runner ? loop : null;
+
+    // A running thread would keep a collectible load context (a plug-in) alive.
+    private static bool IsWanted => Epoll.IsSupported && !LoadContext.IsCollectible
+        && !(AppContext.TryGetSwitch("ShardForge.DisableEventLoop", out bool isDisabled) && isDisabled);
+
+    /// <summary>Queues work on the calling thread's loop, or else on the preferred one, or else on the thread pool.</summary>
+    public static void Queue(IThreadPoolWorkItem work, EventLoop? preferred = null)
+    {
+        if ((Current ?? preferred)?.TryQueue(work) != true)
+            ThreadPool.UnsafeQueueUserWorkItem(work, preferLocal: false);
+    }
+
+    /// <inheritdoc cref="Queue(IThreadPoolWorkItem, EventLoop)"/>
+    public static void Queue(Action work) => Queue(new ActionItem(work));
+
+    /// <summary>Wakes a sleeper at the end of the round. Returns false if the calling thread runs no loop.</summary>
+    public static bool TryDefer(DeferredWakes.IWakeable sleeper)
+    {
+        if (Current is not { } loop)
+            return false;
+        lock (loop._gate)
+        {
+            if (loop._runner != s_runner)
+                return false;
+            if (!loop._deferred.Contains(sleeper))
+                loop._deferred.Insert(sleeper.IsLast ? 0 : loop._deferred.Count, sleeper);
+        }
+
+        return true;
+    }
+
+    /// <summary>Tells a stream whenever its socket becomes readable, until it is removed.</summary>
+    /// <returns>Null if there is no loop on this platform, or the process lacks the threads or file descriptors.</returns>
+    public static EventLoop? TryAdd(PolledStream stream, SafeHandle socket, out long id)
+    {
+        id = 0;
+        lock (s_gate)
+        {
+            if (!IsWanted || (s_running ??= TryStart()) is not { } loop)
+                return null;
+            loop._streamCount++;
+            loop._streams[id = ++loop._lastId] = stream;
+            bool isAdded = false;
+            try
+            {
+                isAdded = loop._epoll.TryAdd(socket, id);
+                return isAdded ? loop : null;
+            }
+            finally
+            {
+                if (!isAdded)
+                    loop.Remove(id);
+            }
+        }
+    }
+
+    public void Remove(long id)
+    {
+        lock (s_gate)
+        {
+            if (!_streams.TryRemove(id, out _) || --_streamCount > 0)
+                return;
+            s_running = null;
+        }
+
+        Stop();
+    }
+
+    private static EventLoop? TryStart()
+    {
+        if (SpareDescriptors.AreShort || Epoll.TryCreate() is not { } epoll)
+            return null;
+        EventLoop loop = new(epoll);
+        if (!TryStartThread((loop._runner = new Runner(loop)).Run, "shardforge-loop"))
+            epoll.Dispose();
+        else if (!TryStartThread(loop.Watch, "shardforge-watch"))
+            loop.Stop();
+        else
+            return loop;
+        return null;
+    }
+
+    private static bool TryStartThread(ThreadStart run, string name)
+    {
+        try
+        {
+            new Thread(run) { Name = name, IsBackground = true }.UnsafeStart();
+            return true;
+        }
+        catch (Exception error) when (error is OutOfMemoryException or ThreadStartException)
+        {
+            return false;
+        }
+    }
+
+    private void Stop()
+    {
+        lock (_gate)
+            _isUnused = true;
+        _epoll.Interrupt();
+    }
+
+    private bool TryQueue(IThreadPoolWorkItem work)
+    {
+        lock (_gate)
+        {
+            if (_isPaused || _isUnused)
+                return false;
+            _work.Enqueue(work);
+            if (!_isWaiting || _isInterrupted)
+                return true;
+            _isInterrupted = true;
+        }
+
+        _epoll.Interrupt();
+        return true;
+    }
+
+    private void PauseLocked() => (_isPaused, _pausedAt) = (true, Stopwatch.GetTimestamp());
+
+    private void GiveWorkAwayLocked()
+    {
+        // An item leaves the queue only once the pool has it, in case memory runs out.
+        for (; _work.TryPeek(out IThreadPoolWorkItem? work); _work.Dequeue())
+            ThreadPool.UnsafeQueueUserWorkItem(work, preferLocal: false);
+    }
+
+    // The watchdog sleeps while the loop does. It never replaces a waiting thread, so only one thread uses the epoll.
+    private void Watch()
+    {
+        for (long seen = -1; ; Thread.Sleep(s_roundMax))
+        {
+            bool sleeps;
+            lock (_gate)
+            {
+                if (_hasEnded)
+                    break;
+                sleeps = _isWatchdogAsleep = _steps == seen && _isWaiting;
+                if (_steps == seen && !_isWaiting)
+                    TakeOverLocked();
+                seen = _steps;
+            }
+
+            if (sleeps)
+                _wakesWatchdog.WaitOne();
+        }
+
+        _wakesWatchdog.Dispose();
+    }
+
+    private void TakeOverLocked()
+    {
+        try
+        {
+            Runner next = new(this);
+            GiveWorkAwayLocked();
+            if (!TryStartThread(next.Run, "shardforge-loop"))
+                return;
+            (_runner, _isWaiting) = (next, true);
+            if (Stopwatch.GetElapsedTime(_takenOverAt) < s_takeoverGapMin)
+                PauseLocked();
+            _takenOverAt = Stopwatch.GetTimestamp();
+        }
+        catch (OutOfMemoryException)
+        {
+            // The next look tries again.
+        }
+    }
+
+    private sealed class ActionItem(Action work) : IThreadPoolWorkItem
+    {
+        public void Execute() => work();
+    }
+
+    /// <summary>One thread's time as the loop. It ends when the loop does, or after the work item during which it was replaced.</summary>
+    private sealed class Runner(EventLoop loop)
+    {
+        private (TimeSpan Cpu, long Blocks) _usage;
+        private long _windowAt, _loneId;
+        private int _messages, _rounds, _loneRounds, _eventCount;
+
+        public EventLoop Loop => loop;
+
+        private BusyPoll Poll => field ??= new BusyPoll(() => (_eventCount = loop._epoll.Wait(blocks: false)) > 0);
+
+        public void Run()
+        {
+            s_runner = this;
+            while (TryWait())
+            {
+                long begun = Stopwatch.GetTimestamp();
+                while (TakeNext(isLate: Stopwatch.GetElapsedTime(begun) > s_roundMax) is { } next)
+                {
+                    next.Work?.Execute();
+                    next.Sleeper?.WakeForWork();
+                }
+            }
+        }
+
+        private (IThreadPoolWorkItem? Work, DeferredWakes.IWakeable? Sleeper)? TakeNext(bool isLate)
+        {
+            lock (loop._gate)
+            {
+                if (loop._runner != this)
+                    return null;
+                loop._steps++;
+                if (isLate)
+                    loop.GiveWorkAwayLocked();
+                if (loop._work.TryDequeue(out IThreadPoolWorkItem? work))
+                    return (work, null);
+                if (loop._deferred is not [.., DeferredWakes.IWakeable sleeper])
+                    return null;
+                loop._deferred.RemoveAt(loop._deferred.Count - 1);
+                return (null, sleeper);
+            }
+        }
+
+        /// <summary>Waits until there is work. Returns false if this thread is no longer the loop.</summary>
+        private bool TryWait()
+        {
+            bool isIdle;
+            lock (loop._gate)
+            {
+                if (loop._runner != this)
+                    return false;
+                isIdle = loop._work.Count + loop._deferred.Count == 0;
+                if (isIdle && loop._isUnused)
+                {
+                    (loop._runner, loop._hasEnded) = (null, true);
+                    loop._wakesWatchdog.Set();
+                    loop._epoll.Dispose();
+                    return false;
+                }
+
+                (loop._isWaiting, loop._isInterrupted) = (true, false);
+            }
+
+            _eventCount = 0;
+            if (isIdle && _loneRounds >= LoneRoundsMin && !loop._isPaused)
+                Poll.Wait();
+            if (_eventCount == 0)
+                _eventCount = loop._epoll.Wait(blocks: isIdle);
+            TellStreams();
+            bool isTooMuch = IsLoadTooHigh();
+            lock (loop._gate)
+            {
+                if (isTooMuch)
+                    loop.PauseLocked();
+                else if (loop._isPaused && Stopwatch.GetElapsedTime(loop._pausedAt) > s_pause)
+                    loop._isPaused = false;
+                if (loop._isWatchdogAsleep)
+                    loop._wakesWatchdog.Set();
+                (loop._isWaiting, loop._isWatchdogAsleep) = (false, false);
+                loop._steps++;
+            }
+
+            return true;
+        }
+
+        private void TellStreams()
+        {
+            // The readers that are queued here need no interrupt, because the queue is looked at next.
+            loop._isInterrupted = true;
+            int before = _messages;
+            for (int i = 0; i < _eventCount; i++)
+            {
+                (long id, bool hasEnded) = loop._epoll.EventAt(i);
+                if (!loop._streams.TryGetValue(id, out PolledStream? stream))
+                    continue;
+                stream.OnReadable(hasEnded);
+                (_loneRounds, _loneId) = (id == _loneId ? Math.Min(_loneRounds + 1, LoneRoundsMin) : 0, id);
+                _messages++;
+            }
+
+            _rounds += _messages > before ? 1 : 0;
+        }
+
+        private bool IsLoadTooHigh()
+        {
+            TimeSpan passed = Stopwatch.GetElapsedTime(_windowAt);
+            if (passed < LoopLoad.Window)
+                return false;
+            (TimeSpan Cpu, long Blocks) usage = Epoll.ReadThreadUsage();
+            bool isTooHigh = _windowAt != 0 && !loop._isPaused && LoopLoad.IsTooHigh(
+                passed, (usage.Cpu - _usage.Cpu, usage.Blocks - _usage.Blocks), _messages, _rounds, Environment.ProcessorCount);
+            (_usage, _windowAt, _messages, _rounds) = (usage, Stopwatch.GetTimestamp(), 0, 0);
+            return isTooHigh;
+        }
+    }
+}

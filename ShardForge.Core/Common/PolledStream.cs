@@ -1,0 +1,78 @@
+using System.Net.Sockets;
+using System.Runtime.CompilerServices;
+
+namespace ShardForge.Common;
+
+/// <summary>An accepted socket whose asynchronous reads resume on the <see cref="EventLoop"/>, if there is one.</summary>
+/// <remarks>It owns the socket. Closing the socket does not end a pending read, but disposing the stream does.</remarks>
+internal sealed class PolledStream : NetworkStream
+{
+    private readonly WorkSignal _readable = new();
+    private readonly EventLoop? _loop;
+    private readonly long _id;
+    private volatile bool _hasEnded;
+    private bool _mayHaveBytes = true;
+
+    public PolledStream(Socket socket)
+        : base(socket, ownsSocket: true)
+    {
+        _loop = EventLoop.TryAdd(this, socket.SafeHandle, out _id);
+        if (_loop is not null)
+            socket.Blocking = false;
+    }
+
+    public bool IsPolled => _loop is not null;
+
+    /// <summary>Called when bytes have arrived, or the connection has ended.</summary>
+    public void OnReadable(bool hasEnded)
+    {
+        if (hasEnded)
+            _hasEnded = true;
+        _readable.Set();
+    }
+
+    public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
+        ReadAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
+
+    public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default) =>
+        IsPolled ? ReceiveAsync(buffer, cancellationToken) : base.ReadAsync(buffer, cancellationToken);
+
+    protected override void Dispose(bool disposing)
+    {
+        base.Dispose(disposing);
+        if (!disposing || _loop is null)
+            return;
+        OnReadable(hasEnded: true);
+        _loop.Remove(_id);
+    }
+
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
+    private async ValueTask<int> ReceiveAsync(Memory<byte> buffer, CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            if ((_mayHaveBytes || _hasEnded) && TryReceive(buffer.Span) is { } count)
+                return count;
+            using (cancellationToken.UnsafeRegister(static signal => ((WorkSignal)signal!).Set(), _readable))
+                await _readable.WaitAsync().ConfigureAwait(false);
+            _mayHaveBytes = true;
+        }
+    }
+
+    // A read that does not fill the buffer has emptied the socket, so the next one waits without a system call. A read into an empty
+    // buffer only waits until there are bytes.
+    private int? TryReceive(Span<byte> buffer)
+    {
+        SocketError error;
+        int count = buffer.IsEmpty
+            ? Socket.Receive(stackalloc byte[1], SocketFlags.Peek, out error) : Socket.Receive(buffer, SocketFlags.None, out error);
+        _mayHaveBytes = error != SocketError.WouldBlock && count >= buffer.Length;
+        return error switch
+        {
+            SocketError.Success => Math.Min(count, buffer.Length),
+            SocketError.WouldBlock => null,
+            _ => throw new IOException($"Reading from the connection failed ({error}).", new SocketException((int)error)),
+        };
+    }
+}
