@@ -126,6 +126,9 @@ internal sealed class ClientTransaction
     /// <summary>An optional fence that must not change between the snapshot and the commit. Set it right before committing.</summary>
     public ShardFence? Fence { get; set; }
 
+    /// <summary>Guard keys that must not change after the snapshot, each with its child mark among the writes (R97).</summary>
+    public IReadOnlyList<byte[]> Guards { get; set; } = [];
+
     public bool IsInTime => _context.TimeLeft(_options, _begun) > TimeSpan.Zero;
 
     /// <summary>The number of pessimistic locks held.</summary>
@@ -518,11 +521,21 @@ internal sealed class ClientTransaction
         // If there are other reads to validate, or a shard may be too narrow to hold a copy of the fence, validate one copy as a normal
         // read at the commit timestamp instead.
         List<ReadOnlyMemory<byte>> readKeys = _reads.ToCheck(_writes);
-        if (Fence is { } fence && _context.Router.Maps.Current is { } map
-            && (readKeys.Count + _reads.Ranges.Count > 0 || map.ShardSlotsMin < FenceSlots))
+        if (_context.Router.Maps.Current is not { } map)
         {
-            readKeys.AddRange(fence(map.Find(writes[0].Key.Span).Slots) ?? fence(SlotRange.All)!);
+            readKeys.AddRange(Guards.Select(static guard => (ReadOnlyMemory<byte>)guard));
+        }
+        else if (readKeys.Count + _reads.Ranges.Count > 0 || map.ShardSlotsMin < FenceSlots
+            || (Guards.Count > 0 && (_staging is { HasSent: true } || !_context.Features.AreKnown(FeatureLevels.Locks))))
+        {
+            readKeys.AddRange(Guards.Select(static guard => (ReadOnlyMemory<byte>)guard));
+            if (Fence is { } fence)
+                readKeys.AddRange(fence(map.Find(writes[0].Key.Span).Slots) ?? fence(SlotRange.All)!);
             Fence = null;
+        }
+        else if (Guards.Count > 0)
+        {
+            Fence = WithGuards(Fence, Guards);
         }
 
         return new CommitSpec
@@ -540,6 +553,11 @@ internal sealed class ClientTransaction
             ReadRanges = _reads.Ranges.Count == 0 ? [] : [.. _reads.Ranges],     // a copy: a scan that ends later narrows its range
         };
     }
+
+    // Each guard key is validated by the prewrite of its child mark, which is in the same slot.
+    private static ShardFence WithGuards(ShardFence? fence, IReadOnlyList<byte[]> guards) => slots =>
+        (fence is null ? [] : fence(slots)) is { } keys
+            ? [.. keys, .. guards.Where(guard => slots.Contains(NamespaceKey.SlotOf(guard)))] : null;
 
     // Gives each table key the timestamp from which it is validated (R62). A key without its own, such as an entry of a non-unique index,
     // is derived from a row and uses the transaction's latest timestamp.

@@ -55,7 +55,7 @@ public sealed class RoundTripBudgetTests
     [TestCase("update item set n = n + 1 where id = 7", 1)]
     [TestCase("insert into item values (7, 0) on conflict (id) do update set n = 1", 1)]
     [TestCase("insert into note (body) values ('a')", 1.7)]
-    [TestCase("insert into sale (customer, product) values (20, 20)", 4.7)]
+    [TestCase("insert into sale (customer, product) values (20, 20)", 3.7)]
     public Task A_statement(string text, double bound) => RequireAsync(bound, connection => connection.RunAsync(text));
 
     [Test]

@@ -88,56 +88,63 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
         using IStorageSnapshot snapshot = engine.CreateSnapshot();
         foreach (ReadOnlyMemory<byte> key in reads.Keys)
         {
+            ReadSet read = Bound(reads, key.Span);
             if (mayBeLocked.TryGet(key.Span, out _) && MvccReader.ReadLock(engine, key.Span, snapshot) is { } bytes
-                && CheckLock(LockRecord.Decode(bytes), key.Span, reads) is { } locked)
+                && CheckLock(LockRecord.Decode(bytes), key.Span, read) is { } locked)
             {
                 return locked;
             }
 
-            if (CheckStaged(engine, staged, key.Span, reads, snapshot) is { } refusal)
+            if (CheckStaged(engine, staged, key.Span, read, snapshot) is { } refusal)
                 return refusal;
 
-            VersionRead newest = MvccReader.ReadHeader(engine, key.Span, reads.Commit, snapshot);
-            if (newest.Timestamp > reads.Start)
+            VersionRead newest = MvccReader.ReadHeader(engine, key.Span, read.Commit, snapshot);
+            if (newest.Timestamp > read.Start)
             {
                 return Responses.Conflict(
-                    key.Span, $"a version at {newest.Timestamp}, which its transaction, started at {reads.Start}, did not read");
+                    key.Span, $"a version at {newest.Timestamp}, which its transaction, started at {read.Start}, did not read");
             }
 
-            if (newest.Header.Expiry > reads.Start && newest.Header.Expiry <= reads.Commit)
+            if (newest.Header.Expiry > read.Start && newest.Header.Expiry <= read.Commit)
             {
                 return Responses.Conflict(
                     key.Span,
-                    $"a value that expired at {newest.Header.Expiry}, after its transaction, started at {reads.Start}, had read it");
+                    $"a value that expired at {newest.Header.Expiry}, after its transaction, started at {read.Start}, had read it");
             }
         }
 
         foreach (KeyRange range in reads.Ranges)
         {
-            StagedTransaction[] committing = staged.Length == 0 ? [] : Committing(staged, range, reads.Commit);
-            using LockCursor lockCursor = new(engine, mayBeLocked, range, reverse: false, reads.Commit, snapshot, committing);
+            ReadSet read = Bound(reads, range.Start.Span);
+            StagedTransaction[] committing = staged.Length == 0 ? [] : Committing(staged, range, read.Commit);
+            using LockCursor lockCursor = new(engine, mayBeLocked, range, reverse: false, read.Commit, snapshot, committing);
             while (shape.MoveToOwn(lockCursor))
             {
-                if (CheckLock(lockCursor.Lock!, lockCursor.Key, reads) is { } locked)
+                if (CheckLock(lockCursor.Lock!, lockCursor.Key, read) is { } locked)
                     return locked;
             }
 
             // Avoid scanning a large table if recent writes show that it is unchanged; rows never expire, so only a write can change them.
             // The change buffer is not trusted if the range had a lock, which may leave the engine before its version reaches the buffer.
-            if (IsKnownUnchanged(range, reads.Start) || (NamespaceKey.NamespaceOf(range.Start.Span) == KeyNamespace.Tables
-                && committing.Length == 0 && !mayBeLocked.HasAny(range) && changes.IsKnownUnchanged(range, reads.Start, reads.Commit)))
+            if (IsKnownUnchanged(range, read.Start) || (NamespaceKey.NamespaceOf(range.Start.Span) == KeyNamespace.Tables
+                && read.Commit == reads.Commit
+                && committing.Length == 0 && !mayBeLocked.HasAny(range) && changes.IsKnownUnchanged(range, read.Start, read.Commit)))
                 continue;
             Func<ReadOnlySpan<byte>, bool>? isHidden = shape.MayHoldForeign ? shape.HidesEngineKey : null;
-            if (MvccReader.HasVersionBetween(engine, range, reads.Start, reads.Commit, snapshot, isHidden, vacant.Ranges))
+            if (MvccReader.HasVersionBetween(engine, range, read.Start, read.Commit, snapshot, isHidden, vacant.Ranges))
             {
                 return Responses.Conflict(
                     range.Start.Span,
-                    $"been scanned as the start of a range that has a new version between {reads.Start} and {reads.Commit}");
+                    $"been scanned as the start of a range that has a new version between {read.Start} and {read.Commit}");
             }
         }
 
         return null;
     }
+
+    // A child validates its guard key before its commit timestamp is known, so for both sides any later commit is a conflict (R97).
+    private static ReadSet Bound(ReadSet reads, ReadOnlySpan<byte> key) =>
+        GuardKey.Is(key) ? reads with { Commit = Timestamp.Max } : reads;
 
     // Returns the other transactions whose staged writes may be in the read set, and were not visible at its start.
     private StagedTransaction[] FindStaged(ReadSet reads) => Array.FindAll(locks.Staged.All.ToArray(), each => each.Id != reads.Transaction

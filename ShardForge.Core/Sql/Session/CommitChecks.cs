@@ -1,4 +1,5 @@
 using ShardForge.Metadata;
+using ShardForge.Replication.Reads;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -48,8 +49,16 @@ internal readonly struct CommitChecks(TransactionStore store)
                 cancellationToken).ConfigureAwait(false);
         }
 
+        List<byte[]>? guards = null;
         foreach ((byte[] key, _) in keys)
-            Transaction.KeepUnchanged(key);
+        {
+            if (GuardKey.Is(key) && Transaction.Writes.Contains(GuardKey.MarkOf(key, Transaction.Id)))
+                (guards ??= []).Add(key);
+            else
+                Transaction.KeepUnchanged(key);
+        }
+
+        Transaction.Guards = guards ?? Transaction.Guards;
         foreach ((PlacedRange range, _) in ranges)
             Transaction.KeepUnchanged(range);
         if (fences.Count + parents.Count > 0)

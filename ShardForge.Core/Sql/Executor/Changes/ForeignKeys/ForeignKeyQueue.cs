@@ -169,6 +169,8 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         // Once the guard keys are staged, no new child can commit, so a snapshot from after that has all children (R91).
         bool areGuardsStaged = run.Transaction.Transaction.Writes.Staged is not null && byTime[false].Any()
             && await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
+        if (areGuardsStaged)
+            await WaitForMarksAsync(planned, byTime[false], run).ConfigureAwait(false);
         if (!byTime[false].Any() || await BeginAsync(planned, changesRows, run).ConfigureAwait(false) is not var (link, latest))
             return;
 
@@ -189,6 +191,18 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
             // SET DEFAULT needs the check too, because the default may be the very value that was removed.
             if (action is ReferentialAction.NoAction or ReferentialAction.Restrict or ReferentialAction.SetDefault)
                 await RequireNoneAsync(link, each.Row, action == ReferentialAction.Restrict, latest).ConfigureAwait(false);
+        }
+    }
+
+    // A child whose mark was prewritten before the guard was staged may still commit (R97). A read of the marks waits for its outcome.
+    private static async ValueTask WaitForMarksAsync(ForeignKeyLink link, IEnumerable<ForeignKeyEvent> events, StatementRun run)
+    {
+        StoreView now = run.Transaction.At(
+            await run.Transaction.Client.TakeTimestampAsync(run.Cancellation).ConfigureAwait(false), seesOwnWrites: false);
+        foreach (ForeignKeyEvent each in events)
+        {
+            await now.ScanAsync(ParentRows.MarksOf(link.GuardKeyOf(each.Row)), new ScanOptions(), run.Cancellation)
+                .CountAsync(run.Cancellation).ConfigureAwait(false);
         }
     }
 
@@ -220,11 +234,11 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     {
         // Nodes of older builds write no child marks, so until all are upgraded the range of the children themselves is validated.
         TransactionStore store = latest.Transaction;
-        if (!store.Tables!.IsOwn(link.Target) && !store.Tables.IsOwn(link.Table))
-        {
-            store.UnchangedRanges.Add((store.Client.Context.Features.AreKnown(FeatureLevels.Locks)
-                ? ParentRows.MarksOf(link.GuardKeyOf(parent)) : link.RangeOf(link.AllValuesOf(parent)), latest.View.ReadAt));
-        }
+        if (store.Tables!.IsOwn(link.Target) || store.Tables.IsOwn(link.Table))
+            return;
+        store.UnchangedRanges.Add((ParentRows.MarksOf(link.GuardKeyOf(parent)), latest.View.ReadAt));
+        if (!store.Client.Context.Features.AreKnown(FeatureLevels.Locks))
+            store.UnchangedRanges.Add((link.RangeOf(link.AllValuesOf(parent)), latest.View.ReadAt));
     }
 
     /// <summary>

@@ -1,4 +1,4 @@
-using System.Buffers.Binary;
+using ShardForge.Replication.Reads;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows;
@@ -14,10 +14,8 @@ namespace ShardForge.Sql.Executor.Changes.ForeignKeys;
 /// <summary>Checks that the parent rows referenced by new child rows exist, and keeps them in place until the commit.</summary>
 /// <remarks>
 /// The parent is locked FOR KEY SHARE. In case that lock is lost, the child also validates the parent's guard key, which a delete of the
-/// parent writes (R50), and leaves a child mark, which that delete validates (R51). A child mark is a tombstone in the child's shard:
-/// <code>
-/// | the guard key without its slot | id of the transaction 16 | slot of the child |
-/// </code></remarks>
+/// parent writes (R50), and leaves a child mark, which that delete validates (R51). A child mark is a tombstone beside the guard key
+/// (<see cref="GuardKey"/>).</remarks>
 internal static class ParentRows
 {
     private static readonly RowLockLevel s_keyShare = new(RowLockMode.KeyShare);
@@ -25,7 +23,8 @@ internal static class ParentRows
     private sealed record Parent(byte[] Key, byte[] Guard, SqlValue[] Child);
 
     public static PlacedRange MarksOf(byte[] guard) =>
-        new(NamespaceKey.Prefix(KeyNamespace.Tables, NamespaceKey.BytesOf(guard)), SlotRange.All);
+        new(NamespaceKey.Prefix(KeyNamespace.Tables, NamespaceKey.BytesOf(guard)),
+            new SlotRange(NamespaceKey.SlotOf(guard).Value, NamespaceKey.SlotOf(guard).Value));
 
     /// <summary>Locks the table at the other end of a foreign key, which may have been changed since the statement was planned.</summary>
     /// <returns>The foreign key as it is now, or null if it is gone.</returns>
@@ -137,7 +136,7 @@ internal static class ParentRows
         for (int i = 0; i < parents.Length; i++)
         {
             if (results[i].IsPresent)
-                Keep(link, parents[i], parents[i].Key, results[i].Written, run.Transaction);
+                Keep(parents[i], parents[i].Key, results[i].Written, run.Transaction);
             else
                 missing.Add(parents[i]);
         }
@@ -169,7 +168,7 @@ internal static class ParentRows
             if (row.Value is { } value && link.Target.Storage.Read(row.Key, value) is var columns && link.ValuesOf(columns) is not null
                 && UniqueKeys.IsSame(link.EntryKeyOf(columns), parent.Key))
             {
-                Keep(link, parent, row.Key, row.Written, run.Transaction);
+                Keep(parent, row.Key, row.Written, run.Transaction);
                 kept.Add(parent);
             }
             else if (!run.Transaction.Snapshot.IsZero)
@@ -183,15 +182,12 @@ internal static class ParentRows
 
     private static ReadOnlyMemory<byte>[] KeysOf(IEnumerable<Parent> parents) => [.. parents.Select(static parent => parent.Key)];
 
-    private static void Keep(ForeignKeyLink link, Parent parent, byte[] rowKey, Timestamp written, TransactionStore store)
+    private static void Keep(Parent parent, byte[] rowKey, Timestamp written, TransactionStore store)
     {
         // A parent that this transaction has written is validated anyway, so a concurrent delete already conflicts.
         if (store.Transaction.Writes.Contains(rowKey))
             return;
         store.Transaction.Rows.ValidateFrom(parent.Guard, Timestamp.Later(written, store.Transaction.Start), evenUnwritten: true);
-        Span<byte> id = stackalloc byte[16];
-        BinaryPrimitives.WriteUInt128BigEndian(id, new UInt128(store.Transaction.Id.High, store.Transaction.Id.Low));
-        store.WriteDerived(NamespaceKey.Create(KeyNamespace.Tables, [.. NamespaceKey.BytesOf(parent.Guard), .. id],
-            NamespaceKey.SlotOf(link.Table.Storage.KeyOf(parent.Child))), value: null);
+        store.WriteDerived(GuardKey.MarkOf(parent.Guard, store.Transaction.Id), value: null);
     }
 }
