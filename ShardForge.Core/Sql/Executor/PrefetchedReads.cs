@@ -1,3 +1,5 @@
+using System.Runtime.InteropServices;
+using ShardForge.Replication.Reads;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows;
@@ -48,6 +50,7 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
 
     public async ValueTask ReadRangesAsync(List<PlacedRange> ranges, bool isReverse, int entriesMax)
     {
+        WasLocal = !isReverse && TryReadLocally(ranges, entriesMax);
         ScanOptions options = new() { Reverse = isReverse, Limit = entriesMax };
         List<Page> pages = [];
         List<Task> waiting = [];
@@ -91,6 +94,8 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
 
     public async ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys)
     {
+        if (_expected.Count == 0)
+            return await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false);
         int[] positions = [.. keys.Select(key => _positions.GetValueOrDefault(key.ToArray(), -1))];
         if (Array.IndexOf(positions, -1) >= 0)
             return await run.Store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false);
@@ -103,6 +108,25 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
         }
 
         return values;
+    }
+
+    /// <summary>Reads the ranges from this node's replicas with one cursor for each shard, and keeps those that are complete.</summary>
+    private bool TryReadLocally(List<PlacedRange> ranges, int entriesMax)
+    {
+        if (run.Store is not StoreView view || !ranges.TrueForAll(range => view.CanBeReadDirectly(range.Keys)))
+            return false;
+        List<PlacedRange> sorted = [.. ranges];
+        sorted.Sort(static (x, y) => x.Keys.Start.Span.SequenceCompareTo(y.Keys.Start.Span));
+        LocalPages local = new(sorted.ConvertAll(static range => new Page(range)), entriesMax);
+        if (!view.Reads.TryScan(CollectionsMarshal.AsSpan(sorted), view.ReadAt, local))
+            return false;
+        foreach (Page page in local.Complete)
+        {
+            page.Entries.Sort(static (x, y) => x.Key.AsSpan().SequenceCompareTo(y.Key));
+            _pages.TryAdd(page.Range.Keys.Start.ToArray(), page);
+        }
+
+        return true;
     }
 
     private void Expect(byte[] key)
@@ -140,6 +164,22 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
         await foreach (KeyValuePair<byte[], byte[]> entry in store
             .ScanAsync(rest, options with { Limit = options.Limit - page.Entries.Count }, run.Cancellation).ConfigureAwait(false))
             yield return entry;
+    }
+
+    /// <summary>Collects entries shard by shard. A range that reaches a limit may lack its first entries, and is of no use.</summary>
+    private sealed class LocalPages(List<Page> pages, int entriesMax) : IRangesResult
+    {
+        private readonly int[] _bytes = new int[pages.Count];
+
+        public IEnumerable<Page> Complete => pages.Where((_, range) => Wants(range));
+
+        public bool Wants(int range) => pages[range].Entries.Count <= entriesMax && _bytes[range] < RangeBytesMax;
+
+        public void Add(int range, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+        {
+            pages[range].Entries.Add(KeyValuePair.Create(key.ToArray(), value.ToArray()));
+            _bytes[range] += key.Length + value.Length;
+        }
     }
 
     /// <summary>The first entries of a range.</summary>

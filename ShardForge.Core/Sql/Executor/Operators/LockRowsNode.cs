@@ -80,10 +80,10 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             rows = await LockAsync(rows, listing, run).ConfigureAwait(false);
 
             // Estimate the number of locked rows by assuming that every shard has as many locks as the shard that answered.
-            long locks = (run.Transaction.Transaction.Rows.LocksSeen + 2L)
+            long locks = Math.Max(run.Transaction.Transaction.Rows.LocksSeen, 1L)
                 * run.Transaction.Client.Context.Router.Maps.Current!.Shards.Count;
             lookAhead = skips && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax
-                ? (int)Math.Min((2 * locks) + left, CandidatesMax) : 0;
+                ? (int)Math.Min((2 * Math.Max(locks, lookAhead)) + left, CandidatesMax) : 0;
             left -= rows.Count;
             if (rows.Count > 0)
                 yield return rows;
@@ -114,6 +114,9 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         // With SKIP LOCKED on several tables, a joined row that is skipped because of one table must not be locked in the next.
         bool isByTable = clauses.Count > 1 && clauses.Any(static clause => clause.Wait == LockWait.SkipLocked);
         HashSet<SqlValue[]> changed = [];
+        TransactionRowLocks locks = run.Transaction.Transaction.Rows;
+        byte[]? unclaimed = rows is [SqlValue[] only] && clauses is [{ Target.KeySlot: int slot }]
+            && locks.Find(only[slot].Bytes) == default ? only[slot].Bytes : null;
         foreach (LockingClause[] some in clauses.Chunk(isByTable ? 1 : clauses.Count))
         {
             LockedRow[] locked;
@@ -146,6 +149,10 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             if (!changed.Contains(row) || await recheck.HoldsAsync(row, run).ConfigureAwait(false))
                 kept.Add(row);
         }
+
+        // A row that no longer matches stays locked, as in PostgreSQL. Nothing rests on its value, so the commit need not validate it.
+        if (kept.Count == 0 && unclaimed is not null && locks.Find(unclaimed) is { IsValidatedUnwritten: true } claim)
+            locks.Restore([(unclaimed, new KeyClaim(claim.Level, Moment: default, IsValidatedUnwritten: false))]);
 
         return kept;
     }
