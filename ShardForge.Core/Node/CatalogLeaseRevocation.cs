@@ -26,20 +26,17 @@ internal sealed class CatalogLeaseRevocation(KeyLease lease, TableLeaseService t
         byte[] request = isOfAll ? Encoding.UTF8.GetBytes(string.Join('\n', holders)) : [];
         if (holders.Contains(peers.NodeId, StringComparer.Ordinal))
             lease.Revoke();
-        if (isOfAll)
-            tables.Leases.RevokeAll();
         byte[]?[] answers = await Task.WhenAll(holders.Except([peers.NodeId], StringComparer.Ordinal)
             .Select(holder => peers.AskAsync(holder, PeerService.CatalogLease, request))).ConfigureAwait(false);
         return Array.TrueForAll(answers, static answer => answer is [1]);
     }
 
-    public Task<bool> RevokeTableAsync(string node, KeyRange rows) => tables.RevokeAsync(node, rows);
+    public Task<bool> RevokeTableAsync(string node, KeyRange? rows) =>
+        rows is { } table ? tables.RevokeAsync(node, table) : tables.RevokeAllAsync();
 
     public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
         lease.Revoke();
-        if (!request.Payload.IsEmpty)
-            tables.Leases.RevokeAll();
         string[] asked = Encoding.UTF8.GetString(request.Payload.Span).Split('\n');
         bool isComplete = request.Payload.IsEmpty
             || peers.State.NodesExcept(peers.NodeId).All(node => asked.Contains(node.NodeId, StringComparer.Ordinal));

@@ -373,7 +373,10 @@ internal sealed class NodeRuntime
         Func<TimeSpan> historyWindow = () => _core.Metadata.State.HistoryWindow;
         TransactionUpkeep transactions = new(
             Transactions, () => _replicas.Shards, _core.Metadata.HistoryNeededFrom, historyWindow, settings.Horizon,
-            _core.Loggers.CreateLogger("ShardForge.Transactions"));
+            _core.Loggers.CreateLogger("ShardForge.Transactions"))
+        {
+            Lease = Sql.Catalogs.Version.Lease,
+        };
         Task loops = Task.WhenAll(
             _core.Tasks.Watch(LogRelease.TaskName, _release.RunAsync()),
             _core.Tasks.Watch(IdleShardMaintenance.TaskName, _quiet.RunAsync(historyWindow)),

@@ -15,18 +15,29 @@ internal sealed class RowLockRecovery(TransactionContext context, PeerBroadcast 
 {
     public bool IsOpenHere(OperationId transaction) => context.RowLocks.Contains(transaction);
 
-    public async Task<IReadOnlyList<ReportedRowLock>> CollectAsync(SlotRange slots, bool isRecovery)
+    /// <summary>Collects the locks of all nodes for a recovery, or only until some holders have been reported (R94).</summary>
+    public async Task<IReadOnlyList<ReportedRowLock>> CollectAsync(SlotRange slots, IReadOnlyList<OperationId>? holders)
     {
+        bool isRecovery = holders is null;
         List<ReportedRowLock> locks = context.RowLocks.Report(slots, isRecovery);
-        if (!context.Features.AreKnown(FeatureLevels.Locks))
+        if (!context.Features.AreKnown(FeatureLevels.Locks) || HasAll(locks, holders))
             return locks;
         ArrayBufferWriter<byte> question = new();
         new ShardWriter(question).Slots(slots);
         new ShardWriter(question).Byte(isRecovery ? (byte)1 : (byte)0);
-        foreach (byte[]? answer in await peers.AskAsync(PeerService.RowLocks, question.WrittenSpan.ToArray()).ConfigureAwait(false))
-            OpenRowLocks.Decode(answer, locks);
+        IEnumerable<Task<byte[]?>> asked = peers.AskEach(PeerService.RowLocks, question.WrittenSpan.ToArray());
+        await foreach (Task<byte[]?> answer in Task.WhenEach(asked).ConfigureAwait(false))
+        {
+            OpenRowLocks.Decode(await answer.ConfigureAwait(false), locks);
+            if (HasAll(locks, holders))
+                break;
+        }
+
         return locks;
     }
+
+    private static bool HasAll(List<ReportedRowLock> locks, IReadOnlyList<OperationId>? holders) =>
+        holders is not null && !holders.Except(locks.Select(static each => each.Transaction)).Any();
 
     public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {

@@ -1,7 +1,12 @@
 using System.Buffers;
+using System.Collections.Concurrent;
+using System.Diagnostics;
+using System.Text;
+using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Reads;
 using ShardForge.Routing;
 using ShardForge.Sql.Rows;
 using ShardForge.Transactions;
@@ -13,19 +18,27 @@ namespace ShardForge.Node;
 /// <remarks><code>
 /// request      | 0 | snapshot 8 | ranges |   answer, for each shard that is led there   | shard 4 | epoch 8 | granted bits 8 |
 /// revocation   | 1 | range |                 answer                                     | 1 |
+/// notice       | 2 |                         answer                                     | 2 |
+/// revoke all   | 3 | names of the members |  answer                                     | 3 | members that have just given notice |
 /// </code></remarks>
 internal sealed class TableLeaseService : IPeerRequestHandler
 {
-    private const byte Request = 0, Revocation = 1;
+    private const byte Request = 0, Revocation = 1, Notice = 2, RevokeAll = 3;
 
     private readonly Router _router;
     private readonly PeerBroadcast _peers;
     private readonly Func<ShardId, ShardReplica?> _findReplica;
+    private readonly ConcurrentDictionary<string, long> _notices = new(StringComparer.Ordinal);
+    private readonly long _startedAt = Stopwatch.GetTimestamp();
 
     public TableLeaseService(TransactionContext context, PeerBroadcast peers, Func<ShardId, ShardReplica?> findReplica) =>
         (_router, _peers, _findReplica, Leases) = (context.Router, peers, findReplica, new TableLeases(context, RequestAsync));
 
     public TableLeases Leases { get; }
+
+    // An older build holds no leases.
+    private IEnumerable<string> OtherHolders => _peers.State.NodesExcept(_peers.NodeId)
+        .Where(static node => node.SupportedFeatureLevel >= FeatureLevels.Locks).Select(static node => node.NodeId);
 
     public async Task<bool> RevokeAsync(string node, KeyRange rows)
     {
@@ -35,8 +48,47 @@ internal sealed class TableLeaseService : IPeerRequestHandler
         return await AskAsync(node, message.WrittenSpan.ToArray()).ConfigureAwait(false) is [Revocation];
     }
 
+    /// <summary>Makes all nodes give up their leases, for a new leader. Returns false if one may still be in use.</summary>
+    /// <remarks>A node gives notice to another before it asks for leases. So one silent node has none if nobody has its notice.</remarks>
+    public async Task<bool> RevokeAllAsync()
+    {
+        string[] members = [_peers.NodeId, .. OtherHolders];
+        byte[] message = [RevokeAll, .. Encode(members)];
+        Dictionary<Task<byte[]?>, string> asked = members.ToDictionary(node => AskAsync(node, message), static node => node);
+        HashSet<string> silent = new(members, StringComparer.Ordinal), noticed = new(StringComparer.Ordinal);
+        await foreach (Task<byte[]?> answer in Task.WhenEach(asked.Keys).ConfigureAwait(false))
+        {
+            if (await answer.ConfigureAwait(false) is not [RevokeAll, ..] names)
+                continue;
+            silent.Remove(asked[answer]);
+            noticed.UnionWith(Decode(names.AsSpan(1)));
+            if (noticed.Except(members, StringComparer.Ordinal).Any())
+                return false;
+            if (silent.Count <= 1 && !silent.Overlaps(noticed))
+                return true;
+        }
+
+        return false;
+    }
+
     public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken) =>
         new(request.Peer.Purpose == HandshakePurpose.Link ? PeerReply.Copy(Answer(request.From, request.Payload.Span)) : PeerReply.Empty);
+
+    private static byte[] Encode(IEnumerable<string> nodes) => Encoding.UTF8.GetBytes(string.Join('\n', nodes));
+
+    private static string[] Decode(ReadOnlySpan<byte> nodes) =>
+        Encoding.UTF8.GetString(nodes).Split('\n', StringSplitOptions.RemoveEmptyEntries);
+
+    private async Task<bool> TryGiveNoticeAsync()
+    {
+        await foreach (Task<byte[]?> answer in Task.WhenEach(_peers.AskEach(PeerService.TableLeases, [Notice])).ConfigureAwait(false))
+        {
+            if (await answer.ConfigureAwait(false) is [Notice])
+                return true;
+        }
+
+        return false;
+    }
 
     private static Dictionary<(ShardId, Epoch), ulong> ReadGrants(byte[]?[] answers)
     {
@@ -52,7 +104,7 @@ internal sealed class TableLeaseService : IPeerRequestHandler
 
     private async Task<ulong> RequestAsync(Timestamp snapshot, KeyRange[] tables)
     {
-        if (tables.Length == 0 || _router.Maps.Current is not { } map)
+        if (tables.Length == 0 || _router.Maps.Current is not { } map || !await TryGiveNoticeAsync().ConfigureAwait(false))
             return 0;
         ArrayBufferWriter<byte> message = new();
         new ShardWriter(message).Byte(Request);
@@ -72,7 +124,23 @@ internal sealed class TableLeaseService : IPeerRequestHandler
     private byte[] Answer(string from, ReadOnlySpan<byte> message)
     {
         ShardReader reader = new(message);
-        if (reader.Byte() == Revocation)
+        byte kind = reader.Byte();
+        if (kind == Notice)
+        {
+            _notices[from] = Stopwatch.GetTimestamp();
+            return [Notice];
+        }
+
+        if (kind == RevokeAll)
+        {
+            // A node that has just started may have forgotten a notice. A member that the leader does not know counts as a holder.
+            Leases.RevokeAll();
+            string[] known = Decode(message[1..]);
+            return [RevokeAll, .. Encode(OtherHolders.Where(node => !known.Contains(node, StringComparer.Ordinal)
+                || Stopwatch.GetElapsedTime(_notices.GetValueOrDefault(node, _startedAt)) < TableLeaseGrants.Life))];
+        }
+
+        if (kind == Revocation)
         {
             Leases.Revoke(reader.Range());
             return [Revocation];

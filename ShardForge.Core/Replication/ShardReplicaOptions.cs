@@ -69,7 +69,8 @@ internal sealed record ShardReplicaOptions
     public Func<SlotRange, Task<IReadOnlyList<ReportedRowLock>>>? FindRowLocks { get; init; }
 
     /// <summary>Like <see cref="FindRowLocks"/>, for a leader that keeps its lock table and wants to know who has written (R94).</summary>
-    public Func<SlotRange, Task<IReadOnlyList<ReportedRowLock>>>? ListRowLocks { get; init; }
+    /// <remarks>It waits for no further node once the given transactions have been reported.</remarks>
+    public Func<SlotRange, IReadOnlyList<OperationId>, Task<IReadOnlyList<ReportedRowLock>>>? ListRowLocks { get; init; }
 
     /// <summary>
     /// How long a request that meets a prewrite lock waits at the leader before its sender is told to ask the lock's primary.

@@ -6,6 +6,7 @@ using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Staging;
 using ShardForge.Transactions.History;
 using ShardForge.Transactions.Locks;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Transactions;
 
@@ -27,6 +28,9 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
     private const int ResolvingMax = 256, CollectEntriesMax = 20_000, CollectStepsMax = 16;
 
     private readonly RecordSweep _records = new(context, replicas, horizon, logger);
+
+    /// <summary>The catalog lease, which is renewed with the heartbeats.</summary>
+    public KeyLease? Lease { get; init; }
 
     // The history limit is raised about four times per window, so that a short window is honoured to within a quarter.
     private TimeSpan RaisePause()
@@ -84,6 +88,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         foreach ((_, TransactionLocks locks) in context.OpenLocks)
             locks.SendHeartbeats(s_round);
         context.RowLocks.SendHeartbeats(s_round);
+        Lease?.Keep();
         foreach ((OperationId id, _) in context.Staging.Open.Where(static each => !each.Value.IsOverdue))
             context.Background.Track(SendHeartbeatAsync(id, StagingRequests.OutcomeKeyOf(id)));
         return Task.CompletedTask;

@@ -14,11 +14,10 @@ internal interface IKeyLeaseHolders
 
     /// <summary>Makes a node give up its lease, or every node for <see cref="LeaderState.UnknownHolders"/>. The task never fails.</summary>
     /// <returns>False if a lease may still be in use.</returns>
-    /// <remarks>When every node is asked, they also give up their table leases.</remarks>
     Task<bool> RevokeAsync(string node);
 
-    /// <summary>Makes a node give up its lease on the rows of a table (R96), with the same result.</summary>
-    Task<bool> RevokeTableAsync(string node, KeyRange rows);
+    /// <summary>Makes a node give up its lease on the rows of a table (R96), or without rows all nodes give up all of theirs.</summary>
+    Task<bool> RevokeTableAsync(string node, KeyRange? rows);
 }
 
 /// <summary>Grants read leases on one key at its leader, and revokes them before the key is written (R81).</summary>

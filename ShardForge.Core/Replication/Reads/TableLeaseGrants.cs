@@ -6,7 +6,11 @@ using ShardForge.Replication.Protocol;
 namespace ShardForge.Replication.Reads;
 
 /// <summary>A node's lease on the rows of a table. Without rows, it stands for the leases that earlier leaders may have granted.</summary>
-internal sealed record TableLease(string Holder, KeyRange? Rows, long GrantedAt);
+internal sealed record TableLease(string Holder, KeyRange? Rows, long GrantedAt)
+{
+    /// <summary>The revocation that all waiting writes share, or null if none has begun. A race only sends a second one.</summary>
+    public Task<bool>? Revoking { get; set; }
+}
 
 /// <summary>Grants read leases on tables at a shard's leader, and revokes them before a row is written (R96).</summary>
 /// <remarks><code>
@@ -88,8 +92,7 @@ internal sealed class TableLeaseGrants(ReplicaCore core, ReplicaLocks locks) : R
 
     private async Task RevokeAsync(LeaderState leader, TableLease lease, CancellationToken cancellationToken)
     {
-        IKeyLeaseHolders holders = Options.KeyLeaseHolders!;
-        Task<bool> revoking = lease.Rows is { } rows ? holders.RevokeTableAsync(lease.Holder, rows) : holders.RevokeAsync(lease.Holder);
+        Task<bool> revoking = lease.Revoking ??= Options.KeyLeaseHolders!.RevokeTableAsync(lease.Holder, lease.Rows);
         await ((Task)revoking).WaitAsync(TimeLeft(lease), cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (!revoking.IsCompleted || !await revoking.ConfigureAwait(false))
             await Task.Delay(TimeLeft(lease), cancellationToken).ConfigureAwait(false);

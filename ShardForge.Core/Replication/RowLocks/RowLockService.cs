@@ -96,10 +96,10 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
             }
 
             table.Sweep();
-            while (Options.ListRowLocks is { } list && table.FindSilentWriters(request) is { } slots)
+            while (Options.ListRowLocks is { } list && table.FindSilentWriters(request) is (SlotRange slots, { } holders))
             {
                 long askedAt = table.LowerCount;
-                if (table.TryNoteWriters(await list(slots).WaitAsync(cancellationToken).ConfigureAwait(false), askedAt))
+                if (table.TryNoteWriters(await list(slots, holders).WaitAsync(cancellationToken).ConfigureAwait(false), askedAt))
                     break;
             }
 

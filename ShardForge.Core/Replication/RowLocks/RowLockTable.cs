@@ -259,23 +259,25 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     }
 
     /// <summary>Returns the slots in which a request would pass a holder that may have written its row without telling (R94).</summary>
-    public SlotRange? FindSilentWriters(RowLockRequest request)
+    public (SlotRange Slots, List<OperationId> Holders)? FindSilentWriters(RowLockRequest request)
     {
         SlotRange? slots = null;
+        List<OperationId>? holders = null;
         lock (_gate)
         {
             foreach ((byte[] key, RowLockLevel level, _) in request.Items)
             {
                 if (level == RowLockLevel.Writer && _keys.TryGetValue(key, out LockedKey? locked)
-                    && locked.FindConflict(request.Transaction, new(RowLockMode.Share)) is { Level.Writes: false })
+                    && locked.FindConflict(request.Transaction, new(RowLockMode.Share)) is { Level.Writes: false } grant)
                 {
+                    (holders ??= []).Add(grant.Owner.Id);
                     ushort slot = NamespaceKey.SlotOf(key).Value;
                     slots = slots is null ? new SlotRange(slot, slot) : shape.Slots;
                 }
             }
         }
 
-        return slots;
+        return slots is { } found ? (found, holders!) : null;
     }
 
     /// <summary>Marks the exclusive locks whose holders report that they have written the row.</summary>

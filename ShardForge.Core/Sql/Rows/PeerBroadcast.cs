@@ -25,8 +25,11 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
     }
 
     /// <returns>The answers of the connected nodes, with null for each node that did not answer.</returns>
-    public Task<byte[]?[]> AskAsync(PeerService service, byte[] request) => Task.WhenAll(
-        State.NodesExcept(nodeId).Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request)));
+    public Task<byte[]?[]> AskAsync(PeerService service, byte[] request) => Task.WhenAll(AskEach(service, request));
+
+    /// <summary>Asks each connected node when the result is enumerated, for a caller that may not need all answers.</summary>
+    public IEnumerable<Task<byte[]?>> AskEach(PeerService service, byte[] request) =>
+        State.NodesExcept(nodeId).Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request));
 
     /// <summary>Asks the connected nodes whose supported feature level satisfies <paramref name="fitsLevel"/>.</summary>
     public Task<byte[]?[]> AskAsync(PeerService service, byte[] request, Predicate<int> fitsLevel) => Task.WhenAll(State.NodesExcept(nodeId)

@@ -8,18 +8,23 @@ namespace ShardForge.Transactions.Reads;
 /// <summary>This node's read lease on one rarely written key (R81). While it lasts, the key is read without a message.</summary>
 /// <remarks>
 /// <see cref="KeyLeaseGrants"/> is the leader's side. The lease is requested and renewed in the background by the reads that would use it,
-/// so no read waits for it and an idle node sends nothing. Time is measured on the monotonic clock (R03). Thread-safe.
+/// so no read waits for it. It is kept for a minute after the last read, and then an idle node sends nothing. Time is measured on the
+/// monotonic clock (R03). Thread-safe.
 /// </remarks>
 internal sealed class KeyLease(TransactionContext context, byte[] key, string nodeId)
 {
     // The margin covers clocks that run at different speeds.
     private static readonly TimeSpan s_life = KeyLeaseGrants.Life * 0.8, s_renewAfter = KeyLeaseGrants.Life * 0.2;
 
+    private static readonly TimeSpan s_keptFor = TimeSpan.FromMinutes(1);
+
     private readonly Lock _gate = new();
     private volatile Grant? _grant;
     private volatile bool _isEnabled;
     private long _revocations;
     private int _isAsking;
+    private volatile bool _wasRead;
+    private long? _lastReadAt;
 
     public byte[] Key => key;
 
@@ -39,12 +44,23 @@ internal sealed class KeyLease(TransactionContext context, byte[] key, string no
             return false;
         Grant? grant = _grant;
         TimeSpan age = grant is null ? TimeSpan.MaxValue : Stopwatch.GetElapsedTime(grant.AskedAt);
-        if (age >= s_renewAfter && Volatile.Read(ref _isAsking) == 0 && Interlocked.Exchange(ref _isAsking, 1) == 0)
-            context.Background.Track(RenewAsync());
+        if (!_wasRead)
+            _wasRead = true;
+        if (age >= s_renewAfter)
+            Renew();
         if (age >= s_life || grant!.Written > readAt)
             return false;
         value = grant.Value;
         return true;
+    }
+
+    /// <summary>Renews the lease between reads. One loop calls this about twice in a lease's life.</summary>
+    public void Keep()
+    {
+        if (_wasRead)
+            (_wasRead, _lastReadAt) = (false, Stopwatch.GetTimestamp());
+        if (_isEnabled && _lastReadAt is { } last && Stopwatch.GetElapsedTime(last) < s_keptFor)
+            Renew();
     }
 
     /// <summary>Gives up the lease, and any grant that is still on its way here.</summary>
@@ -55,6 +71,12 @@ internal sealed class KeyLease(TransactionContext context, byte[] key, string no
             _revocations++;
             _grant = null;
         }
+    }
+
+    private void Renew()
+    {
+        if (Volatile.Read(ref _isAsking) == 0 && Interlocked.Exchange(ref _isAsking, 1) == 0)
+            context.Background.Track(RenewAsync());
     }
 
     private async Task RenewAsync()
