@@ -51,7 +51,8 @@ internal sealed class Sysbench(string script, int rows) : ProgramWorkload("sysbe
 {
     private readonly string _script = $"oltp_{script}";
 
-    public static string[] Scripts => ["point_select", "read_only", "update_index", "write_only", "read_write", "insert"];
+    public static string[] Scripts =>
+        ["point_select", "read_only", "update_index", "update_non_index", "write_only", "read_write", "insert", "delete"];
 
     public override async Task LoadAsync(SqlServers servers)
     {
@@ -60,9 +61,11 @@ internal sealed class Sysbench(string script, int rows) : ProgramWorkload("sysbe
         client.Script("vacuum analyze");
     }
 
-    // The scripts insert every row that they delete again.
+    // The scripts insert every row that they delete again, except for the last one.
     public override void Check(SqlServers servers)
     {
+        if (_script == "oltp_delete")
+            return;
         using Client client = new(servers, number: 0);
         client.Require("the number of rows", $"select count(*) - {rows} from sbtest1 where id <= {rows}");
     }
