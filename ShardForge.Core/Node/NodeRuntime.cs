@@ -14,6 +14,7 @@ using ShardForge.Node.Disks;
 using ShardForge.Node.Monitoring;
 using ShardForge.Node.Repair;
 using ShardForge.Replication;
+using ShardForge.Replication.Reads;
 using ShardForge.Routing;
 using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Rows;
@@ -135,6 +136,8 @@ internal sealed class NodeRuntime
     public MetadataService Metadata => _core.Metadata;
 
     public PeerNetwork Network => _core.Network;
+
+    public IKeyLeaseHolders LeaseHolders => _replicas.CatalogLeases!;
 
     public ITimestampSource Timestamps => _core.Metadata.Timestamps;
 

@@ -1,4 +1,6 @@
 using System.Globalization;
+using ShardForge.Network;
+using ShardForge.Replication.Reads;
 using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -82,6 +84,53 @@ public sealed class LocalReadFaultTests
             await cluster[leader].Node.TransferLeadershipAsync();
         await RetryAsync(cluster[leader], "insert into t values (1) on conflict do nothing");
         Assert.That(leases.FindSnapshot(rows).IsZero);
+    }
+
+    [Test]
+    public async Task R96_A_new_leader_waits_for_a_silent_node_only_if_that_may_hold_a_lease()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        await RetryAsync(cluster[0], "create table if not exists t (id int primary key)");
+        Table table = (await cluster[0].UntilLeasedAsync()).Tables.Single(static each => each.Name == "t");
+        KeyRange[] rows = [RowSnapshot.RowsOf(table).Keys];
+        IKeyLeaseHolders holders = cluster[0].Node.LeaseHolders;
+        TableLeases leases = cluster[1].Node.Sql.TableLeases!;
+
+        // An attempt proves nothing if the lease expires by itself, so it is repeated until the lease has outlasted the revocation.
+        await SqlCalls.UntilAsync(async () =>
+        {
+            cluster.Heal();
+            if (Enumerable.Range(0, 16).All(_ => leases.FindSnapshot(rows).IsZero))
+                return false;
+            cluster.BlockLink(0, 1);
+            Task<bool> revoking = holders.RevokeTableAsync("", rows: null);
+            await Task.WhenAny(revoking, Task.Delay(TableLeaseGrants.Life / 5));
+            (bool isRevoked, bool isUsed) = (revoking.IsCompleted && await revoking, !leases.FindSnapshot(rows).IsZero);
+            Assert.That(isRevoked && isUsed, Is.False);
+            return isUsed;
+        }, "a lease that outlasts a revocation");
+
+        cluster.Heal();
+        await cluster.KillAsync(1);
+        await SqlCalls.UntilAsync(() => holders.RevokeTableAsync("", rows: null), "a revocation without the dead node");
+    }
+
+    [Test]
+    public async Task R94_A_duplicate_insert_does_not_wait_for_a_silent_node_that_has_no_lock()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        await RetryAsync(cluster[0], """
+            create table if not exists t (id int primary key); insert into t select generate_series(1, 30) on conflict do nothing
+            """);
+        Table table = (await cluster[0].UntilLeasedAsync()).Tables.Single(static each => each.Name == "t");
+        int leader = await FindLeaderAsync(cluster, table.Storage.KeyOf([SqlValue.From(1L)]));
+        await using ShardForgeConnection holder = await cluster[(leader + 1) % 3].Sql.OpenConnectionAsync();
+        await SqlCalls.UntilAsync(
+            async () => await holder.RunAsync("rollback; begin; select from t where id = 1 for update").StateAsync() == "done", "the lock");
+        cluster[(leader + 2) % 3].Node.Network.Register(PeerService.RowLocks, new NeverAnswers());
+        await SqlCalls.UntilAsync(
+            async () => await TryRunAsync(cluster[leader], "insert into t values (1) on conflict do nothing", timeout: "1s") is not null,
+            "an insert that does not wait for the answer");
     }
 
     [Test]
@@ -271,5 +320,14 @@ public sealed class LocalReadFaultTests
         string? answer = null;
         await SqlCalls.UntilAsync(async () => (answer = await TryRunAsync(node, text, timeout: "0")) is not null, text);
         return answer!;
+    }
+
+    private sealed class NeverAnswers : IPeerRequestHandler
+    {
+        public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
+        {
+            await Task.Delay(Timeout.Infinite, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            return PeerReply.Empty;
+        }
     }
 }

@@ -165,6 +165,40 @@ public sealed class LocksWithoutSnapshotTests
     }
 
     [Test]
+    public async Task R95_The_next_holder_of_a_mutex_row_sees_what_the_last_one_wrote_in_other_shards()
+    {
+        string table = await CreateAsync();
+        await Task.WhenAll(Enumerable.Range(0, 3).Select(async node =>
+        {
+            for (int round = 0; round < 20; round++)
+            {
+                await _cluster[node].RunAsync($"""
+                    begin; select from {table} where id = 1 for update;
+                    insert into {table} select (select max(id) from {table}) + i, 0 from generate_series(1, 3) i; commit
+                    """);
+            }
+        }));
+        Assert.That(await _cluster[0].RunAsync($"select count(*), max(id) from {table}"), Is.EqualTo("184|184"));
+    }
+
+    [Test]
+    public async Task R62_A_row_that_has_failed_its_recheck_stays_locked_and_is_not_validated()
+    {
+        string table = await CreateAsync();
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync($"begin; update {table} set n = 0 where id = 1");
+        await using ShardForgeConnection waiter = await _cluster[1].OpenAsync("begin");
+        (int waiterId, int holderId) = (await waiter.PidAsync(), await holder.PidAsync());
+        Task<string> waiting = waiter.RunAsync($"select id from {table} where n > 0 order by id limit 1 for update");
+        await _cluster[0].UntilBlockedAsync(waiterId, holderId);
+        await holder.RunAsync("commit");
+        Assert.That(await waiting, Is.EqualTo("2"));
+        Assert.That(waiter.Session.Transaction.Store!.Transaction.Rows.Unwritten.Count(), Is.EqualTo(1));
+        Assert.That(await _cluster[2].RunAsync($"select from {table} where id = 1 for update nowait").StateAsync(), Is.EqualTo("55P03"));
+        Assert.That(await waiter.RunAsync($"update {table} set n = n + 5 where id = 1 returning n"), Is.EqualTo("5"));
+        await waiter.RunAsync("commit");
+    }
+
+    [Test]
     public async Task R83_A_batch_that_waits_holds_no_lock_of_a_later_statement()
     {
         string table = await CreateAsync(), text = $"update {table} set n = n + 1 where id = @id";

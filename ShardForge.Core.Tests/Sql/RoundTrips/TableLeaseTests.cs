@@ -1,4 +1,9 @@
+using ShardForge.Replication;
+using ShardForge.Replication.Reads;
 using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Types;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.Concurrency;
 using ShardForge.Tests.Sql.SchemaChanges;
@@ -63,6 +68,46 @@ public sealed class TableLeaseTests
         await _cluster[2].RunAsync($"update {table}_other set n = 1");
         Assert.That(await reader.RunAsync(text), Is.EqualTo("12"));
     }
+
+    [Test]
+    public async Task R96_No_lease_is_granted_over_a_prewrite_lock()
+    {
+        string name = await CreateAsync();
+        Table table = (await _cluster[0].UntilLeasedAsync()).Tables.Single(each => each.Name == name);
+        byte[] key = table.Storage.KeyOf([SqlValue.From(50L)]);
+        await _cluster[0].PrewriteAsync(key);
+        ShardReplica leader = Enumerable.Range(0, 3).Select(node => _cluster[node].FindLeading(key)).OfType<ShardReplica>().First();
+        Timestamp now = await _cluster[0].Node.Timestamps.NextAsync(default);
+        ulong granted = leader.TableLeases.Grant("holder", now, [RowSnapshot.RowsOf(table).Keys], out _);
+        Assert.That(granted == 0 || !IsLocked(leader, key));
+    }
+
+    [Test]
+    [Category("Slow")]
+    public async Task R97_A_staged_delete_of_a_parent_waits_for_a_child_mark_that_is_prewritten()
+    {
+        string name = await CreateAsync();
+        await _cluster[0].RunAsync($"create table {name}_child (parent int references {name})");
+        Table table = (await _cluster[0].UntilLeasedAsync()).Tables.Single(each => each.Name == name);
+        byte[] mark = GuardKey.MarkOf(table.Storage.GuardKeyOf(table.PrimaryKey, [SqlValue.From(1L), SqlValue.Null]), new(1, 1));
+        await using ShardForgeConnection parent = await _cluster[1].OpenAsync($"begin; insert into {name} values (13, 1)");
+        Assert.That(await parent.Session.Transaction.Store!.TryStageAsync(default));
+        await _cluster[0].PrewriteAsync(mark);
+        await parent.RunAsync($"delete from {name} where id = 1");
+        Assert.That(Enumerable.Range(0, 3).Any(node => _cluster[node].FindLeading(mark) is { } leader && IsLocked(leader, mark)), Is.False);
+        await parent.RunAsync("commit");
+    }
+
+    [Test]
+    public Task R81_The_catalog_lease_outlasts_a_pause_between_statements() => SqlCalls.UntilAsync(async () =>
+    {
+        CatalogImage catalog = await _cluster[1].UntilLeasedAsync();
+        await Task.Delay(KeyLeaseGrants.Life);
+        return _cluster[1].Node.Sql.Catalogs.IsLeased(catalog, Timestamp.Max);
+    }, "a lease after a pause");
+
+    private static bool IsLocked(ShardReplica replica, byte[] key) =>
+        replica.LocksSeenBefore(long.MaxValue).Any(held => held.Key.AsSpan().SequenceEqual(key));
 
     // Without a lease, a scan needs a message on every node, and a point read on two of them.
     private static Task UntilLocalAsync(ShardForgeConnection reader, string text) => SqlCalls.UntilAsync(async () =>

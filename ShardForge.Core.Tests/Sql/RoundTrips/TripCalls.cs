@@ -1,8 +1,12 @@
 using ShardForge.Common;
+using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 
 namespace ShardForge.Tests.Sql.RoundTrips;
 
@@ -31,6 +35,29 @@ internal static class TripCalls
 
         return await batch.ExecuteNonQueryAsync();
     }
+
+    /// <summary>Leaves the lock of a commit that goes no further. Whoever meets it rolls it back after two seconds.</summary>
+    public static async Task PrewriteAsync(this ShardForgeCluster node, byte[] key)
+    {
+        TransactionContext context = node.Node.Client.Context;
+        Timestamp now = await context.Timestamps.NextAsync(default);
+        using Deadline deadline = context.StartBackground();
+        WriteRequest request = new()
+        {
+            Step = WriteStep.Prewrite,
+            Prewrite = new PrewriteSpec { Primary = key, SecondaryKeys = [], IsExplicit = true },
+            Id = context.NextId(),
+            Age = now,
+            KnownTimestamp = now,
+            Start = now,
+            Writes = [new KeyWrite(key, Value: null)],
+        };
+        await context.Router.WriteAsync(request, SingleShard.Find, deadline);
+    }
+
+    /// <summary>Returns the node's replica of a key's shard, or null if it does not lead that shard.</summary>
+    public static ShardReplica? FindLeading(this ShardForgeCluster node, byte[] key) =>
+        node.Node.Client.Context.Local!.FindLeader(node.Node.Router.Maps.Current!.Find(key).Shard);
 
     /// <summary>Waits until the node holds a lease on the current catalog, and returns that catalog.</summary>
     public static async Task<CatalogImage> UntilLeasedAsync(this ShardForgeCluster node)

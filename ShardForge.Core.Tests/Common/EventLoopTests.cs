@@ -1,0 +1,109 @@
+using System.Net;
+using System.Net.Sockets;
+using ShardForge.Common;
+
+namespace ShardForge.Tests.Common;
+
+/// <summary>Reads of accepted sockets behave the same on the event loop as on the thread pool, whatever their callers do.</summary>
+public sealed class EventLoopTests
+{
+    private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(90);
+
+    [Test]
+    public async Task Every_byte_arrives_before_the_end([Values(1, 4_096, 1_000_000)] int bytes)
+    {
+        using Link link = await Link.OpenAsync();
+        byte[] sent = [.. Enumerable.Range(0, bytes).Select(static i => (byte)(i % 251))];
+        using MemoryStream received = new();
+        Task<int> arrival = link.Stream.ReadAsync(Memory<byte>.Empty).AsTask();
+        Assert.That(arrival.IsCompleted, Is.False);
+        Task sending = SendAsync();
+        Assert.That(await arrival.WaitAsync(s_limit), Is.Zero);
+        await link.Stream.CopyToAsync(received, bufferSize: 4_096).WaitAsync(s_limit);
+        await sending;
+        Assert.That(received.ToArray().AsSpan().SequenceEqual(sent));
+
+        async Task SendAsync()
+        {
+            await link.Client.SendAsync(sent);
+            link.Client.Shutdown(SocketShutdown.Send);
+        }
+    }
+
+    [Test]
+    public async Task A_cancelled_read_loses_no_byte_and_disposal_ends_a_read()
+    {
+        using Link link = await Link.OpenAsync();
+        using CancellationTokenSource stop = new();
+        byte[] buffer = new byte[8];
+        Task<int> cancelled = link.Stream.ReadAsync(buffer, stop.Token).AsTask();
+        await stop.CancelAsync();
+        await Assert.ThatAsync(() => cancelled.WaitAsync(s_limit), Throws.InstanceOf<OperationCanceledException>());
+        await link.Client.SendAsync(new byte[] { 7 });
+        Assert.That(await link.Stream.ReadAsync(buffer).AsTask().WaitAsync(s_limit), Is.EqualTo(1));
+
+        Task<int> pending = link.Stream.ReadAsync(buffer).AsTask();
+        link.Socket.Close(0);
+        await link.Stream.DisposeAsync();
+        await Assert.ThatAsync(() => pending.WaitAsync(s_limit), Throws.InstanceOf<ObjectDisposedException>().Or.InstanceOf<IOException>());
+    }
+
+    [Test]
+    public async Task A_reader_that_blocks_stops_neither_other_sockets_nor_the_work_that_it_has_queued()
+    {
+        using Link blocking = await Link.OpenAsync(), other = await Link.OpenAsync();
+        using CountdownEvent awaited = new(2);
+        TaskCompletionSource isBlocked = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        Task<bool> blocked = BlockAsync();
+        await blocking.Client.SendAsync(new byte[1]);
+        await isBlocked.Task.WaitAsync(s_limit);
+        Task<int> reading = other.Stream.ReadAsync(new byte[8]).AsTask();
+        await other.Client.SendAsync(new byte[1]);
+        await reading.WaitAsync(s_limit);
+        awaited.Signal();
+        Assert.That(await blocked);
+
+        async Task<bool> BlockAsync()
+        {
+            _ = await blocking.Stream.ReadAsync(new byte[8]).ConfigureAwait(false);
+            EventLoop.Queue(() => awaited.Signal());
+            isBlocked.SetResult();
+            return awaited.Wait(s_limit);
+        }
+    }
+
+    [TestCase(19, 0, 400, 100, 8, true)]
+    [TestCase(19, 0, 400, 100, 2, false)]
+    [TestCase(19, 0, 40, 10, 2, true)]
+    [TestCase(19, 0, 400, 400, 8, false)]
+    [TestCase(10, 0, 400, 100, 8, false)]
+    [TestCase(5, 8, 40, 10, 2, true)]
+    public void The_loop_pauses_only_if_more_threads_would_help(int cpuMs, int blocks, int messages, int rounds, int cpus, bool pauses) =>
+        Assert.That(
+            LoopLoad.IsTooHigh(LoopLoad.Window, (TimeSpan.FromMilliseconds(cpuMs), blocks), messages, rounds, cpus), Is.EqualTo(pauses));
+
+    private sealed class Link(Socket client, Socket accepted) : IDisposable
+    {
+        public Socket Client => client;
+
+        public Socket Socket { get; } = accepted;
+
+        public PolledStream Stream { get; } = new(accepted);
+
+        public static async Task<Link> OpenAsync()
+        {
+            using Socket listener = new(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
+            listener.Bind(new IPEndPoint(IPAddress.Loopback, 0));
+            listener.Listen();
+            Socket client = new(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
+            await client.ConnectAsync(listener.LocalEndPoint!);
+            return new Link(client, await listener.AcceptAsync());
+        }
+
+        public void Dispose()
+        {
+            Stream.Dispose();
+            Client.Dispose();
+        }
+    }
+}
