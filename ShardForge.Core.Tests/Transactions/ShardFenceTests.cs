@@ -41,7 +41,7 @@ public sealed class ShardFenceTests
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         StoreClient client = node.Sql.Engine.Client;
-        byte[] key = Key([0x81, 200, isGuard ? (byte)0x7F : (byte)0x80, 7], Upper);
+        byte[] key = Key([0x7E, 200, isGuard ? (byte)0x7F : (byte)0x80, 7], Upper);
         ClientTransaction first = await client.BeginTransactionAsync(options: null, CancellationToken.None);
         ClientTransaction checking = await client.BeginTransactionAsync(options: null, CancellationToken.None);
         ClientTransaction writer = await client.BeginTransactionAsync(options: null, CancellationToken.None);

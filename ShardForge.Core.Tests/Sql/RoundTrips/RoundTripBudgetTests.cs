@@ -1,6 +1,9 @@
 using System.Globalization;
 using Npgsql;
+using ShardForge.Routing;
 using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Types;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.Concurrency;
 using ShardForge.Tests.Sql.SchemaChanges;
@@ -55,12 +58,22 @@ public sealed class RoundTripBudgetTests
     [TestCase("update item set n = n + 1 where id = 7", 1)]
     [TestCase("insert into item values (7, 0) on conflict (id) do update set n = 1", 1)]
     [TestCase("insert into note (body) values ('a')", 1.7)]
-    [TestCase("insert into sale (customer, product) values (20, 20)", 3.7)]
     public Task A_statement(string text, double bound) => RequireAsync(bound, connection => connection.RunAsync(text));
 
     [Test]
     public Task An_autocommit_insert() =>
         RequireAsync(1, connection => connection.RunAsync("insert into item values (100, 0)"), "delete from item where id >= 100");
+
+    [Test]
+    public async Task R97_An_insert_with_an_identity_column_and_two_parents_in_different_shards()
+    {
+        Table products = (await _cluster[0].UntilLeasedAsync()).Tables.Single(static table => table.Name == "product");
+        int other = Enumerable.Range(1, 19).First(id => ShardOf(id) != ShardOf(20));
+        await RequireAsync(3.7, connection => connection.RunAsync($"insert into sale (customer, product) values (20, {other})"));
+
+        // The slot depends only on the value of the key, so customer 20 is where product 20 is.
+        ShardRoute ShardOf(long id) => _cluster[0].Node.Router.Maps.Current!.Find(products.Storage.KeyOf([SqlValue.From(id), default]));
+    }
 
     [Test]
     public Task An_autocommit_delete() => RequireAsync(1, connection => connection.RunAsync("delete from item where id = 50"),

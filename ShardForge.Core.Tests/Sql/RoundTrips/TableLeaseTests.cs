@@ -90,6 +90,7 @@ public sealed class TableLeaseTests
         await _cluster[0].RunAsync($"create table {name}_child (parent int references {name})");
         Table table = (await _cluster[0].UntilLeasedAsync()).Tables.Single(each => each.Name == name);
         byte[] mark = GuardKey.MarkOf(table.Storage.GuardKeyOf(table.PrimaryKey, [SqlValue.From(1L), SqlValue.Null]), new(1, 1));
+        Assert.That(GuardKey.Is(mark) && !GuardKey.Is(table.Storage.KeyOf([SqlValue.From(1L)])));
         await using ShardForgeConnection parent = await _cluster[1].OpenAsync($"begin; insert into {name} values (13, 1)");
         Assert.That(await parent.Session.Transaction.Store!.TryStageAsync(default));
         await _cluster[0].PrewriteAsync(mark);

@@ -9,13 +9,18 @@ namespace ShardForge.Replication.Reads;
 /// </code></remarks>
 internal static class GuardKey
 {
-    // An integer starts with this byte plus its length, or with a lower byte if it is negative.
+    // An integer starts with this byte plus its length, or with the byte below minus its length if it is negative.
     private const byte Zero = 0x80;
 
     /// <summary>Whether a key, or the start of a range, is among the guard keys and child marks of a table.</summary>
-    public static bool Is(ReadOnlySpan<byte> key) => NamespaceKey.NamespaceOf(key) == KeyNamespace.Tables
-        && key[NamespaceKey.HeadBytes..] is [>= Zero and byte head, .. ReadOnlySpan<byte> rest]
-        && rest.Length > head - Zero && rest[head - Zero] < Zero;
+    public static bool Is(ReadOnlySpan<byte> key)
+    {
+        if (NamespaceKey.NamespaceOf(key) != KeyNamespace.Tables || key.Length == NamespaceKey.HeadBytes)
+            return false;
+        byte head = key[NamespaceKey.HeadBytes];
+        int index = NamespaceKey.HeadBytes + 1 + (head < Zero ? Zero - 1 - head : head - Zero);
+        return index < key.Length && key[index] < Zero;
+    }
 
     public static byte[] MarkOf(byte[] guard, OperationId transaction)
     {
