@@ -72,6 +72,25 @@ public sealed class EventLoopTests
         }
     }
 
+    [Test]
+    public async Task A_deadline_that_was_set_on_the_loop_ends_also_after_its_socket_was_closed([Values] bool closes)
+    {
+        using Link link = await Link.OpenAsync();
+        Task waiting = WaitAsync();
+        await link.Client.SendAsync(new byte[1]);
+        await Assert.ThatAsync(() => waiting.WaitAsync(s_limit), Throws.InstanceOf<OperationCanceledException>());
+
+        async Task WaitAsync()
+        {
+            _ = await link.Stream.ReadAsync(new byte[8]).ConfigureAwait(false);
+            using Deadline deadline = new(TimeSpan.FromMilliseconds(20), TimeProvider.System, CancellationToken.None);
+            Task forever = Task.Delay(Timeout.Infinite, deadline.Token);
+            if (closes)
+                await link.Stream.DisposeAsync().ConfigureAwait(false);
+            await forever.ConfigureAwait(false);
+        }
+    }
+
     [TestCase(19, 0, 400, 100, 8, true)]
     [TestCase(19, 0, 400, 100, 2, false)]
     [TestCase(19, 0, 40, 10, 2, true)]

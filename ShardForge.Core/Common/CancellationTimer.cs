@@ -14,6 +14,7 @@ internal sealed class CancellationTimer : IDisposable
 
     private readonly Lock _gate = new();
     private ITimer? _timer;
+    private LoopTimer? _onLoop;
     private CancellationTokenSource? _running;
     private long _dueAt = Never, _firesAt = Never;
 
@@ -59,7 +60,9 @@ internal sealed class CancellationTimer : IDisposable
     {
         _firesAt = _dueAt;
         double milliseconds = Math.Ceiling(Stopwatch.GetElapsedTime(Stopwatch.GetTimestamp(), _dueAt).TotalMilliseconds);
-        (_timer ??= CreateTimer()).Change(TimeSpan.FromMilliseconds(Math.Clamp(milliseconds, 1, int.MaxValue)), Timeout.InfiniteTimeSpan);
+        TimeSpan delay = TimeSpan.FromMilliseconds(Math.Clamp(milliseconds, 1, int.MaxValue));
+        if (EventLoop.Current is null || !(_onLoop ??= new LoopTimer(Fire)).TryStart(delay))
+            (_timer ??= CreateTimer()).Change(delay, Timeout.InfiniteTimeSpan);
     }
 
     // The timer outlives the call that creates it, so it must not capture that call's execution context.

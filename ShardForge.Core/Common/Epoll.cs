@@ -51,7 +51,7 @@ internal sealed partial class Epoll : IDisposable
     }
 
     /// <returns>The number of events for <see cref="EventAt"/>, which may be zero even after a wait.</returns>
-    public int Wait(bool blocks) => Math.Max(0, Wait(_epoll, _events, EventsMax, blocks ? -1 : 0));
+    public int Wait(int milliseconds) => Math.Max(0, Wait(_epoll, _events, EventsMax, milliseconds));
 
     public (long Id, bool HasEnded) EventAt(int index)
     {

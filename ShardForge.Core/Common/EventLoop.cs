@@ -38,6 +38,7 @@ internal sealed class EventLoop
     private readonly Lock _gate = new();
     private readonly Queue<IThreadPoolWorkItem> _work = new();
     private readonly List<DeferredWakes.IWakeable> _deferred = [];      // taken from the end
+    private readonly PriorityQueue<LoopTimer, long> _timers = new();
     private volatile Runner? _runner;
     private volatile bool _isPaused;
     private bool _isWaiting, _isInterrupted, _isWatchdogAsleep, _isUnused, _hasEnded;
@@ -105,6 +106,18 @@ internal sealed class EventLoop
         }
     }
 
+    /// <summary>Adds a timer. Returns false unless the loop's own thread calls this, because only that thread is not waiting.</summary>
+    public bool TrySchedule(LoopTimer timer, long dueAt)
+    {
+        lock (_gate)
+        {
+            if (_runner != s_runner || _isUnused)
+                return false;
+            _timers.Enqueue(timer, dueAt);
+            return true;
+        }
+    }
+
     public void Remove(long id)
     {
         lock (s_gate)
@@ -165,6 +178,21 @@ internal sealed class EventLoop
 
         _epoll.Interrupt();
         return true;
+    }
+
+    // Queues the timers that are due, or all of them if the loop is ending. Returns the milliseconds until the next one.
+    private int QueueTimersLocked()
+    {
+        for (; _timers.TryPeek(out LoopTimer? timer, out long dueAt); _timers.Dequeue())
+        {
+            if (timer.DueAt != dueAt)
+                continue;
+            if (!_isUnused && Stopwatch.GetElapsedTime(Stopwatch.GetTimestamp(), dueAt) is { Ticks: > 0 } left)
+                return (int)Math.Ceiling(left.TotalMilliseconds);
+            _work.Enqueue(timer);
+        }
+
+        return Timeout.Infinite;
     }
 
     private void PauseLocked() => (_isPaused, _pausedAt) = (true, Stopwatch.GetTimestamp());
@@ -232,7 +260,7 @@ internal sealed class EventLoop
 
         public EventLoop Loop => loop;
 
-        private BusyPoll Poll => field ??= new BusyPoll(() => (_eventCount = loop._epoll.Wait(blocks: false)) > 0);
+        private BusyPoll Poll => field ??= new BusyPoll(() => (_eventCount = loop._epoll.Wait(0)) > 0);
 
         public void Run()
         {
@@ -270,10 +298,12 @@ internal sealed class EventLoop
         private bool TryWait()
         {
             bool isIdle;
+            int milliseconds;
             lock (loop._gate)
             {
                 if (loop._runner != this)
                     return false;
+                milliseconds = loop.QueueTimersLocked();
                 isIdle = loop._work.Count + loop._deferred.Count == 0;
                 if (isIdle && loop._isUnused)
                 {
@@ -290,7 +320,7 @@ internal sealed class EventLoop
             if (isIdle && _loneRounds >= LoneRoundsMin && !loop._isPaused)
                 Poll.Wait();
             if (_eventCount == 0)
-                _eventCount = loop._epoll.Wait(blocks: isIdle);
+                _eventCount = loop._epoll.Wait(isIdle ? milliseconds : 0);
             TellStreams();
             bool isTooMuch = IsLoadTooHigh();
             lock (loop._gate)

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using ShardForge.Common;
 using ShardForge.Consensus.Elections;
 
 namespace ShardForge.Consensus;
@@ -14,6 +15,7 @@ internal sealed partial class RaftNode
     private readonly ITimer _beat, _notices;
     private readonly Lock _noticeGate = new();
     private List<LeaderHeartbeats> _owingNotice = [], _askedForNotice = [];     // the second is empty except during a poll
+    private LoopTimer? _noticesOnLoop;
     private bool _areNoticesDue;
     private long _logEndAtBeat;
 
@@ -35,7 +37,13 @@ internal sealed partial class RaftNode
             _areNoticesDue = true;
         }
 
-        _notices.Change(s_noticeInterval, Timeout.InfiniteTimeSpan);
+        StartNoticeTimer();
+    }
+
+    private void StartNoticeTimer()
+    {
+        if (!(_noticesOnLoop ??= new LoopTimer(() => RunTimer(static node => node.EndNotices()))).TryStart(s_noticeInterval))
+            _notices.Change(s_noticeInterval, Timeout.InfiniteTimeSpan);
     }
 
     private void Beat()
@@ -90,7 +98,7 @@ internal sealed partial class RaftNode
             }
 
             if (areDue)
-                _notices.Change(s_noticeInterval, Timeout.InfiniteTimeSpan);
+                StartNoticeTimer();
         }
     }
 }

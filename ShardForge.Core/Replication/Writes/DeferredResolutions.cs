@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
@@ -29,6 +30,7 @@ internal sealed class DeferredResolutions : ReplicaPart, IAsyncDisposable
     private readonly CommitHints _hints;
     private readonly Proposals _proposals;
     private readonly Timer _timer;
+    private readonly LoopTimer _timerOnLoop;
 
     public DeferredResolutions(ReplicaCore core, ReplicaLocks locks, CommitHints hints, Proposals proposals)
         : base(core)
@@ -36,6 +38,7 @@ internal sealed class DeferredResolutions : ReplicaPart, IAsyncDisposable
         _locks = locks;
         _hints = hints;
         _proposals = proposals;
+        _timerOnLoop = new LoopTimer(Hurry);
         _timer = new Timer(static ends => ((DeferredResolutions)ends!).Hurry(), this, Timeout.Infinite, Timeout.Infinite);
     }
 
@@ -81,8 +84,9 @@ internal sealed class DeferredResolutions : ReplicaPart, IAsyncDisposable
                 return;
             leader.Lingering.Add(step);
             TimeSpan longer = Options.Linger * BusyLingers;
+            TimeSpan delay = 2 * leader.EntryGap < longer ? longer : Options.Linger;
             if (leader.Lingering.Count == 1)
-                _timer.Change(2 * leader.EntryGap < longer ? longer : Options.Linger, Timeout.InfiniteTimeSpan);
+                _timer.Change(_timerOnLoop.TryStart(delay) ? Timeout.InfiniteTimeSpan : delay, Timeout.InfiniteTimeSpan);
         }
 
         await step.GoesOn.ConfigureAwait(false);

@@ -1,0 +1,30 @@
+using System.Diagnostics;
+
+namespace ShardForge.Common;
+
+/// <summary>Runs a callback after a few milliseconds on the <see cref="EventLoop"/>, for an owner that also has an ordinary timer.</summary>
+/// <remarks>
+/// An ordinary timer wakes the timer thread and a pool worker, which then spins. The callback must not throw, and must allow for being
+/// called early or after its owner was disposed. Thread-safe.
+/// </remarks>
+internal sealed class LoopTimer(Action callback) : IThreadPoolWorkItem
+{
+    // The loop keeps the owner alive until the time is over.
+    private static readonly TimeSpan s_delayMax = TimeSpan.FromMilliseconds(50);
+
+    private long _dueAt;
+
+    /// <summary>The <see cref="Stopwatch"/> time of the last start. The loop skips the times of earlier starts.</summary>
+    public long DueAt => Volatile.Read(ref _dueAt);
+
+    /// <summary>Returns false if the calling thread runs no loop or the delay is long, so that the owner must set its own timer.</summary>
+    public bool TryStart(TimeSpan delay)
+    {
+        EventLoop? loop = delay <= s_delayMax ? EventLoop.Current : null;
+        long dueAt = loop is null ? 0 : CancellationTimer.After(delay, Stopwatch.GetTimestamp());
+        Volatile.Write(ref _dueAt, dueAt);
+        return loop?.TrySchedule(this, dueAt) == true;
+    }
+
+    public void Execute() => callback();
+}
