@@ -3,6 +3,7 @@ using Npgsql;
 using ShardForge.Routing;
 using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.Concurrency;
