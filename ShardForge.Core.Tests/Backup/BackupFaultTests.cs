@@ -178,6 +178,30 @@ public sealed class BackupFaultTests
         await AssertRestoresAsync(store, "c", new() { ["before"] = "1", ["\u00fcber"] = "2" });
     }
 
+    [Test]
+    public async Task An_archive_that_died_before_its_first_segment_is_resumed_from_before_a_newer_backup()
+    {
+        MemoryStore store = new();
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
+            new() { Nodes = 1, ShardCount = 2, Durable = false });
+        await cluster[0].BackupAsync(store, s_small);
+        await using BackupArchive first = await cluster[0].StartArchiveAsync(store, new ArchiveOptions { Chain = "c" });
+        await UntilAsync(() => !first.RestorableUntil.IsZero, "the archive has started");
+        await cluster[0].PutAsync("k", "1");
+        Timestamp between = await cluster[0].Node.Client.TakeTimestampAsync(CancellationToken.None);
+        await cluster.KillAsync(0);
+        await cluster.RestartAsync(0);
+        await cluster[0].PutAsync("k", "2");
+        await cluster[0].BackupAsync(store, s_small);
+
+        BackupArchive second = await cluster[0].StartArchiveAsync(store, new ArchiveOptions { Chain = "c" });
+        await second.DisposeAsync();
+
+        Assert.That(second.Problem, Is.Null);
+        await AssertRestoresAsync(store, "c", new() { ["k"] = "1" }, between);
+        await AssertRestoresAsync(store, "c", new() { ["k"] = "2" });
+    }
+
     private static Random NewRandom()
     {
         int seed = ReadNumber("SHARDFORGE_SEED") ?? TestContext.CurrentContext.Random.Next();

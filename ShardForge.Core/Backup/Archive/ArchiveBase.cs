@@ -13,6 +13,9 @@ namespace ShardForge.Backup.Archive;
 /// <param name="Fault">The reason why nothing can be restored, or null.</param>
 internal sealed record ArchiveBase(IReadOnlyList<string> Backups, Timestamp Sent, Timestamp Restorable, string? Fault)
 {
+    /// <summary>The timestamps of the cluster's backups that are newer than its last segment, oldest first.</summary>
+    public IReadOnlyList<Timestamp> LaterBackups { get; init; } = [];
+
     /// <exception cref="ConfigurationException">The chain belongs to another cluster or key.</exception>
     public static async Task<ArchiveBase> ReadAsync(
         BackupCatalog catalog, ArchiveOptions options, string cluster, CancellationToken cancellationToken)
@@ -27,7 +30,11 @@ internal sealed record ArchiveBase(IReadOnlyList<string> Backups, Timestamp Sent
         {
             PlanReader newest = await new PlanSearch(state, KeyRange.All, options.Encryption)
                 .FindAsync(target: null, last: null, cancellationToken).ConfigureAwait(false);
-            return new ArchiveBase(backups, sent, newest.Plan.Target, Fault: null);
+            return new ArchiveBase(backups, sent, newest.Plan.Target, Fault: null)
+            {
+                LaterBackups = [.. state.Backups.Where(backup => backup.Cluster == cluster && backup.Timestamp > sent.Value)
+                    .Select(static backup => backup.Timestamp).Order().Select(static at => new Timestamp(at))],
+            };
         }
         catch (ShardForgeException error) when (error is CorruptionException or ConfigurationException)
         {

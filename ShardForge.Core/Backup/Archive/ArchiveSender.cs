@@ -71,7 +71,9 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
 
     private string TaskName => $"archive of chain {_options.Chain}";
 
-    private string HoldName => _guestHold ?? $"archive/{_options.Chain}";
+    private string ChainHoldName => $"archive/{_options.Chain}";
+
+    private string HoldName => _guestHold ?? ChainHoldName;
 
     /// <summary>Completes when the sender has been disposed, or its node or store has been closed.</summary>
     public Task Ended => _running;
@@ -262,11 +264,16 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     // Chooses the start and holds the history from there. The candidates are the end of the last segment and the newest restorable
     // timestamp, and the earliest one whose history still exists wins. The second is earlier if a segment was lost, which is then uploaded
     // again. If the history of both is gone, archiving starts now, after a gap.
+    //
+    // A sender that died before its first segment has left only its hold. The first backup within that hold is a candidate too, or the
+    // times between it and the newest backup could never be restored.
     private async Task<Timestamp> FindStartAsync()
     {
         ArchiveBase found = await ArchiveBase.ReadAsync(_catalog, _options, _cluster, _stop.Token).ConfigureAwait(false);
         Timestamp start = default, last = Timestamp.Later(found.Sent, found.Restorable);
-        foreach (Timestamp moment in new[] { Timestamp.Earlier(found.Sent, found.Restorable), last })
+        Timestamp held = _holds.All.FirstOrDefault(hold => hold.Name == ChainHoldName)?.At ?? Timestamp.Max;
+        Timestamp firstHeld = found.LaterBackups.FirstOrDefault(backup => backup >= held && backup < last);
+        foreach (Timestamp moment in new[] { Timestamp.Earlier(found.Sent, found.Restorable), firstHeld, last })
         {
             if (start.IsZero && !moment.IsZero && await TryHoldAsync(moment).ConfigureAwait(false))
                 start = moment;
