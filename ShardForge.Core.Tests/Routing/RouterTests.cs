@@ -189,6 +189,30 @@ public sealed class RouterTests
         Assert.That(cluster.Asked, Is.EqualTo(new[] { "n2", "n2" }));
     }
 
+    // Without a synchronization context, the calls run on the thread that advances the clock.
+    [Test]
+    public Task Many_calls_that_find_no_leader_share_one_rate_of_retries() => Task.Run(async () =>
+    {
+        FakeTimeProvider time = new();
+        FakeCluster cluster = new() { Time = time, OnSend = static (_, _) => FakeCluster.NotLeader(hint: null) };
+        Task<ShardResponse>[] calls = [.. Enumerable.Range(0, 320).Select(_ => cluster.GetAsync())];
+        CountRequests(seconds: 3);
+
+        // Each call by itself would ask three nodes twenty times a second.
+        Assert.That(CountRequests(seconds: 5), Is.LessThan(2 * 16 * 60 * 5));
+        cluster.OnSend = static (_, _) => FakeCluster.Ok();
+        CountRequests(seconds: 3);
+        await Task.WhenAll(calls).WaitAsync(TimeSpan.FromMinutes(1));
+
+        int CountRequests(int seconds)
+        {
+            cluster.Asked.Clear();
+            for (int step = 0; step < 20 * seconds; step++)
+                time.Advance(TimeSpan.FromMilliseconds(50));
+            return cluster.Asked.Count;
+        }
+    });
+
     private sealed class FakeCluster : IShardMapSource, ILocalReplicas, IShardLink
     {
         private ulong _id;

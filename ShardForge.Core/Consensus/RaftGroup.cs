@@ -26,8 +26,8 @@ namespace ShardForge.Consensus;
 /// backpressure.</item>
 /// <item><see cref="StateMachineFeeder"/> applies committed entries, <see cref="LogRetention"/> compacts the log, and
 /// <see cref="StatusFeed"/> publishes role, term, leader and members.</item>
-/// <item><see cref="LeaderElection"/> runs elections, <see cref="Candidacy"/> times them, and <see cref="Votes"/> handles vote
-/// requests.</item>
+/// <item><see cref="LeaderElection"/> runs elections, <see cref="Candidacy"/> and <see cref="ElectionAdmission"/> time them, and
+/// <see cref="Votes"/> handles vote requests.</item>
 /// <item><see cref="GroupMembers"/> holds the configuration, which <see cref="MemberChanges"/> changes after <see cref="LearnerCatchUp"/>
 /// has brought a new member up to date.</item>
 /// <item><see cref="SnapshotCreator"/> creates snapshots, which go from <see cref="SnapshotSender"/> to
@@ -83,6 +83,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         Applying = new StateMachineFeeder(this, recovered);
         Backlog = new ApplyBacklog(this);
         Candidacy = new Candidacy(this);
+        Admission = new ElectionAdmission(this);
         Votes = new Votes(this);
         Members = new GroupMembers(this);
         Learners = new LearnerCatchUp(this);
@@ -138,6 +139,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
     internal LogRetention Retention { get; }
 
     internal Candidacy Candidacy { get; }
+
+    internal ElectionAdmission Admission { get; }
 
     internal Votes Votes { get; }
 
@@ -313,6 +316,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
             return;
         }
 
+        Admission.EndIfOverdue();
         Retention.Compact();
         Heartbeats.RunPeriodicRound();
         _ = SnapshotsIn.DiscardSilentAsync();       // ends soon, and never fails
@@ -403,6 +407,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
     {
         Applying.Wake();
         Heartbeats.OnCommitted();
+        if (Leader.Current is not null)
+            Admission.End();
     }
 
     private async Task StartAsync(CancellationToken cancellationToken)
@@ -450,6 +456,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
             {
                 RaftLogMessages.StopFailed(Options.Logger, Shard, LocalReplica, error);
             }
+
+            Admission.End();
         }
     }
 }

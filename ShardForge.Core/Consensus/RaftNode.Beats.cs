@@ -24,6 +24,10 @@ internal sealed partial class RaftNode
     // The slack for a busy node is left out, because the other nodes' timeouts have not grown.
     private TimeSpan BeatInterval => (Options.ElectionTimeoutLower + LinkSlack) * Options.HeartbeatFraction;
 
+    // A request and its response wait in the thread pool's queue about six times, and the timer only once. So requests time out well
+    // before the timer is late by a timeout. With few groups that costs an election, and with hundreds it starts an election storm.
+    private int LatenessWeight => Math.Clamp(_groups.Count / 32, 1, 6);
+
     /// <summary>
     /// Registers a group whose followers do not know its commit index yet. The group is polled until it has notified them.
     /// </summary>
@@ -52,7 +56,7 @@ internal sealed partial class RaftNode
         long logEnd = Options.LogEnd();
         bool isLogGrowing = logEnd != _logEndAtBeat;
         _logEndAtBeat = logEnd;
-        foreach (RaftGroup group in _groups.Values)
+        foreach ((_, RaftGroup group) in _groups)
             group.Heartbeats.Beat(isLogGrowing);
     }
 
@@ -65,11 +69,10 @@ internal sealed partial class RaftNode
         {
             long now = Stopwatch.GetTimestamp(), before = _beatAt;
             _beatAt = now;
-            if (before == 0 || !_busy.Note(
-                Stopwatch.GetElapsedTime(before, now) - (LinkSlack * Options.HeartbeatFraction), Stopwatch.GetElapsedTime(0, now)))
-                return;
-            Volatile.Write(ref _busyTicks, _busy.Value.Ticks);
-            ApplySlack();
+            TimeSpan gap = (Options.ElectionTimeoutLower * Options.HeartbeatFraction)
+                + ((Stopwatch.GetElapsedTime(before, now) - BeatInterval) * LatenessWeight);
+            if (before != 0 && _busy.Note(gap, Stopwatch.GetElapsedTime(0, now)))
+                Volatile.Write(ref _busyTicks, _busy.Value.Ticks);
         }
         finally
         {

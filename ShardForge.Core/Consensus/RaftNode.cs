@@ -40,6 +40,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         _snapshotFiles = new SnapshotFileThread(options.FileSystem);
         OutgoingSnapshots = new OutgoingSnapshots(_snapshotFiles);
         _busy = new BusySlack(options.ElectionTimeoutLower);
+        Elections = new ElectionQueue(() => BusySlack > TimeSpan.Zero);
         link.Register(this);
         _beat = TimeProvider.System.CreateTimer(
             static node => ((RaftNode)node!).RunTimer(static node => node.Beat()), this, BeatInterval, BeatInterval);
@@ -63,16 +64,26 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     /// </summary>
     public TimeSpan Slack
     {
-        get => LinkSlack + new TimeSpan(Volatile.Read(ref _busyTicks));
+        get => LinkSlack + BusySlack;
         set
         {
             Volatile.Write(ref _slackTicks, value.Ticks);
             _beat.Change(BeatInterval, BeatInterval);
-            ApplySlack();
+            foreach (RaftGroup group in _groups.Values)
+                group.Candidacy.ApplySlack();
         }
     }
 
-    private TimeSpan LinkSlack => new(Volatile.Read(ref _slackTicks));
+    internal TimeSpan LinkSlack => new(Volatile.Read(ref _slackTicks));
+
+    /// <summary>The part of the slack that is due to overload, which is zero on a node that keeps up.</summary>
+    internal TimeSpan BusySlack => new(Volatile.Read(ref _busyTicks));
+
+    /// <summary>The range of the replicas' election timers. <see cref="ElectionAdmission"/> adds the slack for overload.</summary>
+    internal (TimeSpan Lower, TimeSpan Upper) ElectionTimerRange =>
+        (Options.ElectionTimeoutLower + LinkSlack, Options.ElectionTimeoutUpper + (2 * LinkSlack));
+
+    internal ElectionQueue Elections { get; }
 
     /// <summary>The current minimum election timeout, including the slack.</summary>
     internal TimeSpan ElectionTimeoutMin => Options.ElectionTimeoutLower + Slack;
@@ -180,7 +191,8 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     internal int DrawElectionTimeout(ReplicaId replica)
     {
         Random random = new(unchecked((Options.Seed * 397) ^ (int)replica.Value));
-        return random.Next((int)ElectionTimeoutMin.TotalMilliseconds, (int)ElectionTimeoutMax.TotalMilliseconds + 1);
+        (TimeSpan lower, TimeSpan upper) = ElectionTimerRange;
+        return random.Next((int)lower.TotalMilliseconds, (int)upper.TotalMilliseconds + 1);
     }
 
     private static int TakeEntries(RaftGroup? group, in RaftHeader header, string from, ReadOnlyMemory<byte> body)
@@ -207,12 +219,6 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         else
             group?.Heartbeats.OnHeartbeatAck(header, sentAt, taken: commit);
         return RaftShipment.BeatBytes;
-    }
-
-    private void ApplySlack()
-    {
-        foreach (RaftGroup group in _groups.Values)
-            group.Candidacy.ApplySlack();
     }
 
     private void CheckHealth()

@@ -20,6 +20,8 @@ internal sealed record ClusterState
 {
     public const ulong FormationVersion = 1;
 
+    private readonly Dictionary<ShardId, ShardInfo> _shardsById = null!;
+
     public required Guid ClusterId { get; init; }
 
     public required string ClusterName { get; init; }
@@ -55,7 +57,17 @@ internal sealed record ClusterState
     public required GroupInfo MetadataGroup { get; init; }
 
     /// <summary>The shards, ordered by slot range.</summary>
-    public required IReadOnlyList<ShardInfo> Shards { get; init; }
+    public required IReadOnlyList<ShardInfo> Shards
+    {
+        get;
+        init
+        {
+            field = value;
+            _shardsById = new(value.Count);
+            foreach (ShardInfo shard in value)
+                _shardsById.TryAdd(shard.Shard, shard);
+        }
+    }
 
     /// <summary>The id that the next new replica gets.</summary>
     public required ulong NextReplicaId { get; init; }
@@ -100,16 +112,7 @@ internal sealed record ClusterState
     }
 
     /// <summary>Returns the shard with this id, or null.</summary>
-    public ShardInfo? FindShard(ShardId shard)
-    {
-        foreach (ShardInfo info in Shards)
-        {
-            if (info.Shard == shard)
-                return info;
-        }
-
-        return null;
-    }
+    public ShardInfo? FindShard(ShardId shard) => _shardsById.GetValueOrDefault(shard);
 
     /// <summary>Returns the metadata group or a shard's group, or null if there is no such shard.</summary>
     public GroupInfo? FindGroup(ShardId shard) => shard == ShardId.Metadata ? MetadataGroup : FindShard(shard)?.Group;

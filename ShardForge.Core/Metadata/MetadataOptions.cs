@@ -84,6 +84,9 @@ internal sealed record MetadataOptions
     /// <summary>Lists the service's loops, and the moves and splits that this node carries out.</summary>
     public BackgroundTasks Tasks { get; init; } = new(TimeProvider.System);
 
+    /// <summary>Tells whether the node is overloaded, so that work which can wait should slow down.</summary>
+    public Func<bool> IsBusy { get; init; } = static () => false;
+
     /// <summary>The feature level that this build supports. Only upgrade tests lower it.</summary>
     public int SupportedFeatureLevel { get; init; } = FeatureLevels.Supported;
 

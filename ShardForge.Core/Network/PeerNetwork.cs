@@ -349,12 +349,11 @@ internal sealed partial class PeerNetwork : IPeerNetwork
 
     private async Task BeatAsync()
     {
-        int quietTicksMax = (int)Math.Ceiling(Options.SilenceAlarm / Options.HeartbeatInterval);
         using PeriodicTimer timer = new(Options.HeartbeatInterval, Options.TimeProvider);
         try
         {
             while (await timer.WaitForNextTickAsync(_stop.Token).ConfigureAwait(false))
-                _connections.Tick(quietTicksMax);
+                _connections.Tick(quietTicksMax: (int)Math.Ceiling((Options.SilenceAlarm + Options.BusySlack()) / Options.HeartbeatInterval));
         }
         catch (OperationCanceledException)
         {

@@ -60,6 +60,9 @@ internal sealed record PeerNetworkOptions
     /// <summary>A connection that receives no valid frame for this long is closed.</summary>
     public TimeSpan SilenceAlarm { get; init; } = TimeSpan.FromSeconds(1);
 
+    /// <summary>Returns the time that is added to <see cref="SilenceAlarm"/> while this node is too busy to read promptly.</summary>
+    public Func<TimeSpan> BusySlack { get; init; } = static () => TimeSpan.Zero;
+
     /// <summary>
     /// The delay after the first failed attempt to connect. The delay doubles up to <see cref="ReconnectDelayMax"/>, with jitter.
     /// </summary>

@@ -143,6 +143,7 @@ internal sealed class NodeCore
             Instruments = Instruments,
             Limits = Config.Limits,
             SilenceAlarm = _environment.SilenceAlarm ?? defaults.SilenceAlarm,
+            BusySlack = () => Raft?.BusySlack ?? TimeSpan.Zero,
         });
         Own = new AdvertisedAddress(Config.Members.GetValueOrDefault(Config.NodeId) ?? Config.AdvertisedEndPoint ?? Network.ListenEndPoint);
         await OpenDirectoriesAsync().ConfigureAwait(false);
@@ -187,6 +188,7 @@ internal sealed class NodeCore
             Join = Location.IsFormed ? [] : Config.Join,
             Seeds = Location.IsFormed ? Config.Join : [],
             Own = Own,
+            IsBusy = () => Raft.BusySlack > TimeSpan.Zero,
             ShardCount = Config.ShardCount,
             ReplicationFactor = Config.ReplicationFactor,
             PartitionRule = Config.PartitionRule,

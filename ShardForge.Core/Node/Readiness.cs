@@ -20,7 +20,8 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
     public static readonly TimeSpan ProbeLimit = TimeSpan.FromSeconds(1);
 
     // Limits concurrent probes: with hundreds of leaderless shards, the probes themselves would delay the elections.
-    private readonly SemaphoreSlim _probes = new(16);
+    // A probe that has failed keeps its place, and only a few of those try again at a time.
+    private readonly SemaphoreSlim _probes = new(16), _retries = new(4);
     private long _oracleMissedAt;       // zero until the oracle has failed to answer
 
     /// <summary>Whether a probe of the timestamp oracle has timed out recently. A waiting caller probes every second.</summary>
@@ -67,18 +68,29 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
     /// <summary>Completes when the shard's leader answers this node.</summary>
     private async Task WaitForLeaderAsync(ShardId shard, CancellationToken cancellationToken)
     {
-        while (true)
+        await _probes.WaitAsync(cancellationToken).ConfigureAwait(false);
+        try
         {
-            await _probes.WaitAsync(cancellationToken).ConfigureAwait(false);
-            try
-            {
-                if (await TryReachLeaderAsync(shard, cancellationToken).ConfigureAwait(false))
-                    return;
-            }
-            finally
-            {
-                _probes.Release();
-            }
+            bool isReached = await TryReachLeaderAsync(shard, cancellationToken).ConfigureAwait(false);
+            while (!isReached)
+                isReached = await RetryAsync(shard, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            _probes.Release();
+        }
+    }
+
+    private async Task<bool> RetryAsync(ShardId shard, CancellationToken cancellationToken)
+    {
+        await _retries.WaitAsync(cancellationToken).ConfigureAwait(false);
+        try
+        {
+            return await TryReachLeaderAsync(shard, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            _retries.Release();
         }
     }
 

@@ -7,9 +7,19 @@ internal sealed class ReplicaTable
 {
     private readonly Lock _gate = new();
     private volatile ShardReplica?[] _byNumber = [];
+    private volatile ShardReplica[]? _all;      // null after a change
 
     /// <summary>A snapshot of all replicas.</summary>
-    public List<ShardReplica> All => [.. _byNumber.OfType<ShardReplica>()];
+    public ICollection<ShardReplica> All
+    {
+        get
+        {
+            if (_all is { } all)
+                return all;
+            lock (_gate)
+                return _all ??= [.. _byNumber.OfType<ShardReplica>()];
+        }
+    }
 
     public ShardReplica? Find(ShardId shard) => _byNumber is var all && (uint)shard.Value < (uint)all.Length ? all[shard.Value] : null;
 
@@ -22,6 +32,7 @@ internal sealed class ReplicaTable
                 Array.Resize(ref all, 2 * (replica.Shard.Value + 1));
             all[replica.Shard.Value] = replica;
             _byNumber = all;
+            _all = null;
         }
     }
 
@@ -32,6 +43,7 @@ internal sealed class ReplicaTable
         {
             if (Find(replica.Shard) == replica)
                 _byNumber[replica.Shard.Value] = null;
+            _all = null;
         }
     }
 }

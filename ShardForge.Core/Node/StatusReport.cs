@@ -18,26 +18,31 @@ internal sealed class StatusReport(
     WrittenBytes written, ClusterProblems clusterProblems)
 {
     private const int ProblemsDescribedMax = 4;
-    private static readonly TimeSpan s_describedFor = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan s_describedFor = TimeSpan.FromMilliseconds(250), s_describedPerShard = TimeSpan.FromMilliseconds(2);
     private static readonly TimeSpan s_firstLook = TimeSpan.FromSeconds(2), s_nextLook = TimeSpan.FromSeconds(5),
         s_saidAgain = TimeSpan.FromMinutes(5);
 
-    private Description? _described;
+    private readonly Lock _describing = new();
+    private Description? _described;        // under the lock
 
     /// <summary>
-    /// Describes the current problems for error messages and the log. The text is cached briefly, because many calls ask at once in an
-    /// outage.
+    /// Describes the current problems for error messages and the log. Many calls ask at once in an outage, and each status looks at
+    /// every shard. So one caller builds the text, and it is kept for a time that grows with the number of shards.
     /// </summary>
     public string DescribeProblems()
     {
-        if (Volatile.Read(ref _described) is { } described && Stopwatch.GetElapsedTime(described.At) < s_describedFor)
-            return described.Text;
-        IReadOnlyList<HealthProblem> problems = Get().ProblemDetails;
-        string text = string.Join(' ', problems.Take(ProblemsDescribedMax).Select(static problem => problem.Text));
-        if (problems.Count > ProblemsDescribedMax)
-            text += $" And {problems.Count - ProblemsDescribedMax} more.";
-        Volatile.Write(ref _described, new Description(text, Stopwatch.GetTimestamp()));
-        return text;
+        TimeSpan life = s_describedFor + (s_describedPerShard * (maps.Current?.Shards.Count ?? 0));
+        lock (_describing)
+        {
+            if (_described is { } described && Stopwatch.GetElapsedTime(described.At) < life)
+                return described.Text;
+            IReadOnlyList<HealthProblem> problems = Get().ProblemDetails;
+            string text = string.Join(' ', problems.Take(ProblemsDescribedMax).Select(static problem => problem.Text));
+            if (problems.Count > ProblemsDescribedMax)
+                text += $" And {problems.Count - ProblemsDescribedMax} more.";
+            _described = new Description(text, Stopwatch.GetTimestamp());
+            return text;
+        }
     }
 
     /// <summary>

@@ -13,11 +13,18 @@ namespace ShardForge.Routing;
 /// </remarks>
 internal sealed partial class Router(RouterOptions options)
 {
+    /// <summary>A call is stuck after this many rounds over a shard's replicas, which take longer than a failover.</summary>
+    private const int StuckRounds = 24;
+
+    /// <summary>All stuck calls together retry as often as this many would alone, with pauses of up to 60 times the usual one.</summary>
+    private const int StuckCallsAtFullRate = 16, StuckSlowdownMax = 60;
+
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(50)),
         s_lockBackoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(32));
     private readonly RouterOptions _options = options;
     private readonly CircuitBreaker _breaker = new(options.TimeProvider);
     private readonly ConcurrentDictionary<ShardId, string> _leaders = new();
+    private int _stuckCalls;
 
     public IShardMapSource Maps => _options.Maps;
 
@@ -272,7 +279,22 @@ internal sealed partial class Router(RouterOptions options)
         if (!call.TryEndRound(route.Nodes))
             return Task.CompletedTask;
         _leaders.TryRemove(route.Shard, out _);
-        return DelayAsync(s_backoff, call.RoundCount, deadline);
+        return call.RoundCount < StuckRounds ? DelayAsync(s_backoff, call.RoundCount, deadline) : DelayStuckAsync(deadline);
+    }
+
+    // One scan of 1,000 shards without leaders would otherwise send 60,000 requests a second, and leave no CPU for the elections.
+    private async Task DelayStuckAsync(Deadline deadline)
+    {
+        int slowdown = Math.Clamp(Interlocked.Increment(ref _stuckCalls) / StuckCallsAtFullRate, 1, StuckSlowdownMax);
+        try
+        {
+            TimeSpan pause = s_backoff.Longest * slowdown * (0.5 + _options.NextRandom());
+            await Task.Delay(pause, _options.TimeProvider, deadline.Token).ConfigureAwait(false);
+        }
+        finally
+        {
+            Interlocked.Decrement(ref _stuckCalls);
+        }
     }
 
     /// <summary>Backs off with a jitter of 0.5 to 1.5 times the pause, so that calls that failed together do not retry together.</summary>

@@ -9,6 +9,7 @@ internal sealed class ShardMap
     private const int GroupSlots = 64;
 
     private readonly ShardRoute[] _shards;
+    private readonly Dictionary<ShardId, ShardRoute> _byId = [];
     private readonly ushort[] _firstOfGroup = new ushort[Slot.Count / GroupSlots];      // index of the shard with the group's first slot
 
     /// <param name="version">The version of the metadata that the map reflects.</param>
@@ -27,6 +28,7 @@ internal sealed class ShardMap
             for (int group = (next + GroupSlots - 1) / GroupSlots; group <= shard.Slots.Last / GroupSlots; group++)
                 _firstOfGroup[group] = (ushort)at;
             next = shard.Slots.Last + 1;
+            _byId.TryAdd(shard.Shard, shard);
         }
 
         Invariant.Require(next == Slot.Count);
@@ -50,16 +52,8 @@ internal sealed class ShardMap
         new ArraySegment<ShardRoute>(_shards)[IndexOf(slots.First)..(IndexOf(slots.Last) + 1)];
 
     /// <summary>Finds a shard by its id, and throws <see cref="ShardUnavailableException"/> if the map does not have it.</summary>
-    public ShardRoute Find(ShardId shard)
-    {
-        foreach (ShardRoute route in Shards)
-        {
-            if (route.Shard == shard)
-                return route;
-        }
-
-        throw new ShardUnavailableException($"Shard {shard} is not in version {Version} of the shard map. Nothing was written.");
-    }
+    public ShardRoute Find(ShardId shard) => _byId.GetValueOrDefault(shard)
+        ?? throw new ShardUnavailableException($"Shard {shard} is not in version {Version} of the shard map. Nothing was written.");
 
     /// <summary>Finds a shard for a range request, which is valid only for the slots that the shard had in the given epoch.</summary>
     /// <exception cref="ShardChangedException">The shard has a different epoch in this map.</exception>

@@ -16,8 +16,8 @@ namespace ShardForge.Consensus.Elections;
 /// newer term. A granted vote, also one for the replica itself, raises the term, then checks for a promise. At least one sees the
 /// other.</para>
 /// <para>The election timer belongs to DotNext, but its timeout is set here and is normally random. A <em>campaign</em> is a period with a
-/// short timeout, for the target of a leadership transfer and for the preferred first leader of a new group. The other replicas of a new
-/// group get a long timeout, so that the preferred one wins.</para>
+/// short timeout, for the target of a leadership transfer and for the preferred first leader of a new group. After the timer has
+/// expired, <see cref="ElectionAdmission"/> may delay the election further.</para>
 /// </remarks>
 internal sealed class Candidacy(RaftGroup group)
 {
@@ -36,9 +36,10 @@ internal sealed class Candidacy(RaftGroup group)
 
     private long _letGoIn;                      // the last term whose leader announced a leadership transfer
     private int _settledElectionTimeout;        // the timeout to restore after a temporary one, or 0
-    private bool _isHeldBack, _hasElectionTimer;
+    private bool _isTimerStale, _hasElectionTimer;
+    private ElectionReason _campaignReason;
     private long _campaignSince, _campaignUntil;
-    private TimeSpan? _slack;                   // the slack included in the current election timeout
+    private TimeSpan? _slack;                   // the link slack included in the current election timeout
 
     /// <summary>Completes when all requested restarts of DotNext's election timer are done.</summary>
     public Task TimerRestarted { get; private set; } = Task.CompletedTask;
@@ -49,38 +50,36 @@ internal sealed class Candidacy(RaftGroup group)
     {
         lock (_gate)
         {
-            if (group.OpenedAs.IsNew && !isElected)
-            {
-                if (group.OpenedAs.IsPreferredFirstLeader)
-                    BeginCampaignLocked();
-                else
-                    HoldBackLocked();
-            }
-
+            if (group.OpenedAs is { IsNew: true, IsPreferredFirstLeader: true } && !isElected)
+                BeginCampaignLocked(ElectionReason.FirstLeader);
             group.Election.Follow();
             _hasElectionTimer = true;
         }
     }
 
-    /// <summary>Picks a new random election timeout on the first call, and whenever the node's slack has changed.</summary>
+    /// <summary>Picks a new random election timeout on the first call, and whenever the slack for slow links has changed.</summary>
     public void ApplySlack()
     {
         if (!LeaderElection.CanSetTimers)
             return;
         lock (_gate)
         {
-            if (_slack == group.Node.Slack)
+            TimeSpan slack = group.Node.LinkSlack;
+            if (_slack == slack)
                 return;
-            bool isLess = _slack > group.Node.Slack;
-            _slack = group.Node.Slack;
-            group.Election.SetElectionTimeouts(group.Node.ElectionTimeoutMin, group.Node.ElectionTimeoutMax);
+            bool isLess = _slack > slack;
+            _slack = slack;
+            (TimeSpan lower, TimeSpan upper) = group.Node.ElectionTimerRange;
+            group.Election.SetElectionTimeouts(lower, upper);
             int drawn = group.Node.DrawElectionTimeout(group.LocalReplica);
             if (_settledElectionTimeout == 0)
                 group.Election.ElectionTimeoutMilliseconds = drawn;
             else
                 _settledElectionTimeout = drawn;
-            if (isLess)
+            if (isLess && group.Election.IsFollowing)
                 RestartTimerLocked();
+            else
+                _isTimerStale |= isLess;
         }
     }
 
@@ -100,11 +99,18 @@ internal sealed class Candidacy(RaftGroup group)
                 return;
             _promise = (term, Stopwatch.GetTimestamp());
             EndCampaignLocked();        // an earlier leader's transfer message may have raced with the append
-            if (!_isHeldBack)
-                return;
-            _isHeldBack = false;
-            RestartTimerLocked();
+            if (_isTimerStale)
+                RestartTimerLocked();
         }
+
+        group.Admission.End();
+    }
+
+    /// <summary>Whether a leader was answered at or after the stopwatch time <paramref name="since"/>.</summary>
+    public bool HasHeardLeader(long since)
+    {
+        lock (_gate)
+            return _promise.At >= since;
     }
 
     /// <summary>
@@ -125,9 +131,13 @@ internal sealed class Candidacy(RaftGroup group)
     {
         lock (_gate)
         {
-            // DotNext uses the same field as the time limit of the vote, so restore the normal timeout now.
+            // DotNext uses the same field as the time limit of the vote. The first vote request restores it.
             EndCampaignLocked();
-            _isHeldBack = false;
+            _isTimerStale = false;
+            if (!LeaderElection.CanSetTimers || group.Node.BusySlack is not { Ticks: > 0 } slack)
+                return;
+            _settledElectionTimeout = group.Election.ElectionTimeoutMilliseconds;
+            group.Election.ElectionTimeoutMilliseconds = _settledElectionTimeout + (int)slack.TotalMilliseconds;
         }
     }
 
@@ -167,21 +177,22 @@ internal sealed class Candidacy(RaftGroup group)
     }
 
     /// <summary>Called at the start of each election attempt. During a campaign, lengthens the wait before the next attempt.</summary>
-    public void OnAsksForVotes()
+    public ElectionReason OnAsksForVotes()
     {
         lock (_gate)
         {
             if (_campaignUntil == 0)
-                return;
+                return ElectionReason.Timeout;
             if (Stopwatch.GetTimestamp() > _campaignUntil)
             {
                 EndCampaignLocked();
-                return;
+                return _campaignReason;
             }
 
             int tried = (int)Stopwatch.GetElapsedTime(_campaignSince).TotalMilliseconds;
             group.Election.ElectionTimeoutMilliseconds = Math.Clamp(
                 tried / 4, CampaignMilliseconds, Math.Max(CampaignMilliseconds, _settledElectionTimeout));
+            return _campaignReason;
         }
     }
 
@@ -205,7 +216,7 @@ internal sealed class Candidacy(RaftGroup group)
             // A newer leader may have been elected since the transfer message was checked.
             if (_promise.Term > term)
                 return;
-            BeginCampaignLocked();
+            BeginCampaignLocked(ElectionReason.LeadershipTransfer);
             TimerRestarted = TakeOverAsync(TimerRestarted);
         }
 
@@ -223,6 +234,7 @@ internal sealed class Candidacy(RaftGroup group)
     /// </summary>
     private void RestartTimerLocked()
     {
+        _isTimerStale = false;
         TimerRestarted = WaitAsync(TimerRestarted);
 
         async Task WaitAsync(Task before)
@@ -250,27 +262,15 @@ internal sealed class Candidacy(RaftGroup group)
         }
     }
 
-    /// <summary>
-    /// Lengthens the timeout of a new replica so that the preferred leader wins, even if nodes open slowly. The delay ends when any leader
-    /// is heard.
-    /// </summary>
-    private void HoldBackLocked()
-    {
-        if (!LeaderElection.CanSetTimers)
-            return;
-        _isHeldBack = true;
-        _settledElectionTimeout = group.Election.ElectionTimeoutMilliseconds;
-        group.Election.ElectionTimeoutMilliseconds = _settledElectionTimeout + (2 * (int)group.Node.ElectionTimeoutMax.TotalMilliseconds);
-    }
-
     /// <summary>Starts a campaign: elections are retried quickly until there is a leader, or for a limited time.</summary>
-    private void BeginCampaignLocked()
+    private void BeginCampaignLocked(ElectionReason reason)
     {
         if (!LeaderElection.CanSetTimers)
             return;
         if (_settledElectionTimeout == 0)
             _settledElectionTimeout = group.Election.ElectionTimeoutMilliseconds;
         group.Election.ElectionTimeoutMilliseconds = CampaignMilliseconds;
+        _campaignReason = reason;
         _campaignSince = Stopwatch.GetTimestamp();
         _campaignUntil = _campaignSince + Ticks.Of(group.Node.ElectionTimeoutMax * 4);
     }

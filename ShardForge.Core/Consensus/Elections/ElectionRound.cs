@@ -18,6 +18,9 @@ internal sealed class ElectionRound(RaftMessageKind kind, Term term, int memberC
 
     public CancellationToken Decided => _decided.Token;
 
+    /// <summary>Whether so many members have refused that the round cannot be won.</summary>
+    public bool IsLost => Volatile.Read(ref _refused) * 2 >= memberCount;
+
     /// <summary>
     /// Adds a vote request to this round. Returns false if it belongs to another round; each member is asked once in a round.
     /// </summary>

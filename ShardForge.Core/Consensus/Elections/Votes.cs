@@ -13,8 +13,11 @@ namespace ShardForge.Consensus.Elections;
 /// </remarks>
 internal sealed class Votes(RaftGroup group)
 {
+    private static readonly Task<bool> s_admitted = Task.FromResult(true);
+
     private readonly Lock _gate = new();
     private ElectionRound? _round;          // this replica's latest round; guarded by the lock
+    private Task<bool> _admission = s_admitted;     // of that round
 
     /// <summary>Requests the vote of a member, which may be this replica. A missing response counts as a refusal.</summary>
     /// <remarks>A missing response throws nothing, because exceptions would dominate the CPU when many groups have no leader.</remarks>
@@ -27,12 +30,14 @@ internal sealed class Votes(RaftGroup group)
     public async ValueTask<(Term Term, PreVoteAnswer Answer)> AskAsync(
         RaftPeer peer, RaftMessageKind kind, Term term, long lastIndex, long lastTerm, CancellationToken cancellationToken)
     {
-        ElectionRound round = JoinRound(kind, term, peer);
+        (ElectionRound round, Task<bool> admission) = JoinRound(kind, term, peer, cancellationToken);
+        if (!await admission.ConfigureAwait(false))
+            return default;
         if (!peer.IsRemote)
         {
             // The term is already raised, so any append that is accepted later comes from an even newer leader.
             bool mayStand = !group.Candidacy.HasPromised(Stopwatch.GetTimestamp());
-            round.Report(mayStand);
+            Report(round, mayStand);
             return (term, mayStand ? PreVoteAnswer.Granted : PreVoteAnswer.Refused);
         }
 
@@ -40,7 +45,7 @@ internal sealed class Votes(RaftGroup group)
         // asked.
         if (!group.Members.MayCampaign || peer.IsGuest || (kind == RaftMessageKind.PreVote && !group.Log.Stored.HasRoomForElections))
         {
-            round.Report(isGranted: false);
+            Report(round, isGranted: false);
             return default;
         }
 
@@ -72,7 +77,7 @@ internal sealed class Votes(RaftGroup group)
         }
         finally
         {
-            round.Report(isGranted);
+            Report(round, isGranted);
         }
     }
 
@@ -103,20 +108,33 @@ internal sealed class Votes(RaftGroup group)
         return RaftMessage.Answer(RaftMessageKind.PreVote, term, (byte)(isVain ? PreVoteAnswer.Refused : answer));
     }
 
-    private ElectionRound JoinRound(RaftMessageKind kind, Term term, RaftPeer member)
+    private (ElectionRound Round, Task<bool> Admission) JoinRound(
+        RaftMessageKind kind, Term term, RaftPeer member, CancellationToken cancellationToken)
     {
-        ElectionRound round;
         lock (_gate)
         {
             if (_round?.TryJoin(kind, term, member.Member.Replica) == true)
-                return _round;
-            _round = round = new ElectionRound(kind, term, group.Members.View.Members.Count);
-            round.TryJoin(kind, term, member.Member.Replica);
+                return (_round, _admission);
+            _round = new ElectionRound(kind, term, group.Members.View.Members.Count);
+            _round.TryJoin(kind, term, member.Member.Replica);
+            _admission = kind == RaftMessageKind.PreVote ? AdmitAsync(cancellationToken) : s_admitted;
+            if (kind == RaftMessageKind.Vote)
+                group.Candidacy.EndCampaign();
+            return (_round, _admission);
         }
+    }
 
-        if (kind == RaftMessageKind.PreVote)
-            group.Candidacy.OnAsksForVotes();
-        return round;
+    private async Task<bool> AdmitAsync(CancellationToken cancellationToken)
+    {
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);       // leaves the lock
+        return await group.Admission.WaitAsync(group.Candidacy.OnAsksForVotes(), cancellationToken).ConfigureAwait(false);
+    }
+
+    private void Report(ElectionRound round, bool isGranted)
+    {
+        round.Report(isGranted);
+        if (round.IsLost && Volatile.Read(ref _round) == round)
+            group.Admission.End();
     }
 
     private static (LogIndex Index, Term Term) ReadLast(ReadOnlyMemory<byte> body)

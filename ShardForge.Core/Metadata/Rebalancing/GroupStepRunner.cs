@@ -36,10 +36,17 @@ internal sealed class GroupStepRunner(
     /// <summary>The interval between attempts to transfer leadership to the preferred replica.</summary>
     private static readonly TimeSpan s_preferenceInterval = TimeSpan.FromSeconds(2);
 
+    /// <summary>
+    /// The most leadership transfers that start in one second. Each is an election, and a node that returns is owed hundreds of them.
+    /// </summary>
+    private const int TransfersPerSecond = 8, TransfersPerSecondWhenBusy = 1;
+
     private static readonly TimeSpan s_lookInterval = TimeSpan.FromMilliseconds(250), s_recheckInterval = TimeSpan.FromMilliseconds(500);
 
     private readonly Dictionary<ShardId, Task> _running = [];
     private readonly Dictionary<ShardId, long> _ledSince = [];
+    private long _secondBegunAt;
+    private int _transfersInSecond;
 
     public async Task RunAsync()
     {
@@ -167,9 +174,16 @@ internal sealed class GroupStepRunner(
         long now = Stopwatch.GetTimestamp();
         if (_ledSince.TryAdd(shard.Shard, now) || Stopwatch.GetElapsedTime(_ledSince[shard.Shard], now) < s_preferenceInterval)
             return false;
+        if (Stopwatch.GetElapsedTime(_secondBegunAt, now).TotalSeconds >= 1)
+            (_secondBegunAt, _transfersInSecond) = (now, 0);
+        if (_transfersInSecond >= (options.IsBusy() ? TransfersPerSecondWhenBusy : TransfersPerSecond))
+            return false;
         _ledSince[shard.Shard] = now;
-        return shard.Group.NodeOf(shard.PreferredLeader) is { } nodeId && client.IsReachable(nodeId)
-            && mayLead?.Invoke(nodeId, shard.Shard) != false;
+        if (shard.Group.NodeOf(shard.PreferredLeader) is not { } nodeId || !client.IsReachable(nodeId)
+            || mayLead?.Invoke(nodeId, shard.Shard) == false)
+            return false;
+        _transfersInSecond++;
+        return true;
     }
 
     private async Task TransferToPreferredAsync(ShardInfo shard, IRaftGroup raft)

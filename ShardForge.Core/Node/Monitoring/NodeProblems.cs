@@ -12,6 +12,7 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
 
     private readonly WatchedCertificate[] _certificates = [.. WatchedCertificate.AllOf(core.Config)];
     private volatile Func<IEnumerable<HealthProblem>>[] _sources = [];
+    private volatile HostedShards? _hosted;
 
     /// <summary>
     /// Adds a source of problems, while the node is being wired. The source is called for every status, on any thread, and must answer from
@@ -72,11 +73,13 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
 
     // A failed log stops all replicas for the same reason, which makes one problem.
     private IEnumerable<HealthProblem> FindStopped(ClusterState state) =>
-        from replica in state.ReplicasOn(core.NodeId)
-        let why = faults.WhyStopped(replica.Shard)
-        where why is not null
-        group replica.Shard.Value by why into stopped
-        select DescribeStopped([.. stopped], stopped.Key);
+        ShardsHere(state).Select(shard => (Shard: shard.Value, Why: faults.WhyStopped(shard))).Where(static each => each.Why is not null)
+            .GroupBy(static each => each.Why!, static each => each.Shard, StringComparer.Ordinal)
+            .Select(stopped => DescribeStopped([.. stopped], stopped.Key));
+
+    // Every other node asks every second, and the state rarely changes.
+    private ShardId[] ShardsHere(ClusterState state) => (_hosted is { } hosted && hosted.Version == state.Version ? hosted
+        : _hosted = new(state.Version, [.. state.ReplicasOn(core.NodeId).Select(static replica => replica.Shard)])).Shards;
 
     private HealthProblem DescribeStopped(int[] shards, string why) => HealthProblem.Unhealthy(
         HealthProblemKinds.ReplicaStopped, core.NodeId,
@@ -102,4 +105,6 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
             }
         }
     }
+
+    private sealed record HostedShards(ulong Version, ShardId[] Shards);
 }
