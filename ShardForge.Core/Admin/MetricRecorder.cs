@@ -27,7 +27,7 @@ internal sealed class MetricRecorder(string nodeId, NodeInstruments instruments,
         {
             _gauges.Clear();
             if (!_isDisposed)
-                (_listener ??= Listen()).RecordObservableInstruments();
+                instruments.Observe(_listener ??= Listen());
             return new NodeMetrics
             {
                 Node = nodeId,

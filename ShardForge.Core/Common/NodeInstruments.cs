@@ -12,6 +12,9 @@ internal sealed class NodeInstruments : IDisposable
     /// </summary>
     private static readonly TimeSpan s_readingsLife = TimeSpan.FromSeconds(1);
 
+    [ThreadStatic]
+    private static NodeInstruments? s_onlyObserved;
+
     private readonly Lock _gate = new();
     private Instruments? _instruments;          // null until the instruments have been created
 
@@ -66,10 +69,26 @@ internal sealed class NodeInstruments : IDisposable
         _instruments!.Add(this);
     }
 
+    /// <summary>Collects this node's gauges, without those of the other nodes that share the process-wide meter.</summary>
+    public void Observe(MeterListener listener)
+    {
+        s_onlyObserved = this;
+        try
+        {
+            listener.RecordObservableInstruments();
+        }
+        finally
+        {
+            s_onlyObserved = null;
+        }
+    }
+
     /// <summary>Returns the readings for one gauge, refreshing them once per collection.</summary>
     /// <param name="gauge">The gauge's index, below 64.</param>
     public NodeReadings? Read(int gauge)
     {
+        if (s_onlyObserved is { } only && only != this)
+            return null;
         ulong bit = 1UL << gauge;
         if (gauge == 0)
             Calls.RecordRest();
