@@ -132,6 +132,28 @@ internal sealed unsafe class BlockCacheTests
         Assert.That(cache.UsedBytes, Is.Zero);
     }
 
+    [Test]
+    public void Blocks_of_many_sizes_do_not_each_hold_a_slab_in_a_full_cache()
+    {
+        const int Budget = (int)BlockMemory.SlabsFromBytes, Filling = Budget / 8_000, Count = Filling + 6_000;
+        nint* cells = (nint*)NativeMemory.AllocZeroed(Count, (nuint)sizeof(nint));
+        using BlockCache cache = new(Budget);
+        long most = 0;
+        for (int number = 0; number < Count; number++)
+        {
+            using ReadEpoch epoch = ReadEpoch.Enter();
+            int bytes = number < Filling ? 8_000 : 1_000 + (256 * (number % 12));
+            CachedBlock* block = cache.Insert(cells + number, cache.Allocate(bytes, tagRoom: 16), out bool isLoose);
+            most = Math.Max(most, cache.HeldBytes);
+            if (isLoose)
+                cache.Free(block);
+        }
+
+        cache.RemoveAll(cells, Count);
+        NativeMemory.Free(cells);
+        Assert.That(most, Is.LessThan(Budget * 2));
+    }
+
     // The reader stands for a thread that is preempted in the middle of a read.
     [Test]
     public void A_long_lived_reader_does_not_make_the_cache_grow()

@@ -26,8 +26,8 @@ internal sealed unsafe class NativeFileReader(SafeFileHandle handle)
     /// <summary>Whether reads are timed to guess what is cached. They must then go through <see cref="Read"/>.</summary>
     public bool MustGuess => _mustGuess;
 
-    /// <summary>Allocates a buffer that is aligned for any direct read. <see cref="NativeMemory.AlignedFree"/> frees it.</summary>
-    public static byte* Allocate(int bytes) => (byte*)NativeMemory.AlignedAlloc((nuint)bytes, PageBytes);
+    /// <summary>Allocates a buffer that is aligned for any direct read. <see cref="NativeHeap.FreeAligned"/> frees it.</summary>
+    public static byte* Allocate(int bytes) => NativeHeap.AllocateAligned(bytes, PageBytes);
 
     /// <summary>Switches to direct reads, if the platform and the volume allow them. Call it before the first read.</summary>
     public void TryBecomeDirect()
@@ -39,7 +39,7 @@ internal sealed unsafe class NativeFileReader(SafeFileHandle handle)
         byte* buffer = Allocate(PageBytes);
         _alignment = LinuxCalls.Read(handle, buffer, SectorBytes, 0) >= 0 ? SectorBytes
             : LinuxCalls.Read(handle, buffer, PageBytes, 0) >= 0 ? PageBytes : 1;
-        NativeMemory.AlignedFree(buffer);
+        NativeHeap.FreeAligned(buffer);
         if (!IsDirect)
             LinuxCalls.TrySetDirect(handle, isDirect: false);
     }
@@ -111,7 +111,7 @@ internal sealed unsafe class NativeFileReader(SafeFileHandle handle)
         }
         finally
         {
-            NativeMemory.AlignedFree(aligned);
+            NativeHeap.FreeAligned(aligned);
         }
     }
 }

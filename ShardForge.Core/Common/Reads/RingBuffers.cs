@@ -1,5 +1,3 @@
-using System.Runtime.InteropServices;
-
 namespace ShardForge.Common;
 
 /// <summary>The native buffers of an io_uring's reads: one slot for each tag, in a huge page. Not thread-safe.</summary>
@@ -33,7 +31,7 @@ internal sealed unsafe class RingBuffers
     public void Return(int tag, byte* buffer)
     {
         if (_first == null || buffer != _first + (tag * SlotBytes))
-            NativeMemory.AlignedFree(buffer);
+            NativeHeap.FreeAligned(buffer);
     }
 
     /// <summary>Frees the slots. No read may be in flight.</summary>

@@ -1,4 +1,4 @@
-using System.Runtime.InteropServices;
+using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Memtables;
 
@@ -68,7 +68,7 @@ internal sealed unsafe class Arena(NativeChunkPool pool) : IDisposable
         // A large entry gets its own memory, so that the rest of the present chunk is not lost.
         if (bytes > _nextChunkBytes / 4)
         {
-            byte* own = (byte*)NativeMemory.AlignedAlloc((nuint)bytes, ChunkAlignment);
+            byte* own = NativeHeap.AllocateAligned(bytes, ChunkAlignment);
             _chunks.Add(((nint)own, ChunkOrigin.Own));
             Volatile.Write(ref _allocatedBytes, _allocatedBytes + bytes);
             return own;
@@ -84,7 +84,7 @@ internal sealed unsafe class Arena(NativeChunkPool pool) : IDisposable
         {
             ChunkOrigin.Pool => pool.Rent(),
             ChunkOrigin.Piece => pool.RentPiece(),
-            _ => (byte*)NativeMemory.AlignedAlloc((nuint)_nextChunkBytes, ChunkAlignment),
+            _ => NativeHeap.AllocateAligned(_nextChunkBytes, ChunkAlignment),
         };
         if (origin == ChunkOrigin.Piece && _allocatedBytes >= WholeChunksFrom / 2)
             pool.Expect();
@@ -114,7 +114,7 @@ internal sealed unsafe class Arena(NativeChunkPool pool) : IDisposable
                     pool.ReturnPiece((byte*)address);
                     break;
                 default:
-                    NativeMemory.AlignedFree((void*)address);
+                    NativeHeap.FreeAligned((void*)address);
                     break;
             }
         }

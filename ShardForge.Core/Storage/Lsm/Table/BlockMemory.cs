@@ -31,6 +31,12 @@ internal sealed unsafe class BlockMemory
     /// </summary>
     private const int SinglesMax = 64;
 
+    /// <summary>
+    /// No slab is added while this much is closed. A closed slab lasts until its evicted blocks are safe to free, which takes many more
+    /// evictions. Blocks of many sizes would otherwise each open a slab and close another.
+    /// </summary>
+    private const int ClosingBytesMax = 2 * SlabBytes;
+
     private readonly Lock _gate = new();
     private readonly bool _usesSlabs;
     private readonly nint[] _withRoom = new nint[SizesMax];    // first slab of each size that has room
@@ -63,12 +69,12 @@ internal sealed unsafe class BlockMemory
         int rounded = checked(bytes + SizeStep - 1) / SizeStep * SizeStep, size = rounded / SizeStep;
         lock (_gate)
         {
-            if (_usesSlabs && size < SizesMax && _singles[size] >= SinglesMax)
+            if (_usesSlabs && size < SizesMax && _singles[size] >= SinglesMax && (_withRoom[size] != 0 || _closingBytes < ClosingBytesMax))
                 return TakeLocked(size);
             CountSingleLocked(rounded, 1);
         }
 
-        CachedBlock* block = (CachedBlock*)NativeMemory.AlignedAlloc((nuint)rounded, CachedBlock.Bytes);
+        CachedBlock* block = (CachedBlock*)NativeHeap.AllocateAligned(rounded, CachedBlock.Bytes);
         *block = new CachedBlock { AllocatedBytes = rounded, IsSingle = true };
         return block;
     }
@@ -85,7 +91,7 @@ internal sealed unsafe class BlockMemory
 
         lock (_gate)
             CountSingleLocked(block->AllocatedBytes, -1);
-        NativeMemory.AlignedFree(block);
+        NativeHeap.FreeAligned(block);
     }
 
     /// <summary>Closes the emptiest slab to new allocations. The caller evicts its blocks and then calls <see cref="Leave"/>.</summary>

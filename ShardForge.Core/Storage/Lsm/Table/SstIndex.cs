@@ -32,7 +32,7 @@ internal sealed unsafe class SstIndex : IDisposable
         _view = view;
         int count = BlockCount = view.EntryCount;
         long bytes = 28L * count;
-        byte* memory = (byte*)NativeMemory.AlignedAlloc((nuint)Math.Max(64, bytes), 64);
+        byte* memory = NativeHeap.AllocateAligned(Math.Max(64, bytes), 64);
         _words = (ulong*)memory;
         _cells = (nint*)(_words + count);
         _offsets = (long*)(_cells + count);
@@ -125,6 +125,6 @@ internal sealed unsafe class SstIndex : IDisposable
     private void FreeWords()
     {
         _freed = true;
-        NativeMemory.AlignedFree(_words);
+        NativeHeap.FreeAligned(_words);
     }
 }

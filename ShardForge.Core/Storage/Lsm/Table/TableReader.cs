@@ -472,7 +472,7 @@ internal sealed unsafe class TableReader : IDisposable
     {
         TableFormat.CheckHandle(Path, _fileBytes, Properties.Filter);
         byte* block = BlockReader.Read(_file, _tableId, Properties.Filter, out _filterBytes);
-        _filter = (byte*)NativeMemory.AlignedAlloc((nuint)_filterBytes, 64);
+        _filter = NativeHeap.AllocateAligned(_filterBytes, 64);
         NativeMemory.Copy(block, _filter, (nuint)_filterBytes);
         NativeMemory.Free(block);
         if (!BloomFilter.IsWellFormed(new(_filter, _filterBytes)))
@@ -515,7 +515,7 @@ internal sealed unsafe class TableReader : IDisposable
         }
 
         if (_filter != null)
-            NativeMemory.AlignedFree(_filter);
+            NativeHeap.FreeAligned(_filter);
         _filter = null;
     }
 
