@@ -15,6 +15,7 @@ using ShardForge.Node.Cold;
 using ShardForge.Node.Disks;
 using ShardForge.Storage;
 using ShardForge.Storage.Lsm.Cold;
+using ShardForge.Storage.Sqlite;
 
 namespace ShardForge.Node;
 
@@ -152,6 +153,7 @@ internal sealed class NodeCore
             DiskIsFull = Disks.ReportFull,
             JobEnded = OnStorageJobEnded,
             SpareBytesMax = Memory.SpareBufferBytes,
+            PageCaches = Memory.Bytes is null ? null : new SqlitePageCaches(Config.StorageResources.BlockCacheBytes),
             Cold = CreateColdTier(),
         };
         Tasks.NoteSuccess(CompactionTaskName);

@@ -3,11 +3,13 @@ namespace ShardForge.Storage;
 /// <summary>Settings of the SQLite engine (<see cref="StorageEngines.Sqlite()"/>).</summary>
 public sealed record SqliteOptions
 {
+    internal const int DefaultPageCacheBytes = 4 * 1024 * 1024;
+
     /// <summary>
     /// The page cache size of each connection, in bytes. Default 4 MiB. The engine has one write connection, plus one connection for each
-    /// concurrent read.
+    /// concurrent read. In a node with a memory budget, the default shrinks so that all connections fit into the block cache's share.
     /// </summary>
-    public int PageCacheBytes { get; init; } = 4 * 1024 * 1024;
+    public int PageCacheBytes { get; init; } = DefaultPageCacheBytes;
 
     /// <summary>
     /// The maximum number of concurrent reads, snapshots and iterators, each of which holds a connection. Exceeding it throws

@@ -1,5 +1,6 @@
 using ShardForge.Storage.Lsm;
 using ShardForge.Storage.Lsm.Cold;
+using ShardForge.Storage.Sqlite;
 
 namespace ShardForge.Storage;
 
@@ -56,6 +57,9 @@ public sealed class StorageResources : IDisposable
 
     /// <summary>A further limit on the free memtable memory that is pooled.</summary>
     internal long SpareBytesMax { get; init; } = long.MaxValue;
+
+    /// <summary>The limit on the page caches of all SQLite engines together, or null if there is none.</summary>
+    internal SqlitePageCaches? PageCaches { get; init; }
 
     /// <summary>The state shared by all <c>lsm</c> engines, created on first use.</summary>
     internal LsmShared Lsm

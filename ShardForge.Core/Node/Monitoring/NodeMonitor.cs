@@ -192,9 +192,10 @@ internal sealed class NodeMonitor
     private MemoryPart[] MeasureMemory(List<StorageStatistics> engines, SqlEngine sql, NodeInfo[] others)
     {
         StorageResourceOptions limits = _core.Resources.Options;
+        long cached = engines.Select(static engine => engine.BlockCacheBytes).DefaultIfEmpty().Max();
         return
         [
-            Part("block cache", engines.Select(static engine => engine.BlockCacheBytes).DefaultIfEmpty().Max(), limits.BlockCacheBytes),
+            Part("block cache", cached + (_core.Resources.PageCaches?.MeasureBytes() ?? 0), limits.BlockCacheBytes),
             Part("write buffers", engines.Sum(static engine => engine.MemtableBytes), limits.WriteBufferBytes),
             Part("statements", sql.WorkSpace!.Bytes, sql.WorkSpace.BytesMax),
             Part("transactions and locks", sql.Client.Context.Memory.Bytes, _core.Memory.TransactionBytes),

@@ -46,7 +46,7 @@ internal sealed class SqliteEngine : ITransactionalEngine
         _database = database;
         _history = history;
         _writer = new StorageWriter(context.Name, database);
-        _readers = new SqliteReaders(DatabasePath, options);
+        _readers = new SqliteReaders(DatabasePath, options, CachesOf(context, options));
     }
 
     private string DatabasePath => Path.Combine(_folder.WorkDirectory, SqliteDatabase.FileName);
@@ -61,6 +61,7 @@ internal sealed class SqliteEngine : ITransactionalEngine
                 folder, options, context.FileSystem, out SqliteLogPromise? promise, cancellationToken);
             WriteHistory history = new();
             database = new SqliteWriter(session, promise, history, flushesCommits: context.WriteAheadLog && folder.IsDurable);
+            session.Join(CachesOf(context, options));
             return new SqliteEngine(context, options, folder, database, history);
         }
         catch
@@ -212,6 +213,10 @@ internal sealed class SqliteEngine : ITransactionalEngine
             _disposing ??= CloseAsync();
         return new(_disposing);
     }
+
+    // A size that the user has chosen keeps its value.
+    private static SqlitePageCaches? CachesOf(StorageEngineContext context, SqliteOptions options) =>
+        options.PageCacheBytes == SqliteOptions.DefaultPageCacheBytes ? context.Resources?.PageCaches : null;
 
     private async Task CloseAsync()
     {

@@ -2,7 +2,7 @@ namespace ShardForge.Storage.Sqlite;
 
 /// <summary>The pool of read connections. It also tracks the rented ones, so that disposal can close them.</summary>
 /// <remarks>Lock order: a session's gate, then <c>_gate</c>. No connection is opened or closed under <c>_gate</c>.</remarks>
-internal sealed class SqliteReaders(string path, SqliteOptions options) : IDisposable
+internal sealed class SqliteReaders(string path, SqliteOptions options, SqlitePageCaches? caches) : IDisposable
 {
     private const int IdleMax = 16;
 
@@ -36,6 +36,7 @@ internal sealed class SqliteReaders(string path, SqliteOptions options) : IDispo
         try
         {
             session = SqliteSession.Open(path, options, SqliteAccess.Read);
+            session.Join(caches);
             return session;
         }
         finally
@@ -46,6 +47,7 @@ internal sealed class SqliteReaders(string path, SqliteOptions options) : IDispo
 
     public void Return(SqliteSession session)
     {
+        session.FitCache();
         lock (_gate)
         {
             if (_closed)

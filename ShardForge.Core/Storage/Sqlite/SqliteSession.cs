@@ -23,12 +23,14 @@ internal enum SqliteAccess
 
 /// <summary>One connection to the database file, with the statements that were prepared on it.</summary>
 /// <remarks>
-/// The caller of any member except <see cref="Interrupt"/> must hold <see cref="Gate"/> and check <see cref="IsClosed"/> first.
+/// The caller must hold <see cref="Gate"/> and check <see cref="IsClosed"/> first, except for <see cref="Interrupt"/> and the
+/// members that concern the page cache.
 /// </remarks>
 internal sealed class SqliteSession : IDisposable
 {
     internal const int BusyMilliseconds = 10_000;
     private const int NoCheckpointOnClose = 1006;       // SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE
+    private const int CacheUsed = 1;                    // SQLITE_DBSTATUS_CACHE_USED
     private static readonly string[] s_searches =
     [
         "SELECT k, c, v FROM kv WHERE k >= ?1 ORDER BY k",
@@ -41,10 +43,14 @@ internal sealed class SqliteSession : IDisposable
     private readonly SqliteConnection _connection;
     private readonly Stack<SqliteStatement>[] _idle = [new(), new(), new(), new(), new()];
     private readonly List<SqliteStatement> _statements = [];
+    private readonly int _cacheBytesMax;
+    private SqlitePageCaches? _caches;
+    private int _cacheBytes;
 
-    private SqliteSession(SqliteConnection connection, string path)
+    private SqliteSession(SqliteConnection connection, string path, int cacheBytes)
     {
         _connection = connection;
+        _cacheBytes = _cacheBytesMax = cacheBytes;
         Path = path;
     }
 
@@ -66,7 +72,7 @@ internal sealed class SqliteSession : IDisposable
             Mode = access == SqliteAccess.Create ? SqliteOpenMode.ReadWriteCreate : SqliteOpenMode.ReadWrite,
             Pooling = false,
         };
-        SqliteSession session = new(new SqliteConnection(settings.ToString()), path);
+        SqliteSession session = new(new SqliteConnection(settings.ToString()), path, options.PageCacheBytes);
         try
         {
             session._connection.Open();
@@ -87,6 +93,45 @@ internal sealed class SqliteSession : IDisposable
         {
             session.Dispose();
             throw;
+        }
+    }
+
+    /// <summary>Makes the page cache count against a budget until the session is disposed. Null means that there is none.</summary>
+    public void Join(SqlitePageCaches? caches)
+    {
+        _caches = caches;
+        caches?.Add(this);
+    }
+
+    /// <summary>Resizes the page cache to its present share of the budget, unless another thread is using the connection.</summary>
+    public void FitCache()
+    {
+        int bytes = Math.Min(_cacheBytesMax, _caches?.ShareBytes ?? int.MaxValue);
+        if (bytes == _cacheBytes || !Gate.TryEnter())
+            return;
+        try
+        {
+            if (!IsClosed && raw.sqlite3_exec(Handle, $"PRAGMA cache_size = -{bytes / 1024}") == raw.SQLITE_OK)
+                _cacheBytes = bytes;
+        }
+        finally
+        {
+            Gate.Exit();
+        }
+    }
+
+    /// <summary>Returns the memory of the page cache, or its limit if another thread is using the connection.</summary>
+    public int MeasureCache()
+    {
+        if (!Gate.TryEnter())
+            return _cacheBytes;
+        try
+        {
+            return !IsClosed && raw.sqlite3_db_status(Handle, CacheUsed, out int bytes, out _, resetFlg: 0) == raw.SQLITE_OK ? bytes : 0;
+        }
+        finally
+        {
+            Gate.Exit();
         }
     }
 
@@ -153,6 +198,7 @@ internal sealed class SqliteSession : IDisposable
         if (IsClosed)
             return;
         IsClosed = true;
+        _caches?.Remove(this);
         foreach (SqliteStatement statement in _statements)
             statement.Dispose();
         _connection.Dispose();

@@ -61,6 +61,7 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
                     durability = StorageDurability.Flushed;
             }
 
+            _session.FitCache();
             Synchronize(full: _flushesCommits && durability == StorageDurability.Flushed);
             _begin.Run();
             try
