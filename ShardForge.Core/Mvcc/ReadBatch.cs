@@ -8,8 +8,9 @@ namespace ShardForge.Mvcc;
 /// <remarks>Each thread reuses one batch, so these reads do not allocate. A batch must not be held across an await.</remarks>
 internal sealed class ReadBatch : IDisposable
 {
-    // Larger buffers are released, so that one large read does not pin memory on every thread-pool thread.
-    private const int KeptBytesMax = 256 * 1024;
+    // Larger buffers are released, so that one large read does not pin memory on every thread-pool thread. The buffer of a
+    // full batch is kept, or every batch of wide rows would grow a new one on the large object heap.
+    private const int KeptBytesMax = 3 * IMultiVersionGet.ValueBytesMax;
 
     [ThreadStatic]
     [SuppressMessage("Style", "IDE1006", Justification = "The prefix says that each thread has its own; the naming rule cannot tell.")]

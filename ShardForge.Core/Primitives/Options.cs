@@ -74,6 +74,9 @@ public sealed record ScanOptions
 
     /// <summary>How stale the snapshot may be when enumeration starts. See <see cref="ReadOptions.MaxStaleness"/>.</summary>
     public TimeSpan? MaxStaleness { get; init; }
+
+    /// <summary>Whether a SQL statement changes or locks the rows. If they are many, they are not added to the block cache.</summary>
+    internal bool IsForChange { get; init; }
 }
 
 /// <summary>Options for watching the change feed.</summary>

@@ -294,8 +294,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public ShardResponse? TryLockNow(PessimisticLockRequest request, Epoch epoch) => _pessimisticLocks.TryLockNow(request, epoch);
 
     /// <summary>Opens a range for a scan if that needs no wait; see <see cref="ScanReads.TryOpen"/>.</summary>
-    public bool TryOpenRange(in PlacedRange range, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader) =>
-        _scanReads.TryOpen(range, epoch, readAt, reverse, out reader);
+    public bool TryOpenRange(
+        in PlacedRange range, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader, bool passesCacheBy = false) =>
+        _scanReads.TryOpen(range, epoch, readAt, reverse, passesCacheBy, out reader);
 
     /// <summary>See <see cref="ShardReplicaOptions.HurryDecision"/>.</summary>
     public void HurryDecision(byte[] primary)

@@ -111,7 +111,7 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
             foreach (ShardRoute route in map.FindAll(range.SlotsBy(map.PartitionRule)))
             {
                 if (findReplica(route.Shard) is not { } replica
-                    || !replica.TryOpenRange(range, route.Epoch, readAt, reverse, out RangeReader? reader))
+                    || !replica.TryOpenRange(range, route.Epoch, readAt, reverse, out RangeReader? reader, page.PassesCacheBy))
                 {
                     return false;
                 }

@@ -16,7 +16,7 @@ internal interface IMultiVersionGet
     const int Absent = -1, Unknown = -2;
 
     /// <summary>Once the values total this many bytes, the remaining keys are reported as unknown.</summary>
-    const int ValueBytesMax = 1024 * 1024;
+    const int ValueBytesMax = 256 * 1024;
 
     /// <summary>Looks up a version of each key in the engine's current state.</summary>
     /// <param name="keys">One to <see cref="KeysMax"/> keys with their version suffixes, in any order.</param>

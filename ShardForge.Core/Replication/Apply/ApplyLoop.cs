@@ -1,3 +1,4 @@
+using System.Buffers;
 using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Mvcc;
@@ -28,9 +29,18 @@ internal sealed class ApplyLoop(
     // The size of one engine write: large enough to amortize its cost, and small enough that the first entry's caller is not kept waiting.
     private const int ApplyBytesTarget = 4 * 1024 * 1024;
 
-    private readonly StorageBatch _batch = new();
+    // A larger group borrows its buffer from the pool. Otherwise each replica would keep one for the largest group that it ever had.
+    private const int KeptBytesMax = 64 * 1024;
+
+    // The room in a batch for the records of the applied state.
+    private const int StateBytesMax = 256;
+
+    private readonly StorageBatch _kept = new();
     private readonly List<HeldLock> _goneLocks = [];
+    private StorageBatch? _borrowed;
     private ReplicaStateReader? _waitingReader;
+
+    private StorageBatch Batch => _borrowed ?? _kept;
 
     /// <summary>
     /// Returns a reader that is opened when exactly this index is applied. It is missed if the index has passed, or if another reader
@@ -59,16 +69,22 @@ internal sealed class ApplyLoop(
                     continue;
                 }
 
+                byte[]? buffer = RentFor(entries.Span);
+                _borrowed = buffer is null ? null : StorageBatch.Over(buffer);
                 int count = CollectGroup(entries.Span, out ReplicaStateRecord state, out HeldHistory held);
 
                 // Raise the limit before the engine has it: a compaction may act on it at once, and reads of the dropped versions must fail
                 // (R28).
                 Core.Applied.RaiseHistoryLimit(state.HistoryLimit, held);
-                surveyor.BeginGroup(_batch.Encoded);
-                expired.Mark(_batch);
+                surveyor.BeginGroup(Batch.Encoded);
+                expired.Mark(Batch);
                 await WriteGroupAsync(state, cancellationToken).ConfigureAwait(false);
-                surveyor.EndGroup(_batch.Encoded);
-                _batch.Clear(2 * ApplyBytesTarget);        // release the memory that a large value needed
+                surveyor.EndGroup(Batch.Encoded);
+                _borrowed = null;
+
+                // After an error the buffer is not returned, because the engine may still be reading it.
+                if (buffer?.Length <= 2 * ApplyBytesTarget)
+                    ArrayPool<byte>.Shared.Return(buffer);
                 CompleteGroup(entries.Span[..count], state);
                 entries = entries[count..];
             }
@@ -81,10 +97,19 @@ internal sealed class ApplyLoop(
         }
     }
 
+    private static byte[]? RentFor(ReadOnlySpan<CommittedEntry> entries)
+    {
+        int bytes = StateBytesMax;
+        for (int i = 0; i < entries.Length && bytes < ApplyBytesTarget; i++)
+            bytes += entries[i].Payload.Length;
+        return bytes <= KeptBytesMax ? null
+            : bytes <= 2 * ApplyBytesTarget ? ArrayPool<byte>.Shared.Rent(bytes) : GC.AllocateUninitializedArray<byte>(bytes);
+    }
+
     // Puts a group of entries and the new applied state into one batch, and returns the number of entries.
     private int CollectGroup(ReadOnlySpan<CommittedEntry> entries, out ReplicaStateRecord state, out HeldHistory held)
     {
-        _batch.Clear();
+        Batch.Clear();
         LogIndex index = Core.Applied.Index;
         Term term = Core.Applied.Term;
         Timestamp limit = Core.Applied.HistoryLimit, closed = Core.Applied.Closed;
@@ -100,16 +125,16 @@ internal sealed class ApplyLoop(
             if (entry.Kind == RaftEntryKind.Command)
                 CollectEntry(entry, ref limit, ref held, ref closed);
         }
-        while (count < entries.Length && _batch.Encoded.Length < ApplyBytesTarget && !ReplicaSplits.IsSplit(entries[count])
+        while (count < entries.Length && Batch.Encoded.Length < ApplyBytesTarget && !ReplicaSplits.IsSplit(entries[count])
             && index != Volatile.Read(ref _waitingReader)?.Index);
         state = new ReplicaStateRecord(index, term, limit, closed);
         Span<byte> value = stackalloc byte[ReplicaStateRecord.Bytes];
         state.Write(value);
-        _batch.Put(ReplicaStateRecord.Key, value);
+        Batch.Put(ReplicaStateRecord.Key, value);
         if (held != before)
         {
             held.Write(value);
-            _batch.Put(HeldHistory.Key, value[..HeldHistory.Bytes]);
+            Batch.Put(HeldHistory.Key, value[..HeldHistory.Bytes]);
         }
 
         return count;
@@ -148,7 +173,7 @@ internal sealed class ApplyLoop(
                     CheckAboveClosed(reader.Payload, closed);
                 }
 
-                _batch.Append(reader.Payload);
+                Batch.Append(reader.Payload);
             }
 
             closed = Timestamp.Later(closed, reader.Closed);
@@ -166,7 +191,7 @@ internal sealed class ApplyLoop(
         {
             try
             {
-                await Core.Engine.Current.WriteAsync(_batch, StorageDurability.Buffered, cancellationToken).ConfigureAwait(false);
+                await Core.Engine.Current.WriteAsync(Batch, StorageDurability.Buffered, cancellationToken).ConfigureAwait(false);
                 break;
             }
             catch (Exception error) when (Faults.IsTransient(error))
@@ -189,8 +214,8 @@ internal sealed class ApplyLoop(
         ReplicaStateRecord state = new(entry.Index, entry.Term, Core.Applied.HistoryLimit, Timestamp.Later(Core.Applied.Closed, closed));
         Span<byte> value = stackalloc byte[ReplicaStateRecord.Bytes];
         state.Write(value);
-        _batch.Clear();
-        _batch.Put(ReplicaStateRecord.Key, value);
+        Batch.Clear();
+        Batch.Put(ReplicaStateRecord.Key, value);
 
         // A split is normally proposed once, because the next leader finds it in its log. If it still appears twice, every replica ignores
         // the second.
@@ -204,7 +229,7 @@ internal sealed class ApplyLoop(
                 await splits.CreateChildAsync(split, childSlots, own, entry.Index, cancellationToken).ConfigureAwait(false);
             }
 
-            _batch.Put(ShardShape.RecordKey, after.Encode(Shard));
+            Batch.Put(ShardShape.RecordKey, after.Encode(Shard));
         }
 
         await WriteGroupAsync(state, cancellationToken).ConfigureAwait(false);

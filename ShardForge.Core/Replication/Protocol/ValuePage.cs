@@ -1,4 +1,4 @@
-using System.Buffers;
+using ShardForge.Mvcc;
 
 namespace ShardForge.Replication.Protocol;
 
@@ -7,21 +7,35 @@ namespace ShardForge.Replication.Protocol;
 /// it ends</code></remarks>
 internal sealed class ValuePage(int bytesMax)
 {
-    private readonly ArrayBufferWriter<byte> _bytes = new(Math.Min(bytesMax, 4096));
+    private readonly List<byte[]?> _values = [];
+    private int _bytes;
 
-    public int Count { get; private set; }
+    public int Count => _values.Count;
 
     /// <summary>Adds a value. Returns false if the page is full; the first value always fits.</summary>
     public bool TryAdd(byte[]? value)
     {
-        if (Count > 0 && _bytes.WrittenCount + (value?.Length ?? 0) > bytesMax)
+        if (Count > 0 && _bytes + (value?.Length ?? 0) > bytesMax)
             return false;
-        new ShardWriter(_bytes).OptionalBytes(value);
-        Count++;
+        _values.Add(value);
+        _bytes += 1 + (value is null ? 0 : SizedBytes.Length(value));
         return true;
     }
 
-    public byte[] ToArray() => _bytes.WrittenSpan.ToArray();
+    public byte[] ToArray()
+    {
+        byte[] page = GC.AllocateUninitializedArray<byte>(_bytes);
+        Span<byte> rest = page;
+        foreach (byte[]? value in _values)
+        {
+            rest[0] = value is null ? (byte)0 : (byte)1;
+            rest = rest[1..];
+            if (value is not null)
+                SizedBytes.Write(ref rest, value);
+        }
+
+        return page;
+    }
 
     /// <summary>Decodes a page into the start of <paramref name="values"/>.</summary>
     /// <returns>The number of values.</returns>

@@ -33,6 +33,9 @@ internal interface IScanResult
     /// <summary>Whether the result is large enough to end the page.</summary>
     bool IsFull => false;
 
+    /// <summary>For the page of a local scan: see <see cref="IScanPushdown.PassesCacheBy"/>.</summary>
+    bool PassesCacheBy => false;
+
     /// <summary>Adds the next entry, in key order. The spans are valid only during the call.</summary>
     void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value);
 

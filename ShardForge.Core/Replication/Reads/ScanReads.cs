@@ -71,9 +71,10 @@ internal sealed class ScanReads(
     /// <param name="epoch">The shard's epoch in the caller's map.</param>
     /// <param name="readAt">The read timestamp.</param>
     /// <param name="reverse">Whether to go from the last key to the first.</param>
+    /// <param name="passesCacheBy">See <see cref="StorageScanOptions.BypassesCache"/>.</param>
     /// <param name="reader">A reader on the first entry, or null if the range is empty.</param>
     /// <returns>False if the caller must send a normal request, which waits or reports the error.</returns>
-    public bool TryOpen(in PlacedRange range, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader)
+    public bool TryOpen(in PlacedRange range, Epoch epoch, Timestamp readAt, bool reverse, bool passesCacheBy, out RangeReader? reader)
     {
         reader = null;
         ShardShape shape = Core.Shape;
@@ -90,7 +91,10 @@ internal sealed class ScanReads(
                 return false;
 
             // The iterator acts as the engine snapshot, so the vacant ranges are fetched after it is created.
-            MvccCursor cursor = new(engine.Engine, range.Keys, readAt, reverse, snapshot: null) { Vacant = vacant.Ranges };
+            MvccCursor cursor = new(engine.Engine, range.Keys, readAt, reverse, snapshot: null, vacant: null, passesCacheBy)
+            {
+                Vacant = vacant.Ranges,
+            };
             opened = new RangeReader(engine, cursor, shape, surveyor);
             if (Core.Shape != shape || readAt < Core.Applied.HistoryLimit)
                 return false;

@@ -24,6 +24,9 @@ internal sealed class SnapshotReads(TransactionContext context)
     // Each buffered write divides a pushdown scan's range, which costs another request to every shard.
     private const int OwnWritesOfProgramMax = 32;
 
+    // A statement that changes more than this would fill the block cache with versions that it makes obsolete.
+    private const int ChangeCachedBytesMax = 4 * 1024 * 1024;
+
     private readonly ScanSettings _settings = new(context.StartDeadline, context.Limits.ScanPageBytesMax, FromNearest: true);
 
     /// <summary>
@@ -136,14 +139,14 @@ internal sealed class SnapshotReads(TransactionContext context)
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         PlacedRange range, Timestamp readAt, SortedMap own, ScanOptions options, CancellationToken cancellationToken) =>
         own.HasAny(range.Keys)
-            ? OwnWritesMerge.RunAsync(ScanAsync(range, readAt, options.Reverse, limit: null, cancellationToken), own, range, options)
-            : ScanAsync(range, readAt, options.Reverse, options.Limit, cancellationToken);
+            ? OwnWritesMerge.RunAsync(ScanAsync(range, readAt, options, limit: null, cancellationToken), own, range, options)
+            : ScanAsync(range, readAt, options, options.Limit, cancellationToken);
 
     /// <summary>Scans a range in key order, merged with a transaction's buffered and staged writes.</summary>
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         PlacedRange range, Timestamp readAt, OwnWrites own, ScanOptions options, CancellationToken cancellationToken) =>
         own.Staged?.Overlaps(range.Keys) == true
-            ? own.MergeAsync(ScanAsync(range, readAt, options.Reverse, limit: null, cancellationToken), range, options, cancellationToken)
+            ? own.MergeAsync(ScanAsync(range, readAt, options, limit: null, cancellationToken), range, options, cancellationToken)
             : ScanAsync(range, readAt, own.Buffered, options, cancellationToken);
 
     /// <summary>Scans a range with pushdown. The results are not in key order.</summary>
@@ -186,9 +189,10 @@ internal sealed class SnapshotReads(TransactionContext context)
     }
 
     private async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
-        PlacedRange range, Timestamp readAt, bool reverse, int? limit, [EnumeratorCancellation] CancellationToken cancellationToken)
+        PlacedRange range, Timestamp readAt, ScanOptions options, int? limit, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        long left = limit ?? long.MaxValue;
+        long left = limit ?? long.MaxValue, cachedBytesLeft = options.IsForChange ? ChangeCachedBytesMax : long.MaxValue;
+        bool reverse = options.Reverse;
         for (int wanted = limit ?? FirstPageEntries; ; wanted *= 8)
         {
             context.ThrowIfDisposed();
@@ -196,17 +200,17 @@ internal sealed class SnapshotReads(TransactionContext context)
             if (left == 0 || range.Keys.IsEmpty)
                 yield break;
             wanted = (int)Math.Min(left, Math.Min(wanted, PageEntriesMax));
-            EntryPage page = new(wanted);
+            EntryPage page = new(wanted, bypassesCache: cachedBytesLeft < 0);
             if (!TryScan(range, readAt, reverse, page, out bool hasMore)
                 && !(await PassBarrierAsync(range, readAt, cancellationToken).ConfigureAwait(false)
-                    && TryScan(range, readAt, reverse, page = new EntryPage(wanted), out hasMore)))
+                    && TryScan(range, readAt, reverse, page = new EntryPage(wanted, page.PassesCacheBy), out hasMore)))
             {
                 break;
             }
 
             foreach (KeyValuePair<byte[], byte[]> entry in page)
                 yield return entry;
-            left -= page.Count;
+            (left, cachedBytesLeft) = (left - page.Count, cachedBytesLeft - page.Bytes);
             if (!hasMore)
                 yield break;
             range = range with { Keys = MergedScan.RangeAfter(range.Keys, page[^1].Key, reverse) };
@@ -225,10 +229,18 @@ internal sealed class SnapshotReads(TransactionContext context)
         new MergedScan(context.Router, _settings)
             .RunAsync(range, _ => new(readAt), reverse, (int)Math.Min(wanted, PageEntriesMax), cancellationToken);
 
-    private sealed class EntryPage(int entriesMax) : List<KeyValuePair<byte[], byte[]>>, IScanResult
+    private sealed class EntryPage(int entriesMax, bool bypassesCache) : List<KeyValuePair<byte[], byte[]>>, IScanResult
     {
         public bool IsFull => Count >= entriesMax;
 
-        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Add(KeyValuePair.Create(key.ToArray(), value.ToArray()));
+        public bool PassesCacheBy => bypassesCache;
+
+        public long Bytes { get; private set; }
+
+        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+        {
+            Add(KeyValuePair.Create(key.ToArray(), value.ToArray()));
+            Bytes += key.Length + value.Length;
+        }
     }
 }

@@ -33,6 +33,8 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
 
     public Mark Position { get; private set; }
 
+    private bool IsPendingFull => _pending.Bytes >= Math.Min(PendingBytesMax, _client.Context.Memory.BytesMax / 16);
+
     /// <summary>Inserts rows. <paramref name="shown"/> holds the plan's row for each, which identifies the source row in errors.</summary>
     public async ValueTask InsertAsync(Table table, List<SqlValue[]> rows, List<SqlValue[]> shown, IWriteRun run)
     {
@@ -87,7 +89,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
                 _pending.Add(entry.Key, entry.Value);
         }
 
-        if (_pending.Bytes >= PendingBytesMax)
+        if (IsPendingFull)
             await FlushAsync(deletes: false, run.Cancellation).ConfigureAwait(false);
     }
 
@@ -132,7 +134,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
                     .Where(static entry => !entry.Version.IsDeleted).Select(static entry => entry.Key).ConfigureAwait(false))
                 {
                     _pending.Add(key, []);
-                    if (_pending.Bytes >= PendingBytesMax)
+                    if (IsPendingFull)
                         await FlushAsync(deletes: true, cancellationToken).ConfigureAwait(false);
                 }
             }

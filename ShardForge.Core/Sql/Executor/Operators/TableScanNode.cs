@@ -26,7 +26,8 @@ namespace ShardForge.Sql.Executor.Operators;
 /// </code></remarks>
 internal sealed class TableScanNode : PlanNode
 {
-    private const int RowsKeptMax = 65_536;
+    // The size of the first batch of keys to look up, before the size of the rows is known.
+    private const int FirstKeysMax = 128;
 
     // A filter that passes fewer than one in this many rows is pushed down to the shards.
     private const int RareOneIn = 8;
@@ -334,9 +335,9 @@ internal sealed class TableScanNode : PlanNode
     private async IAsyncEnumerable<List<SqlValue[]>> LookUpAsync(List<byte[]> values, StatementRun run, SqlValue[] seed)
     {
         PrefetchedReads? ahead = PrefetchedIn(run);
-        for (int first = 0; first < values.Count; first += BatchRowsMax)
+        for (int first = 0, batchRows = FirstKeysMax; first < values.Count;)
         {
-            ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[Math.Min(BatchRowsMax, values.Count - first)];
+            ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[Math.Min(batchRows, values.Count - first)];
             for (int i = 0; i < keys.Length; i++)
                 keys[i] = Layout.KeyOf(values[first + i]);
             byte[]?[] entries = await GetManyAsync(keys, ahead, run).ConfigureAwait(false);
@@ -348,8 +349,9 @@ internal sealed class TableScanNode : PlanNode
                     AddEntry(rows, ref rowKeys, keys[i].Span, entry, run, seed);
             }
 
-            if (rowKeys is not null)
-                await AddRowsAsync(rows, rowKeys, ahead, run, seed).ConfigureAwait(false);
+            long rowBytes = rowKeys is null ? MeanBytesOf(entries)
+                : await AddRowsAsync(rows, rowKeys, ahead, run, seed).ConfigureAwait(false);
+            (first, batchRows) = (first + keys.Length, NextBatchRows(BatchRowsMax, rows, rowBytes));
             if (rows.Count > 0)
                 yield return rows;
         }
@@ -390,11 +392,10 @@ internal sealed class TableScanNode : PlanNode
         CountScans(run, seeds.Count);
 
         // Many outer rows look up the same keys, so fetched rows are cached for the following batches.
-        Dictionary<byte[], StrongBox<byte[]?>>? known = run.FindResult<Dictionary<byte[], StrongBox<byte[]?>>>(this);
+        FetchedRows? known = run.FindResult<FetchedRows>(this);
         if (known is null)
-            run.KeepResult(this, known = new(ByteOrder.Instance));
-        if (known.Count > RowsKeptMax)
-            known.Clear();
+            run.KeepResult(this, known = new());
+        known.ClearIfFull(run);
         List<(byte[] Key, StrongBox<byte[]?> Value, int Seed)> wanted = new(seeds.Count), asked = [];
         for (int i = 0; i < seeds.Count; i++)
         {
@@ -410,7 +411,7 @@ internal sealed class TableScanNode : PlanNode
         byte[]?[] values = asked.Count == 0 ? [] : await run.Store.GetManyAsync(
             asked.ConvertAll(static each => (ReadOnlyMemory<byte>)each.Key), run.Cancellation).ConfigureAwait(false);
         for (int i = 0; i < values.Length; i++)
-            asked[i].Value.Value = values[i];
+            known.Bytes += (asked[i].Value.Value = values[i])?.Length ?? 0;
         List<SqlValue[]> joined = new(seeds.Count);
         int foundCount = 0;
         bool fillsSeeds = _range.IsSingle && !(isOuter && HasFilter);       // otherwise the seeds must stay intact
@@ -449,7 +450,8 @@ internal sealed class TableScanNode : PlanNode
     private static ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, PrefetchedReads? ahead, StatementRun run) =>
         ahead is null ? run.Store.GetManyAsync(keys, run.Cancellation) : ahead.GetManyAsync(keys);
 
-    private async ValueTask AddRowsAsync(
+    /// <returns>The mean stored size of the rows.</returns>
+    private async ValueTask<long> AddRowsAsync(
         List<SqlValue[]> rows, List<ReadOnlyMemory<byte>> keys, PrefetchedReads? ahead, StatementRun run, SqlValue[] seed)
     {
         byte[]?[] values = await GetManyAsync(keys, ahead, run).ConfigureAwait(false);
@@ -459,6 +461,16 @@ internal sealed class TableScanNode : PlanNode
             if (values[i] is { } value)
                 AddRow(rows, keys[i].Span, value, run, seed);
         }
+
+        return MeanBytesOf(values);
+    }
+
+    private static long MeanBytesOf(byte[]?[] values)
+    {
+        long bytes = 0;
+        foreach (byte[]? value in values)
+            bytes += value?.Length ?? 0;
+        return bytes / values.Length;
     }
 
     /// <summary>Adds the row if the entry holds everything needed, and otherwise adds the key of the row to fetch.</summary>
@@ -492,7 +504,7 @@ internal sealed class TableScanNode : PlanNode
 
     private async IAsyncEnumerable<List<SqlValue[]>> ScanAsync(List<byte[]> prefixes, StatementRun run, SqlValue[] seed)
     {
-        ScanOptions options = new() { Reverse = IsReverse, Limit = CountWanted(run, seed) };
+        ScanOptions options = new() { Reverse = IsReverse, Limit = CountWanted(run, seed), IsForChange = KeySlot >= 0 };
         List<SqlValue[]> rows = [];
         List<ReadOnlyMemory<byte>>? keys = null;
         int batchRows = Math.Clamp(options.Limit ?? (SecondaryIndex is null ? 1 : PrefetchedReads.FirstBatchOf(run)), 1, BatchRowsMax);
@@ -519,9 +531,8 @@ internal sealed class TableScanNode : PlanNode
                     batchBytes += value.Length;
                     if ((keys?.Count ?? rows.Count) >= batchRows || batchBytes >= BatchBytesMax)
                     {
-                        if (keys is not null)
-                            await AddRowsAsync(rows, keys, ahead, run, seed).ConfigureAwait(false);
-                        batchRows = NextBatchRows(batchRows, rows);
+                        long rowBytes = keys is null ? 0 : await AddRowsAsync(rows, keys, ahead, run, seed).ConfigureAwait(false);
+                        batchRows = NextBatchRows(batchRows, rows, rowBytes);
                         if (rows.Count > 0)
                             yield return rows;
                         (rows, keys, batchBytes) = ([], null, 0);
@@ -542,9 +553,11 @@ internal sealed class TableScanNode : PlanNode
             yield return rows;
     }
 
-    // Sizes the next batch from the previous batch, because index entries do not tell how large their rows are.
-    private static int NextBatchRows(int batchRows, List<SqlValue[]> rows) =>
-        (int)Math.Clamp(BatchBytesMax / (rows.Count == 0 ? 1 : StatementMemory.SizeOf(rows[^1])), 1, Math.Min(4 * batchRows, BatchRowsMax));
+    // Sizes the next batch from the previous batch, because index entries do not tell how large their rows are. The stored size
+    // counts too: a batch fetches whole rows, even if it decodes few columns or the filter rejects them all.
+    private static int NextBatchRows(int batchRows, List<SqlValue[]> rows, long storedBytes) => (int)Math.Clamp(
+        BatchBytesMax / Math.Max(storedBytes + 1, rows.Count == 0 ? 0 : StatementMemory.SizeOf(rows[^1])),
+        1, Math.Min(4 * batchRows, BatchRowsMax));
 
     /// <summary>
     /// Pushes the filter down for the rest of the range, after <paramref name="key"/>. Returns null if the entries must be filtered on this
