@@ -107,6 +107,21 @@ public sealed class LargeChangeTests
         await node.AssertIndexesAgreeAsync();
     }
 
+    [Test]
+    public async Task An_autocommit_query_keeps_its_snapshot_as_long_as_a_transaction_would()
+    {
+        JumpingTime clock = new();
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_small with { TimeProvider = clock });
+        await node.RunAsync($"begin; create table t (id int primary key, a int, b text); insert into t {Rows}(1, 3000) i; commit");
+        await using ShardForgeConnection session = await node.OpenAsync("select 1");
+        await using ShardForgeCommand command = new("select * from t order by id", session) { CommandTimeout = 0 };
+        await using ShardForgeDataReader reader = await command.ExecuteReaderAsync();
+        Assert.That(await reader.ReadAsync(), Is.True);
+
+        clock.JumpMonotonic(TimeSpan.FromMinutes(20));
+        Assert.That(node.Node.Transactions.Snapshots.Review().OldestAge, Is.GreaterThanOrEqualTo(TimeSpan.FromMinutes(20)));
+    }
+
     [TestCase("default", "select", "done")]
     [TestCase("'5min'", "select", "25P04")]
     [TestCase("'1h'", "select", "done")]

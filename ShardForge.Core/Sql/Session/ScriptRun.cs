@@ -60,6 +60,17 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     /// <summary>The read-only transaction of an autocommit query, which stays open while its rows are read.</summary>
     public ClientTransaction? Reading { get; set; }
 
+    /// <summary>The result of a statement that writes or locks, until it is read. Setting it disposes the previous one.</summary>
+    public ReturnedRows? Returned
+    {
+        get;
+        set
+        {
+            field?.Dispose();
+            field = value;
+        }
+    }
+
     public void SetParameters(CatalogImage catalog, EvaluationContext evaluation) =>
         Parameters = ComputeParameters?.Invoke(catalog, evaluation) ?? Parameters;
 
@@ -201,6 +212,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         _reading = null;
         Reading?.Rollback();
         Reading = null;
+        Returned = null;
         _executed?.EndReading();
         _executed = null;
         if (session.Transaction.Status != TransactionStatus.Idle)

@@ -42,7 +42,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     private const int RestartsMax = 10_000;
 
     private static readonly TimeSpan s_releaseWaitMax = TimeSpan.FromSeconds(2);
-    private static readonly TransactionOptions s_reading = new() { Timeout = TransactionOptions.TimeoutMax, IsPatient = true };
+    private static readonly TransactionOptions s_reading = new() { Timeout = TransactionOptions.PatientTimeoutMax, IsPatient = true };
 
     // A sentinel result: the query calls a function that may write, so it needs a transaction and not just a snapshot.
     private static readonly StatementResult s_needsTransaction = new() { Tag = "" };
@@ -426,16 +426,22 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         script.PreparedDescription?.RequireSame(ResultRows.Describe(plan));
 
         // A writing statement runs to completion before any row is returned, because it may still fail or restart.
-        List<SqlValue[]> all = [];
+        bool hasRows = plan.Rows.Columns.Count > 0 || !plan.IsChange;
+        ReturnedRows? returned = script.Returned = hasRows ? new ReturnedRows(run) : null;
+        long count = 0;
         await foreach (List<SqlValue[]> some in rows.ConfigureAwait(false))
-            all.AddRange(some);
+        {
+            count += some.Count;
+            returned?.Add(some);
+        }
+
         return new StatementResult
         {
             Tag = plan.Tag,
             Columns = ResultRows.Describe(plan),
-            HasRows = plan.Rows.Columns.Count > 0 || !plan.IsChange,
-            ChangedCount = statement is not Query ? all.Count : -1,
-            Rows = all.ToBatches(),
+            HasRows = hasRows,
+            ChangedCount = statement is not Query ? count : -1,
+            Rows = returned?.Read() ?? AsyncEnumerable.Empty<List<SqlValue[]>>(),
         };
     }
 

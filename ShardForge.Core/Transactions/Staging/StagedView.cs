@@ -40,6 +40,9 @@ internal sealed class StagedView(TransactionContext context, WriteStaging stagin
 
     private readonly StagedUpTo _upTo = new(record.Id, upTo);
 
+    /// <summary>The highest sequence number that the view shows. Later writes have higher ones.</summary>
+    public ulong LastSequence => _upTo.Sequence;
+
     public bool Covers(ReadOnlySpan<byte> key) => record.Covers(key);
 
     public bool Overlaps(KeyRange range) => record.Overlaps(range);

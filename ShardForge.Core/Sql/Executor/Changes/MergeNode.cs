@@ -1,5 +1,9 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -12,6 +16,8 @@ namespace ShardForge.Sql.Executor.Changes;
 /// <remarks>
 /// If a matched row has changed by the time it is locked, its branch is chosen again. If the row was deleted or no longer satisfies the
 /// join condition, it counts as not matched, as in PostgreSQL.
+/// <para>A join that exceeds <c>work_mem</c> is sorted by target row, with the unmatched rows last, and merged a part at a time. Its
+/// conditions read a view that was frozen before the first write.</para>
 /// </remarks>
 internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck recheck, IReadOnlyList<MergeStep> steps) : PlanNode
 {
@@ -25,23 +31,65 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         using StatementMemory.Share memory = run.Memory.Open();
-        List<SqlValue[]> open = await source.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
-        List<(SqlValue[] Row, MergeStep Step)> chosen = await ChooseAsync(open, run, seed).ConfigureAwait(false);
+        using ExternalSorter sorter = new(run, [SortKey.OfSlot(SqlTypes.Bytea, target.KeySlot)]);
+        List<SqlValue[]> joined = [];
+        bool isLarge = false;
+        await foreach (List<SqlValue[]> rows in source.ReadAsync(run, seed).ConfigureAwait(false))
+        {
+            joined.AddRange(rows);
+            memory.AddAll(rows);
+            isLarge |= memory.IsFull;
+            if (!isLarge)
+                continue;
+            memory.Clear();
+            joined.ForEach(sorter.Add);
+            joined.Clear();
+        }
+
+        StatementRun reading = isLarge && !run.View.IsFrozen ? run.With(run.View.Freeze()) : run;
+        await using ConfiguredAsyncDisposable endingRun = (reading == run ? StatementRun.For(run.Context) : reading).ConfigureAwait(false);
+        foreach (List<SqlValue[]> part in isLarge ? Divide(sorter.Read(), memory) : [joined])
+        {
+            await foreach (List<SqlValue[]> rows in MergeAsync(part, reading, run, seed).ConfigureAwait(false))
+                yield return rows;
+        }
+    }
+
+    // The rows of one target row stay in one part, where a second change of it is found.
+    private IEnumerable<List<SqlValue[]>> Divide(IEnumerable<SqlValue[]> sorted, StatementMemory.Share memory)
+    {
+        List<SqlValue[]> part = [];
+        foreach (SqlValue[] row in sorted)
+        {
+            if ((part.Count >= BatchRowsMax || memory.IsFull) && (row[target.KeySlot].IsNull
+                || !UniqueKeys.IsSame(part[^1][target.KeySlot].Bytes, row[target.KeySlot].Bytes)))
+            {
+                yield return part;
+                part = [];
+                memory.Clear();
+            }
+
+            part.Add(row);
+            memory.Add(row);
+        }
+
+        yield return part;
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> MergeAsync(
+        List<SqlValue[]> open, StatementRun reading, StatementRun run, SqlValue[] seed)
+    {
+        List<(SqlValue[] Row, MergeStep Step)> chosen = await ChooseAsync(open, reading, seed).ConfigureAwait(false);
         HashSet<SqlValue[]> reopened = await LockAsync(chosen.FindAll(ChangesTarget), run).ConfigureAwait(false);
         if (reopened.Count > 0)
         {
             chosen.RemoveAll(each => reopened.Contains(each.Row));
-            chosen.AddRange(await ChooseAsync(open.FindAll(reopened.Contains), run, seed).ConfigureAwait(false));
+            chosen.AddRange(await ChooseAsync(open.FindAll(reopened.Contains), reading, seed).ConfigureAwait(false));
         }
 
         HashSet<byte[]> changed = new(ByteOrder.Instance);
         if (!chosen.TrueForAll(each => !ChangesTarget(each) || changed.Add(each.Row[target.KeySlot].Bytes)))
-        {
-            throw new SqlException(SqlState.CardinalityViolation, "MERGE command cannot affect row a second time")
-            {
-                Hint = "Ensure that not more than one source row matches any one target row.",
-            };
-        }
+            throw AffectedTwice();
 
         // Run deletes and updates first, because they free unique values that inserts may need.
         foreach (MergeStep step in steps.Where(static step => step.Change is not null)
@@ -52,6 +100,11 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
                 yield return rows;
         }
     }
+
+    private static SqlException AffectedTwice() => new(SqlState.CardinalityViolation, "MERGE command cannot affect row a second time")
+    {
+        Hint = "Ensure that not more than one source row matches any one target row.",
+    };
 
     private static bool ChangesTarget((SqlValue[] Row, MergeStep Step) each) => each.Step is { IsMatched: true, Change: not null };
 
@@ -84,6 +137,9 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
             foreach (((SqlValue[] row, _), LockedRow newest) in some.Zip(locked)
                 .Where(static each => each.Second.State != RowState.Unchanged))
             {
+                // Another transaction has moved the row to a new key, at which an earlier part has changed it.
+                if (!UniqueKeys.IsSame(newest.Key, row[target.KeySlot].Bytes) && run.Transaction.Transaction.Writes.Contains(newest.Key))
+                    throw AffectedTwice();
                 reopened.Add(row);
                 run.Transaction.Rows.KeepLockOnly(newest.Key);
                 if (newest.State == RowState.Changed)

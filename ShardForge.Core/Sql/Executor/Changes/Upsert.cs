@@ -6,7 +6,9 @@ using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions;
 using ShardForge.Transactions.Locks;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Sql.Executor.Changes;
 
@@ -20,7 +22,10 @@ namespace ShardForge.Sql.Executor.Changes;
 /// </remarks>
 internal sealed class Upsert(Table table, ConflictAction action, RowConstraints rules, StatementRun run)
 {
+    // The rows that DO UPDATE must not affect again. Once the transaction stages its writes, their sequence numbers tell instead.
     private readonly HashSet<byte[]> _touched = new(ByteOrder.Instance);
+    private readonly StagedView? _stagedBefore = run.Transaction.Transaction.Writes.Staged;
+    private ulong? _touchedAfter;
 
     // The keys that this round has requested, with the transaction's previous claim on each.
     private readonly Dictionary<byte[], KeyClaim> _asked = new(ByteOrder.Instance);
@@ -36,17 +41,21 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
 
     private TransactionRowLocks Locks => run.Transaction.Transaction.Rows;
 
+    private TransactionWrites Writes => run.Transaction.Transaction.Writes;
+
     /// <summary>Writes a batch, and returns the statement's rows for those that were inserted or updated.</summary>
     public async ValueTask<List<SqlValue[]>> WriteAsync(List<NewRow> rows)
     {
         List<SqlValue[]> written = new(rows.Count);
+        if (Writes.Staged is { } staged && staged != _stagedBefore)
+            _touchedAfter ??= staged.LastSequence;
         for (int next = 0; next < rows.Count;)
         {
             await TryLockAsync(rows[next..]).ConfigureAwait(false);
             KeyToLock? blocked = null;
             while (next < rows.Count && (blocked = await TryWriteAsync(rows[next], written).ConfigureAwait(false)) is null)
                 (next, _awaited) = (next + 1, null);
-            Locks.Restore([.. _asked.Where(each => !_kept.Contains(each.Key) && !run.Transaction.Transaction.Writes.Contains(each.Key))
+            Locks.Restore([.. _asked.Where(each => !_kept.Contains(each.Key) && !Writes.Contains(each.Key))
                 .Select(static each => (each.Key, each.Value))]);
             foreach (byte[] done in _asked.Keys.Where(each => !_kept.Contains(each)))
                 _asked.Remove(done);
@@ -120,10 +129,20 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
         }
 
         _writer.Insert(row);
-        _touched.Add(row.Key);
+        NoteTouched(row.Key);
         written.Add(row.StatementRow);
         return null;
     }
+
+    private void NoteTouched(byte[] key)
+    {
+        if (action.Update is not null && _touchedAfter is null)
+            _touched.Add(key);
+    }
+
+    // The key has been locked in this batch, so its staged write has been recalled.
+    private bool WasTouched(byte[] key) => _touched.Contains(key) || (_touchedAfter is { } after
+        && (Writes.IsBuffered(key) || (Writes.Recalled.TryGetValue(key, out RecalledWrite write) && write.Sequence > after)));
 
     /// <summary>
     /// Returns whether all keys before the conflicting key are known. Indexes are checked in order, so an earlier blocked key must be
@@ -156,7 +175,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
             throw RowVersions.Conflict();
         if (action.Update is not { } update)
             return null;
-        if (_touched.Contains(key) || run.View.HasWritten(key))
+        if (WasTouched(key) || run.View.HasWritten(key))
         {
             throw new SqlException(SqlState.CardinalityViolation, "ON CONFLICT DO UPDATE command cannot affect row a second time")
             {
@@ -175,10 +194,10 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
             return null;
         }
 
-        if (run.Transaction.Transaction.Writes.TryGet(key, out byte[]? own) && !UniqueKeys.IsSame(own, found.Value))
+        if (Writes.TryGet(key, out byte[]? own) && !UniqueKeys.IsSame(own, found.Value))
             throw RowVersions.ChangedByFunction();
         await _writer.UpdateAsync([new ChangedRow(key, found.Value!, old, updated)], update.KeepsUniqueKeys).ConfigureAwait(false);
-        _touched.Add(table.Storage.KeyOf(updated));
+        NoteTouched(table.Storage.KeyOf(updated));
         written.Add(row.StatementRow);
         return null;
     }

@@ -88,13 +88,16 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         string[] names = [.. columns.Select(static column => column.Name)];
         bool[] forcesQuote = _options.GetColumns("force_quote", names, name => FindColumn(table, name));
         await store.LockTablesAsync(query, cancellationToken).ConfigureAwait(false);
-        IAsyncEnumerable<List<SqlValue[]>> batches =
-            ResultRows.ReadAsync(query, session.CreateRun(query, script, store, plan.Evaluation, cancellationToken));
+        StatementRun run = session.CreateRun(query, script, store, plan.Evaluation, cancellationToken);
+        IAsyncEnumerable<List<SqlValue[]>> batches = ResultRows.ReadAsync(query, run);
+        using ReturnedRows returned = new(run);
         if (query.Writes)
         {
             // A statement that locks or changes rows may be retried, so it runs to completion before the client gets a row.
             session.Transaction.RequireWritable(query.Tag, plan.Catalog, query.Targets);
-            batches = (await batches.ToListAsync(cancellationToken).ConfigureAwait(false)).ToAsyncEnumerable();
+            await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))
+                returned.Add(rows);
+            batches = returned.Read();
         }
 
         Channel.BeginOutput(_options.IsBinary, names.Length);
