@@ -16,6 +16,9 @@ internal enum StagedPhase : byte
 
     /// <summary>The record and the writes are to be removed. This phase is only sent, and never stored.</summary>
     Ended = 3,
+
+    /// <summary>The transaction has rolled back, and the leader is deleting its writes in steps. The record has no ranges.</summary>
+    Discarded = 4,
 }
 
 /// <summary>What one shard knows of a transaction that has staged writes (R84). Immutable.</summary>
@@ -58,7 +61,7 @@ internal sealed record StagedTransaction
     public IReadOnlyList<(ulong After, ulong Last)> RolledBack { get; init; } = [];
 
     /// <summary>Whether a read at this timestamp may have to see the writes.</summary>
-    public bool Affects(Timestamp readAt) => Phase != StagedPhase.Open && Commit <= readAt;
+    public bool Affects(Timestamp readAt) => Phase is StagedPhase.Prepared or StagedPhase.Committed && Commit <= readAt;
 
     public bool Covers(ReadOnlySpan<byte> key) =>
         FirstEndingAfter(key) is var at && at < Ranges.Count && Ranges[at].Start.Span.SequenceCompareTo(key) <= 0;
@@ -130,7 +133,7 @@ internal sealed record StagedTransaction
     /// <exception cref="InvalidDataException">The bytes are not a valid record.</exception>
     public static StagedTransaction Decode(ReadOnlySpan<byte> bytes)
     {
-        if (bytes.Length < FixedBytes || bytes[0] != Version || bytes[1] > (byte)StagedPhase.Ended
+        if (bytes.Length < FixedBytes || bytes[0] != Version || bytes[1] > (byte)StagedPhase.Discarded
             || BinaryPrimitives.ReadUInt32LittleEndian(bytes[(FixedBytes - 4)..]) > (bytes.Length - FixedBytes) / 16)
         {
             throw new InvalidDataException($"Invalid record of staged writes ({bytes.Length} bytes); this build reads version {Version}.");

@@ -494,7 +494,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
             return [];
 
         Publisher.Start();
-        OperationId[] undecided = [.. _locks.Staged.All.ToArray().Where(static each => each.Phase != StagedPhase.Committed)
+        OperationId[] undecided = [.. _locks.Staged.All.ToArray().Where(static each => each.Phase < StagedPhase.Committed)
             .Select(static each => each.Id)];
 
         // The locks that stand for staged writes last as long as their record does.

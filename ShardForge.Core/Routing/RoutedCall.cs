@@ -132,7 +132,8 @@ internal sealed class RoutedCall
     {
         if (isDecided)
             State = CallState.Ready;
-        else if (request is ValidateRequest validate && !LockRecord.IsOlder(validate.Age, validate.Transaction, response.Lock!))
+        else if (response.Status == ShardStatus.Locked && request is ValidateRequest validate
+                && !LockRecord.IsOlder(validate.Age, validate.Transaction, response.Lock!))
             State = CallState.Answered;
         else if (request is WriteRequest { Step: WriteStep.Prewrite } prewrite
                 && !LockRecord.IsOlder(prewrite.Age, prewrite.Id, response.Lock!) && !HasReadThrough(prewrite, response))
@@ -178,6 +179,8 @@ internal sealed class RoutedCall
         bool isWrite = request is WriteRequest;
         switch (response.Status)
         {
+            case ShardStatus.Conflict when response.Lock is not null && LockWaitCount < request.RollbackWaitsMax:
+                return CallState.LockMet;
             case ShardStatus.Ok or ShardStatus.Decided or ShardStatus.Missing:
             case ShardStatus.Live or ShardStatus.Expired or ShardStatus.Deadlock or ShardStatus.Waiting when !isWrite:
             case ShardStatus.Conflict or ShardStatus.HistoryGone when request is ValidateRequest:

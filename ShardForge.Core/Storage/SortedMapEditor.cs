@@ -36,6 +36,9 @@ internal sealed class SortedMapEditor
 
     public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value) => SortedMap.TryGet(_root, key, out value);
 
+    /// <summary>Whether any key lies in a range. Unlike <see cref="ToMap"/>, this does not make later changes copy their nodes.</summary>
+    public bool HasAny(KeyRange range) => _count > 0 && new SortedMap(_root, _count, _bytes).HasAny(range);
+
     public void Put(byte[] key, byte[]? value)
     {
         if (_root is null)

@@ -115,7 +115,8 @@ internal sealed class ClientTransaction
     public TransactionWrites Writes => _writes;
 
     /// <summary>Whether the buffered rows take so much memory that they should be staged at the next opportunity (R84).</summary>
-    public bool IsStagingDue => _writes.Journal is not null && _writes.StageableBytes > _context.Staging.BufferBytes;
+    public bool IsStagingDue => _writes.Journal is not null
+        && (_writes.StageableBytes > _context.Staging.BufferBytes || _staging is { IsRoundFull: true });
 
     /// <summary>Whether rows are written without their locks (R52), so that the lock level of a staged write is not known.</summary>
     public bool SkipsRowLocks { get; set; }
@@ -545,6 +546,7 @@ internal sealed class ClientTransaction
             Start = _start,
             Known = _known,
             IsPatient = _options.IsPatient,
+            RollbackWaitsMax = _rows is { IsEmpty: false } || _staging is { HasSent: true } ? _context.Staging.RollbackWaitsMax : 0,
             MayUseReserve = (MayUseReserve || _options.MayUseReserve) && _context.Features.AreKnown(FeatureLevels.Locks),
             Writes = writes,
             LockedAt = lockedAt,

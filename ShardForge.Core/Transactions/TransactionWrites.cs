@@ -75,6 +75,9 @@ internal sealed class TransactionWrites(Limits limits)
     /// <summary>Whether the key is written, or may be staged without having been recalled.</summary>
     public bool MayContain(ReadOnlySpan<byte> key) => Contains(key) || Staged?.Covers(key) == true;
 
+    /// <summary>Whether a key of the range is written, or may be staged.</summary>
+    public bool MayContain(KeyRange range) => _writes?.HasAny(range) == true || Staged?.Overlaps(range) == true;
+
     /// <summary>Looks up the buffered or recalled write of a key. A null value means that the key was deleted.</summary>
     /// <remarks>Locking a key recalls its staged write, so the answer is exact for the keys of the batch that is being written.</remarks>
     public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value)

@@ -3,8 +3,10 @@ using ShardForge.Admin;
 using ShardForge.Backup;
 using ShardForge.Sql;
 using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Storage;
 using ShardForge.Testing;
 using ShardForge.Tests.Backup;
+using ShardForge.Tests.Sql.Concurrency;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.LargeTransactions;
@@ -65,6 +67,83 @@ public sealed class LargeTransactionTests
         await session.RunAsync(
             "begin; update t set v = 10001 where id = 1; update t set v = v + 10000 where v between 0 and 50000; commit");
         Assert.That(await session.RunAsync("select count(*), min(v), max(v) from t"), Is.EqualTo("3000|20000|23000"));
+    }
+
+    [Test]
+    public async Task A_merge_that_exceeds_work_mem_decides_every_row_by_the_state_before_it()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await cluster[0].RunAsync("insert into t select i, i, 0 from generate_series(41, 1500) i");
+        await using ShardForgeConnection session = await cluster[0].OpenAsync("set work_mem = '64kB'");
+        Assert.That(await session.RunAsync($"""
+            merge into t using generate_series(2000, 1, -1) s on id = s
+            when matched and id <= 100 then delete
+            when matched then update set v = 1 + (select count(*) from t other where other.id = t.id - 1000 and other.v = 0)
+            when not matched then insert values (s, s - 1500 + case when s > 1600 then 2000 else 0 end, 10);
+            {Sum}
+            """), Is.EqualTo("1900|6900"));
+
+        const string Twice = "(select generate_series(101, 2000) union all select 700) s (s)";
+        Assert.That(await session.RunAsync($"merge into t using {Twice} on id = s when matched then update set v = 0").StateAsync(),
+            Is.EqualTo("21000"));
+        Assert.That(await session.RunAsync(Sum), Is.EqualTo("1900|6900"));
+        await cluster[0].AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    public async Task An_upsert_that_has_staged_its_rows_knows_which_it_has_affected()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await using ShardForgeConnection session =
+            await cluster[0].OpenAsync("begin; insert into t select i, i, 0 from generate_series(41, 3000) i; savepoint s");
+        static string Upsert(int last) => $"""
+            insert into t select i, i, 1 from (select generate_series(1, 3199) union all select {last}) s (i)
+            on conflict (id) do update set v = t.v + 1
+            """;
+
+        // These rows were written in the statement's first round, in a later one, and in the last batch.
+        foreach (int repeated in new[] { 1, 1_500, 3_199 })
+            Assert.That(await session.RunAsync($"rollback to s; {Upsert(repeated)}").StateAsync(), Is.EqualTo("21000"));
+        Assert.That(await session.RunAsync($"rollback to s; {Upsert(3_200)}; {Upsert(3_200)}; commit; {Sum}"), Is.EqualTo("3200|6400"));
+    }
+
+    [Test]
+    public async Task A_statement_whose_overlapped_round_meets_a_lock_is_retried_and_waits()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await cluster[0].RunAsync("insert into t select i, i, 0 from generate_series(41, 4500) i");
+        await using ShardForgeConnection holder = await cluster[0].OpenAsync("begin; update t set v = 100 where id = 2500");
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("select 1");
+        (int largePid, int holderPid) = (await large.PidAsync(), await holder.PidAsync());
+
+        Task updates = large.RunAsync("update t set v = v + 1");
+        await cluster[0].UntilBlockedAsync(largePid, holderPid);
+        await holder.RunAsync("commit");
+        await updates;
+        Assert.That(await large.RunAsync(Sum), Is.EqualTo("4500|4600"));
+        await cluster[0].AssertIndexesAgreeAsync();
+    }
+
+    [Category("Slow")]
+    [TestCase("sqlite", "commit", "8040|0")]
+    [TestCase("sqlite", "rollback", "40|0")]
+    [TestCase("lsm", "commit", "8040|0")]
+    public async Task Staged_writes_are_removed_in_steps_which_resume_after_a_power_cut(string engine, string end, string sum)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1, StorageEngines.Parse(engine));
+        cluster[0].AllowPublishing(steps: 1);
+        await cluster[0].RunAsync($"begin; insert into t select i, i, 0 from generate_series(41, 8040) i; {end}");
+        await SqlCalls.UntilAsync(
+            () => Task.FromResult(cluster[0].Node.Replicas.All(static replica => replica.Publisher.StepsLeft == 0)), "one step");
+
+        // SQLite deletes key by key, so a step removes its own part. The LSM engine removes all with one range tombstone at the end.
+        Assert.That(cluster[0].CountStaged(), engine == "lsm" ? Is.EqualTo(24_000) : Is.InRange(6_000, 21_000));
+        Assert.That(await cluster[0].RunAsync($"update t set v = 0 where id = 41; {Sum}"), Is.EqualTo(sum));
+        await cluster.PowerCutAsync(0);
+        await cluster.RestartAsync(0);
+        await cluster[0].UntilPublishedAsync();
+        Assert.That((await cluster[0].RunAsync(Sum), cluster[0].CountStaged()), Is.EqualTo((sum, 0)));
+        await cluster[0].AssertIndexesAgreeAsync();
     }
 
     [Category("Slow")]

@@ -50,17 +50,41 @@ internal static class StagingCalls
         Assert.That(await session.Session.Transaction.Store!.TryStageAsync(default), Is.True);
 
     /// <summary>Keeps committed writes staged in the replicas that the node has now, or lets them be published.</summary>
-    public static void PausePublishing(this ShardForgeCluster node, bool isPaused = true)
+    public static void PausePublishing(this ShardForgeCluster node, bool isPaused = true) =>
+        node.AllowPublishing(steps: isPaused ? 0 : long.MaxValue);
+
+    /// <summary>Lets each replica publish or discard staged writes for so many steps.</summary>
+    public static void AllowPublishing(this ShardForgeCluster node, long steps)
     {
         foreach (ShardReplica replica in node.Node.Replicas)
         {
-            replica.Publisher.IsPaused = isPaused;
+            replica.Publisher.StepsLeft = steps;
             replica.Publisher.Start();
         }
     }
 
     public static Task UntilPublishedAsync(this ShardForgeCluster node) => SqlCalls.UntilAsync(
         () => Task.FromResult(node.Node.Replicas.All(static replica => replica.Staged.Length == 0)), "no staged writes to be left");
+
+    /// <summary>Starts a statement, and returns it once it waits for a staged write or has ended.</summary>
+    public static async Task<Task<string>> StartUntilWaitAsync(this ShardForgeCluster node, ShardForgeConnection session, string text)
+    {
+        TaskCompletionSource waits = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        node.Staging().OnWait = () => waits.TrySetResult();
+        Task<string> statement = session.RunAsync(text);
+        await Task.WhenAny(statement, waits.Task);
+        return statement;
+    }
+
+    /// <summary>Counts the staged writes in the engines of a node.</summary>
+    public static int CountStaged(this ShardForgeCluster node) => node.Node.Replicas.Sum(static replica =>
+    {
+        using IStorageIterator entries = replica.Engine.Scan(StagedKey.All);
+        int count = 0;
+        while (entries.MoveNext())
+            count++;
+        return count;
+    });
 
     /// <summary>Stops the node's next large commit at a phase. The task completes when it is there, and its result lets it go on.</summary>
     public static Task<Action> StopAtAsync(this ShardForgeCluster node, StagedPhase phase)

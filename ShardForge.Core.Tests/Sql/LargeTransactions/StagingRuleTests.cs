@@ -1,4 +1,7 @@
+using ShardForge.Common;
 using ShardForge.Mvcc;
+using ShardForge.Replication.Protocol;
+using ShardForge.Routing;
 using ShardForge.Sql;
 using ShardForge.Storage;
 using ShardForge.Testing;
@@ -113,25 +116,57 @@ public sealed class StagingRuleTests
     }
 
     [Test]
-    public async Task R87_A_read_after_the_commit_waits_for_a_shard_that_is_only_prepared([Values(1, 3)] int nodes)
+    public async Task R87_A_read_waits_for_a_shard_that_is_only_prepared(
+        [Values(1, 3)] int nodes, [Values(Sum, "select 40, 40 * v from t where id = 3")] string query)
     {
         await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes);
-        await using ShardForgeConnection before = await cluster[nodes - 1].OpenAsync($"begin isolation level repeatable read; {Sum}");
-        Task<Action> stopped = cluster[0].StopAtAsync(StagedPhase.Committed);
+        ShardForgeCluster other = cluster[nodes - 1];
+        await using ShardForgeConnection before = await other.OpenAsync($"begin isolation level repeatable read; {Sum}");
+        await using ShardForgeConnection early = await other.OpenAsync("begin isolation level repeatable read");
+        await using ShardForgeConnection late = await other.OpenAsync("select 1");
+        Task<Action> stopped = cluster[0].StopAtAsync(StagedPhase.Prepared);
         Task commits = cluster[0].RunAsync("update t set v = 1");
         Action goOn = await stopped;
 
-        Assert.That(await before.RunAsync(Sum), Is.EqualTo("40|0"));
-        await using ShardForgeConnection hasty = await cluster[nodes - 1].OpenAsync("set statement_timeout = 100");
-        foreach (string query in new[] { Sum, "select v from t where id = 3" })
-        {
-            // A leader may have asked for the outcome by itself meanwhile. The old rows are never right.
-            Task<string> reads = hasty.RunAsync(query);
-            Assert.That(await reads.StateAsync() == "57014" || await reads is "40|40" or "1", Is.True, query);
-        }
+        // Nobody can know the outcome yet. This snapshot is above the lower bound of the commit, and turns out to be below the commit.
+        Assert.That(await before.RunAsync(query), Is.EqualTo("40|0"));
+        Task<string> readsEarly = await other.StartUntilWaitAsync(early, query);
+        Assert.That(readsEarly.IsCompleted, Is.False);
+
+        // A leader on another node may ask for the outcome by itself from here on, so the read need not wait. The old rows are never right.
+        stopped = cluster[0].StopAtAsync(StagedPhase.Committed);
+        goOn();
+        goOn = await stopped;
+        Task<string> readsLate = await other.StartUntilWaitAsync(late, query);
         goOn();
         await commits;
-        Assert.That(await cluster[nodes - 1].RunAsync(Sum), Is.EqualTo("40|40"));
+        Assert.That(await Task.WhenAll(readsEarly, readsLate), Is.EqualTo(["40|0", "40|40"]));
+    }
+
+    [Category("Slow")]
+    [TestCase(nameof(StagedPhase.Open), "40|0")]
+    [TestCase(nameof(StagedPhase.Prepared), "40|0")]
+    [TestCase(nameof(StagedPhase.Committed), "40|40")]
+    public async Task R88_A_single_node_finds_the_outcome_after_a_power_cut(string phase, string sum)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; update t set v = 1");
+        await large.StageAsync();
+        Task<Action>? stopped = phase == nameof(StagedPhase.Open) ? null : cluster[0].StopAtAsync(Enum.Parse<StagedPhase>(phase));
+        Task commits = stopped is null ? Task.CompletedTask : large.RunAsync("commit");
+        Action? goOn = stopped is null ? null : await stopped;
+        CancellationToken stopping = cluster[0].Node.Transactions.Stopping;
+        Task cut = cluster.PowerCutAsync(0);
+        await Task.Delay(SqlCalls.Limit, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        goOn?.Invoke();
+        await cut;
+        await commits.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+
+        await cluster.RestartAsync(0);
+        cluster[0].Staging().SilenceMax = TimeSpan.Zero;
+        await cluster[0].UntilPublishedAsync();
+        Assert.That((await cluster[0].RunAsync(Sum), cluster[0].CountStaged()), Is.EqualTo((sum, 0)));
+        await cluster[0].AssertIndexesAgreeAsync();
     }
 
     [Category("Slow")]
@@ -247,6 +282,25 @@ public sealed class StagingRuleTests
     }
 
     [Test]
+    public async Task R91_A_child_commits_if_the_rollback_of_a_staged_delete_reaches_the_guard_key_late([Values(1, 3)] int nodes)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes);
+        await cluster[0].RunAsync("create table child (id int primary key, code int references t (code))");
+        (cluster[0].Staging().BufferBytes, cluster[0].Staging().RollbackWaitsMax) = (long.MaxValue, int.MaxValue);
+
+        // Losing the lock gives the state in which the parent's shard has heard of the rollback, and the guard key's shard has not.
+        await using ShardForgeConnection child = await cluster[0].OpenAsync("begin; insert into child values (1, 7)");
+        await child.LoseLocksAsync();
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; delete from t");
+        await large.StageAsync();
+        Task<string> commits = await cluster[0].StartUntilWaitAsync(child, "commit");
+        await large.RunAsync("rollback");
+
+        Assert.That(await commits.StateAsync(), Is.EqualTo("done"));
+        Assert.That(await cluster[0].RunAsync("select t.id from child join t using (code)"), Is.EqualTo("7"));
+    }
+
+    [Test]
     public async Task R91_Parents_with_a_null_key_do_not_share_a_staged_guard_key()
     {
         await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
@@ -310,7 +364,23 @@ public sealed class StagingRuleTests
         await large.RunAsync("commit");
         await cluster[0].RunAsync("update t set v = 2 where id in (1, 40)");
         Task<bool> next = sizes.MoveNextAsync().AsTask();
-        await Task.WhenAny(next, Task.Delay(200));      // a feed that is not held back has delivered the later commit by now
+        Timestamp commit = cluster[0].Node.Replicas.First().Staged.Single().Commit;
+        foreach (ShardRoute route in client.Context.Router.Maps.Current!.Shards)
+        {
+            ChangesRequest changes = new()
+            {
+                Watch = client.Context.NextId(),
+                Range = rows.Keys,
+                Slots = route.Slots,
+                After = commit.Previous,
+                UpTo = await client.TakeTimestampAsync(default),
+                BytesMax = 65_536,
+            };
+            using Deadline deadline = client.Context.StartDeadline(limit.Token);
+            ShardResponse page = await client.Context.Router.ReadAsync(changes, (_, _) => route, deadline);
+            Assert.That((page.Timestamp, page.Lock?.CommittedAt), Is.EqualTo((commit.Previous, commit)), "the shard holds its feed back");
+        }
+
         cluster[0].PausePublishing(isPaused: false);
         Assert.That(await next ? sizes.Current : 0, Is.EqualTo(39));
         Assert.That(await sizes.MoveNextAsync() ? sizes.Current : 0, Is.EqualTo(2));

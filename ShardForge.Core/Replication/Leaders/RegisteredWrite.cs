@@ -197,6 +197,9 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedCommandOutcom
     /// <summary>For a request that stages or publishes writes: the transaction's record after it.</summary>
     public StagedTransaction? Staged { get; set; }
 
+    /// <summary>For a request that publishes writes: the engine key below which it deletes the staged writes, or null for none.</summary>
+    public byte[]? StagedEnd { get; set; }
+
     /// <summary>
     /// For a decision or resolution: the encoded lock to resolve on each key of the request, which is empty for a key without one.
     /// </summary>

@@ -10,7 +10,14 @@ using ShardForge.Replication.Staging;
 namespace ShardForge.Replication.Protocol;
 
 /// <summary>The base of all requests to a shard's leader. The shard's address travels separately, in a <see cref="ShardCall"/>.</summary>
-internal abstract record ShardRequest;
+internal abstract record ShardRequest
+{
+    /// <summary>
+    /// How often the router repeats a validation that conflicts with an undecided staged write, whose rollback may be on its way to the
+    /// shard (R91). It is not sent.
+    /// </summary>
+    public int RollbackWaitsMax { get; init; }
+}
 
 /// <summary>A request with its address. A local replica gets this object; a remote one gets it encoded in a frame.</summary>
 /// <param name="Shard">The target shard.</param>

@@ -162,8 +162,10 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
         {
             if (StagedKey.Find(engine, each, key, snapshot) is not { } write)
                 continue;
+
+            // The lock tells the caller that the conflict goes away if a rollback is on its way here.
             if (write.Level == 0 && each.Phase != StagedPhase.Committed)
-                return Responses.Conflict(key, $"a staged write of transaction {each.Id}");
+                return Responses.Conflict(key, $"a staged write of transaction {each.Id}") with { Lock = each.ToLock(StagedWrite.Empty) };
             if (each.Affects(reads.Commit) && CheckLock(each.ToLock(write), key, reads) is { } refusal)
                 return refusal;
         }

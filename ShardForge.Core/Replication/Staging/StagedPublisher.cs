@@ -7,14 +7,15 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Staging;
 
 /// <summary>On a leader, turns the staged writes of committed transactions into versions, in the background (R89). Thread-safe.</summary>
-/// <remarks>Each entry writes some versions and removes their keys from the record's ranges, so any later leader continues there.</remarks>
+/// <remarks>Each entry writes some versions and removes their keys from the record's ranges, so any later leader continues there.
+/// It also drives the steps that delete the writes of a <see cref="StagedPhase.Discarded"/> transaction.</remarks>
 internal sealed class StagedPublisher(
     ReplicaCore core, StagedTransactions staged, Func<ShardCall, CancellationToken, ValueTask<ShardResponse>> execute) : ReplicaPart(core)
 {
     private const string TaskName = "large transaction cleanup";
 
-    // A step holds the latches of its keys until it is applied, so it is kept short.
-    private const int StepKeysMax = 2_000, StepBytesMax = 512 * 1024;
+    // A step holds the latches of its keys until it is applied, so it is kept short. Its writes stay off the large object heap.
+    private const int StepKeysMax = 1_700, StepBytesMax = 512 * 1024;
 
     private readonly Lock _gate = new();
     private bool _isRunning;
@@ -22,8 +23,8 @@ internal sealed class StagedPublisher(
     /// <summary>Completes when the publisher has stopped, which it does when the replica is closed.</summary>
     public Task Running { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); } = Task.CompletedTask;
 
-    /// <summary>For tests: stops the work before its next step.</summary>
-    public bool IsPaused { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+    /// <summary>For tests: the number of steps after which the work stops.</summary>
+    public long StepsLeft { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = long.MaxValue;
 
     /// <summary>Starts the work, unless it is running or there is none.</summary>
     public void Start()
@@ -42,7 +43,7 @@ internal sealed class StagedPublisher(
     {
         foreach (StagedTransaction each in staged.All)
         {
-            if (each.Phase == StagedPhase.Committed && Core.IsServing && !Core.Stopping.IsCancellationRequested && !IsPaused)
+            if (each.Phase >= StagedPhase.Committed && Core.IsServing && !Core.Stopping.IsCancellationRequested && StepsLeft > 0)
                 return each;
         }
         return null;
@@ -72,11 +73,12 @@ internal sealed class StagedPublisher(
     private async Task<bool> PublishAllAsync(BackgroundJob job)
     {
         long keyCount = 0;
+        List<KeyWrite> step = [];
         job.ShowProgress("keys", () => (Volatile.Read(ref keyCount), null));
         while (FindNext() is { } record)
         {
             ShardShape shape = Core.Shape;
-            if (ReadStep(record, shape) is not { } writes)
+            if (ReadStep(record, shape, step) is not { } writes)
                 return false;
 
             WriteRequest request = new()
@@ -91,18 +93,23 @@ internal sealed class StagedPublisher(
             if ((await execute(new ShardCall(Shard, shape.Epoch, request), Core.Stopping).ConfigureAwait(false)).Status != ShardStatus.Ok)
                 return false;
             Interlocked.Add(ref keyCount, writes.Length - 1);
+            if (StepsLeft != long.MaxValue)
+                StepsLeft--;
         }
         return true;
     }
 
     // Returns the anchor and the next keys, or null if the engine cannot be read.
-    private KeyWrite[]? ReadStep(StagedTransaction record, ShardShape shape)
+    private KeyWrite[]? ReadStep(StagedTransaction record, ShardShape shape, List<KeyWrite> writes)
     {
+        if (record.Phase == StagedPhase.Discarded)
+            return [StagingRequests.AnchorOf(record, shape.Slots)];
         if (!TryEnterEngine(out EngineHandle? engine))
             return null;
         try
         {
-            List<KeyWrite> writes = [default];
+            writes.Clear();
+            writes.Add(default);
             using StagedCursor cursor = new(engine.Engine, record, KeyRange.From(record.Ranges[0].Start), reverse: false,
                 new StorageScanOptions { BypassesCache = true });
             bool hasMore = cursor.MoveNext();

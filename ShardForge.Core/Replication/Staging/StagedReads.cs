@@ -38,7 +38,8 @@ internal sealed class StagedReads(ReplicaCore core) : ReplicaPart(core)
         {
             // The record comes from the same snapshot as the writes, so a rollback by others cannot make them vanish unnoticed.
             using IStorageSnapshot snapshot = engine.Engine.CreateSnapshot();
-            ShardResponse response = ReadRecord(engine.Engine, request.Staged!.Transaction, snapshot) is not { } record
+            ShardResponse response = ReadRecord(engine.Engine, request.Staged!.Transaction, snapshot)
+                is not { Phase: not StagedPhase.Discarded } record
                 ? Responses.Conflict([], $"no staged writes of transaction {request.Staged.Transaction} any more")
                 : request is GetManyRequest many ? ReadMany(engine.Engine, snapshot, shape, record, many)
                 : Scan(engine.Engine, snapshot, shape, record, (ScanRequest)request);

@@ -8,9 +8,13 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Staging;
 
 /// <summary>Evaluates and encodes the requests that stage writes, change their transaction's phase, or publish them.</summary>
-/// <remarks>The caller holds the latches of the anchor and of all keys, so neither the record nor the keys can change.</remarks>
+/// <remarks>The caller holds the latches of the anchor and of all keys, so neither the record nor the keys can change.
+/// <para>An engine without range tombstones, such as SQLite, deletes a range key by key, and its shard applies nothing else meanwhile. A
+/// leader with such an engine therefore deletes staged writes a step at a time, after a commit and after a rollback.</para></remarks>
 internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteConflicts conflicts) : ReplicaPart(core)
 {
+    private const int DiscardKeysMax = 2_000, DiscardBytesMax = 1024 * 1024;
+
     /// <summary>Returns null if the request was queued for proposal, and otherwise its response.</summary>
     public ShardResponse? Evaluate(IStorageEngine engine, RegisteredWrite write, ShardShape shape)
     {
@@ -18,7 +22,7 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
         StagedTransaction? known = locks.Staged.Find(told.Id);
         write.Answer = Responses.Written(default, shape.Epoch);
         ShardResponse? response = write.Request.Step == WriteStep.Publish ? LookAtPublish(engine, write, known, told)
-            : told.Phase >= StagedPhase.Committed ? LookAtOutcome(write, known, told)
+            : told.Phase >= StagedPhase.Committed ? LookAtOutcome(engine, write, known, told)
             : LookAtWrites(engine, write, known, told);
         if (response is not null)
             return response;
@@ -65,6 +69,8 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
 
         if (record.Phase != StagedPhase.Ended)
         {
+            if (write.StagedEnd is { } end)
+                batch.DeleteRange(StagedKey.AllOf(record.Id).Start.Span, end);
             batch.Put(record.RecordKey(), record.Encode());
             return;
         }
@@ -75,7 +81,7 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
 
     private ShardResponse? LookAtWrites(IStorageEngine engine, RegisteredWrite write, StagedTransaction? known, StagedTransaction told)
     {
-        if (known is null && !told.MayBegin)
+        if (known is null ? !told.MayBegin : known.Phase == StagedPhase.Discarded)
             return RolledBack(write);
 
         // A delayed request must not write: the engine relies on getting the writes of a key oldest first (R26).
@@ -100,19 +106,42 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
         return conflicts.MeetStagedWrites(engine, write);
     }
 
-    private static ShardResponse? LookAtOutcome(RegisteredWrite write, StagedTransaction? known, StagedTransaction told)
+    private static bool HasRangeTombstones(IStorageEngine engine) => engine is ILsmEngine or ITombstoneEngine;
+
+    private static ShardResponse? LookAtOutcome(
+        IStorageEngine engine, RegisteredWrite write, StagedTransaction? known, StagedTransaction told)
     {
-        if (known is null || known.Phase == StagedPhase.Committed)
+        if (known is null || known.Phase >= StagedPhase.Committed)
             return write.Answer;
 
         // Every shard was prepared before the commit, so an open record was begun again by a delayed request.
         write.Staged = told.Phase == StagedPhase.Committed && known is { Phase: StagedPhase.Prepared, Ranges.Count: > 0 }
-            ? known with { Phase = StagedPhase.Committed, Commit = told.Commit } : known with { Phase = StagedPhase.Ended };
+            ? known with { Phase = StagedPhase.Committed, Commit = told.Commit }
+            : HasRangeTombstones(engine) ? known with { Phase = StagedPhase.Ended } : Discard(engine, write, known);
         return null;
+    }
+
+    // Chooses the writes that this step deletes, and returns the record after it.
+    private static StagedTransaction Discard(IStorageEngine engine, RegisteredWrite write, StagedTransaction known)
+    {
+        using IStorageIterator entries = engine.Scan(StagedKey.AllOf(known.Id), new StorageScanOptions { BypassesCache = true });
+        for (long count = 0, bytes = 0; write.StagedEnd is null && entries.MoveNext(); count++)
+        {
+            if (count >= DiscardKeysMax || bytes >= DiscardBytesMax)
+                write.StagedEnd = entries.Key.ToArray();
+            bytes += entries.Key.Length + entries.Value.Length;
+        }
+        return known with { Phase = write.StagedEnd is null ? StagedPhase.Ended : StagedPhase.Discarded, Ranges = [] };
     }
 
     private ShardResponse? LookAtPublish(IStorageEngine engine, RegisteredWrite write, StagedTransaction? known, StagedTransaction told)
     {
+        if (known is { Phase: StagedPhase.Discarded } && told.Phase == StagedPhase.Discarded)
+        {
+            write.Staged = Discard(engine, write, known);
+            return null;
+        }
+
         if (known is not { Phase: StagedPhase.Committed } || told.Round != known.Round + 1)
             return RolledBack(write);
 
@@ -123,6 +152,8 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
             if (write.Leader.Recent.Bound(write.KeyHashes[i]) > known.Commit && StagedKey.IsPublished(engine, known, keys[i].Key.Span))
                 (write.Skipped ??= new bool[keys.Length])[i] = true;
         }
+        if (!HasRangeTombstones(engine) && told is { Phase: StagedPhase.Committed, Ranges: [var rest, ..] })
+            write.StagedEnd = StagedKey.Before(told.Id, rest.Start.Span);
         write.Staged = told;
         return null;
     }

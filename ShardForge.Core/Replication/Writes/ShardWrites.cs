@@ -252,7 +252,10 @@ internal sealed class ShardWrites(
 
         if (bytes > limits.TransactionBytesMax && !request.IsStaging)
             throw new LimitExceededException(nameof(Limits.TransactionBytesMax), limits.TransactionBytesMax, bytes);
-        if (!AreAscending(request.Writes))
+
+        // The anchor of a staging request comes first, but sorts after its keys.
+        if (!AreAscending(request.Writes) && !(request.IsStaging && AreAscending(request.Writes.AsSpan(1))
+            && request.Writes[0].Key.Span.SequenceCompareTo(request.Writes[^1].Key.Span) > 0))
         {
             HashSet<ReadOnlyMemory<byte>> keys = new(request.Writes.Length, MemoryKeyComparer.Instance);
             foreach (KeyWrite write in request.Writes)
@@ -265,7 +268,7 @@ internal sealed class ShardWrites(
         return bytes + (request.Writes.Length * Proposals.CommandOverheadBytes);
     }
 
-    private static bool AreAscending(KeyWrite[] writes)
+    private static bool AreAscending(ReadOnlySpan<KeyWrite> writes)
     {
         for (int i = 1; i < writes.Length; i++)
         {

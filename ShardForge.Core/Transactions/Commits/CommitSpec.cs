@@ -38,6 +38,9 @@ internal sealed record CommitSpec
     /// <summary>See <see cref="TransactionOptions.MayUseReserve"/>.</summary>
     public bool MayUseReserve { get; init; }
 
+    /// <summary>See <see cref="ShardRequest.RollbackWaitsMax"/>.</summary>
+    public int RollbackWaitsMax { get; init; }
+
     /// <summary>Whether an earlier attempt with this id was sent and may have been written.</summary>
     public bool IsInDoubt { get; init; }
 

@@ -30,7 +30,7 @@ internal readonly struct OnePhaseCommit(TransactionContext context, CommitSpec s
         if (OnePhaseWrite.TryPropose(
             parts, context.Timestamps, out (ShardResponse Answer, OnePhasePart Part)? refusal) is { IsZero: false } commit)
             return new OnePhaseCommit(context, spec, parts, commit);
-        return refusal is ({ Status: ShardStatus.Conflict } answer, var part)
+        return refusal is ({ Status: ShardStatus.Conflict } answer, var part) && (answer.Lock is null || spec.RollbackWaitsMax == 0)
             ? throw new TransactionConflictException($"Conflict in shard {part.Shard.Id}: {answer.Message} Nothing was written.")
             : null;
     }

@@ -75,6 +75,7 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
             Commit = _commit,
             ReadKeys = keys,
             ReadRanges = ranges,
+            RollbackWaitsMax = _spec.RollbackWaitsMax,
         };
         ShardResponse response = await _context.Router.ReadAsync(request,
             (_, map) => map.Find(shard.Shard, shard.Epoch), deadline).ConfigureAwait(false);

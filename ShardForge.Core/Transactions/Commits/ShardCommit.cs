@@ -139,6 +139,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             Writes = spec.Writes,
             Start = spec.Start,
             LockedAt = spec.LockedAt,
+            RollbackWaitsMax = spec.RollbackWaitsMax,
             ReadKeys = spec.Fence is null ? spec.ReadKeys : FenceBeside(spec.Writes[0]),
             ReadRanges = spec.ReadRanges.Count == 0 ? [] : [.. spec.ReadRanges.Select(static range => range.Keys)],
         };

@@ -39,7 +39,10 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
     {
         // The shard itself learns the outcome of staged writes (R88), so the caller only has to ask again.
         if (StagedTransaction.IsStaged(met))
+        {
+            _context.Staging.OnWait?.Invoke();
             return null;
+        }
 
         KnownOutcomes.Outcome? outcome = _context.Known.Find(met.Transaction);
         outcome ??= await AskOnceAsync(met).WaitAsync(deadline.Token).ConfigureAwait(false);

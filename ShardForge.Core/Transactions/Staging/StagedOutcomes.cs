@@ -30,6 +30,16 @@ internal sealed class StagedOutcomes(TransactionContext context)
     /// <summary>How long an owner may be reported as silent. A leader reports that after two seconds, so this outlasts row locks.</summary>
     public TimeSpan SilenceMax { get; set; } = TimeSpan.FromSeconds(4);
 
+    /// <summary>The <see cref="ShardRequest.RollbackWaitsMax"/> of a transaction that holds row locks. This is about a second.</summary>
+    /// <remarks>
+    /// Such a transaction meets the staged guard key of a parent that it has locked only if the lock was lost, or if the parent's shard has
+    /// heard of a rollback before the guard key's shard.
+    /// </remarks>
+    public int RollbackWaitsMax { get; set; } = 36;
+
+    /// <summary>For tests: called whenever a request of this node has to wait for a staged write.</summary>
+    public Action? OnWait { get; set; }
+
     /// <summary>For tests: awaited when a transaction is prepared in all shards, and when it has committed but not told them.</summary>
     public Func<StagedPhase, Task>? OnPhase { get; set; }
 

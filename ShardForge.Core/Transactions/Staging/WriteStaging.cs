@@ -27,6 +27,9 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
 {
     private const int RoundBits = 32;
 
+    // With the batch that is added before the next round, a shard's share still fits into one request.
+    private const int RoundKeysPerShard = 1_200;
+
     // Rounds take turns, so that the shards get the records in the order of their numbers.
     private readonly SemaphoreSlim _turn = new(1, 1);
 
@@ -34,6 +37,12 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     private readonly SortedDictionary<byte[], KeyRange> _ranges = new(ByteOrder.Instance);
     private volatile (ulong After, ulong Last)[] _rolledBack = [], _confirmedRollbacks = [];
     private volatile KeyRange[] _sentRanges = [];
+
+    // The keys of the last round. The list is reused, because a new one would be on the large object heap each time.
+    private readonly List<KeyToStage> _keys = [];
+
+    // The round that runs beside the statement. If it fails, its writes are lost, and so every later step fails with its error.
+    private volatile Task _running = Task.CompletedTask;
     private long _round;
     private uint _stagingCount;
     private ulong _highestSent;
@@ -42,16 +51,30 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     /// <summary>Whether any shard may have staged writes of the transaction.</summary>
     public bool HasSent => _stagingCount > 0;
 
+    /// <summary>Whether a transaction that has staged before has enough new writes for a request to each shard.</summary>
+    /// <remarks>
+    /// Larger rounds would save no round trip, and their buffer would outlive garbage collections and outgrow the CPU's caches. A round
+    /// also visits all row locks in memory, so it waits longer if those are many.
+    /// </remarks>
+    public bool IsRoundFull => HasSent && Writes.Journal!.Count >= RoundKeysPerShard * context.Router.Maps.Current!.Shards.Count
+        && 4 * Writes.StageableBytes >= Rows.MemoryBytes;
+
     private TransactionWrites Writes => transaction.Writes;
 
     private TransactionRowLocks Rows => transaction.Rows;
 
     /// <summary>Stages all buffered writes of tables, and frees their memory. After an error they are still in the buffer.</summary>
+    /// <param name="mayOverlap">
+    /// Whether the call may return before the shards have answered. It does so only for a statement that skips row locks (R52): there are
+    /// no locks to hand over, and any error ends the transaction.
+    /// </param>
+    /// <param name="cancellationToken">Cancels the round.</param>
     /// <exception cref="TransactionConflictException">
     /// One of the keys has changed since it was read, or another transaction holds it.
     /// </exception>
-    public async ValueTask StageAsync(CancellationToken cancellationToken)
+    public async ValueTask StageAsync(bool mayOverlap, CancellationToken cancellationToken)
     {
+        await _running.WaitAsync(cancellationToken).ConfigureAwait(false);
         if (Writes.StageableBytes == 0 || Writes.Journal is not { } journal)
             return;
 
@@ -59,8 +82,13 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         context.Staging.Open[transaction.Id] = transaction;
         long recoveries = context.RowLocks.Recoveries;
         List<byte[]> replaced = [];
-        List<KeyToStage> keys = Collect(journal, replaced);
-        StagedTransaction record = await SendAsync(StagedPhase.Open, keys, cancellationToken).ConfigureAwait(false);
+        Collect(journal, replaced);
+        int keyCount = _keys.Count;
+        StagedTransaction staged = new() { Id = transaction.Id, Phase = StagedPhase.Open, Ranges = _sentRanges };
+        if (mayOverlap && transaction.SkipsRowLocks && _isBegun)
+            _running = Task.Run(() => SendAsync(StagedPhase.Open, _keys, cancellationToken), CancellationToken.None);
+        else
+            await SendAsync(StagedPhase.Open, _keys, cancellationToken).ConfigureAwait(false);
 
         replaced.AddRange(Writes.Recalled.Where(each => Rows.Find(each.Key).Level.Encoded == each.Value.Level && each.Value.OwnsClaim)
             .Select(static each => each.Key));
@@ -68,7 +96,7 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         // A new leader may have restored the locks from the claims (R60). They stay then, so that a rollback releases them.
         if (context.RowLocks.Recoveries == recoveries)
             Rows.Forget(replaced);
-        Writes.ReplaceWith(new StagedView(context, this, record, _highestSent), keys.Count);
+        Writes.ReplaceWith(new StagedView(context, this, staged, _highestSent), keyCount);
         transaction.ReleaseUnusedMemory();
     }
 
@@ -92,9 +120,10 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         Hold(SettleQuietlyAsync());
     }
 
-    /// <summary>Returns when all shards know of every rollback to a savepoint. Any thread may call this.</summary>
+    /// <summary>Returns when all shards have every round, and know of every rollback to a savepoint. Any thread may call this.</summary>
     public async ValueTask SettleAsync(CancellationToken cancellationToken)
     {
+        await _running.WaitAsync(cancellationToken).ConfigureAwait(false);
         if (_rolledBack != _confirmedRollbacks)
             await SendAsync(StagedPhase.Open, [], cancellationToken).ConfigureAwait(false);
     }
@@ -102,7 +131,7 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     /// <summary>Stages the rest of the buffer, prepares all shards, and adds the outcome key to the writes of the commit.</summary>
     public async ValueTask PrepareAsync(CancellationToken cancellationToken)
     {
-        await StageAsync(cancellationToken).ConfigureAwait(false);
+        await StageAsync(mayOverlap: false, cancellationToken).ConfigureAwait(false);
         await SendAsync(StagedPhase.Prepared, [], cancellationToken).ConfigureAwait(false);
 
         // The commit validates the key from the current snapshot, but others may have aborted the transaction before that (R90).
@@ -133,7 +162,14 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
             return;
         _hasEnded = true;
         if (context.Staging.Open.TryRemove(transaction.Id, out _))
-            Hold(_mayCommit ? context.Staging.DecideAsync(transaction.Id) : context.Staging.TellAsync(transaction.Id, commit: default));
+            Hold(_mayCommit ? context.Staging.DecideAsync(transaction.Id) : AbortAsync());
+    }
+
+    // A round that is still running is refused wherever it comes after the abort (R90).
+    private async Task AbortAsync()
+    {
+        await context.Staging.TellAsync(transaction.Id, commit: default).ConfigureAwait(false);
+        await _running.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     // Row locks are released and requested only after this work, so that the staged writes do not outlast the locks in memory.
@@ -155,7 +191,7 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         }
     }
 
-    private async ValueTask<StagedTransaction> SendAsync(StagedPhase phase, List<KeyToStage> keys, CancellationToken cancellationToken)
+    private async Task SendAsync(StagedPhase phase, List<KeyToStage> keys, CancellationToken cancellationToken)
     {
         await _turn.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
@@ -175,18 +211,19 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
             await new StagingRound(context, record, transaction.First, () => transaction.StartDeadline(cancellationToken)).RunAsync(keys)
                 .ConfigureAwait(false);
             (_isBegun, _confirmedRollbacks) = (true, rolledBack);
-            return record;
         }
         finally
         {
+            keys.Clear();
             _turn.Release();
         }
     }
 
-    // Encodes the writes of each key. `replaced` receives the keys whose claims are no longer needed once the writes are staged.
-    private List<KeyToStage> Collect(WriteJournal journal, List<byte[]> replaced)
+    // Encodes the writes of each key into _keys. `replaced` receives the keys whose claims are not needed once the writes are staged.
+    private void Collect(WriteJournal journal, List<byte[]> replaced)
     {
-        List<KeyToStage> keys = new(journal.Count);
+        _keys.Clear();
+        _keys.EnsureCapacity(journal.Count);
         ILookup<byte[], (int Savepoint, RowLockLevel Before)> upgrades = Rows.FindUpgrades();
 
         // Without row locks, keys that have no claim were read at the statement's snapshot. The start may have moved past that.
@@ -224,10 +261,9 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
                 MemoryMarshal.AsMemory(bytes.WrittenMemory).Span[0] = 1;
             else if (claim != default)
                 replaced.Add(key);
-            keys.Add(new KeyToStage(new KeyWrite(key, slab.Copy(bytes.WrittenSpan)), claim.Moment.IsZero ? derivedFrom : claim.Moment));
+            _keys.Add(new KeyToStage(new KeyWrite(key, slab.Copy(bytes.WrittenSpan)), claim.Moment.IsZero ? derivedFrom : claim.Moment));
         }
-        AddRanges(keys);
-        return keys;
+        AddRanges(_keys);
     }
 
     private static RowLockLevel? LevelBefore(IEnumerable<(int Savepoint, RowLockLevel Before)> upgrades, int savepoint) =>

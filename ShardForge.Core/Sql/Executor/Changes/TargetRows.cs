@@ -188,13 +188,25 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
     /// </summary>
     public async ValueTask<RowState[]> LockAsync(List<SqlValue[]> rows, List<RowLockLevel> levels, StatementRun run)
     {
+        bool areInOrder = true;
+        for (int i = 1; i < levels.Count && areInOrder; i++)
+            areInOrder = ByteOrder.Instance.Compare(KeyOf(rows[i - 1]), KeyOf(rows[i])) < 0;
+
+        // Rows that need no lock can have changed only by the transaction's own writes.
+        if (areInOrder && levels.Count > 1 && !run.Transaction.Rows.LocksRowsOf(target.Table)
+            && !run.Transaction.Transaction.Writes.MayContain(
+                KeyRange.Between(KeyOf(rows[0]), (byte[])[.. KeyOf(rows[levels.Count - 1]), 0])))
+        {
+            return new RowState[levels.Count];
+        }
+
         RowToLock[] wanted = new RowToLock[levels.Count];
         for (int i = 0; i < wanted.Length; i++)
             wanted[i] = new RowToLock(target.Table, KeyOf(rows[i]), rows[i][target.ValueSlot].Bytes, levels[i]);
 
         // Lock in key order, so that two statements that change the same rows do not deadlock.
         int[] places = [.. Enumerable.Range(0, wanted.Length)];
-        if (wanted.Length > 1)
+        if (!areInOrder)
             Array.Sort(wanted, places, Comparer<RowToLock>.Create(static (left, right) => ByteOrder.Instance.Compare(left.Key, right.Key)));
 
         // WHERE CURRENT OF means the row that the cursor read, and not a later row with the same key.

@@ -87,16 +87,22 @@ internal sealed class TableWriter
                 .ConfigureAwait(false);
         }
 
+        Delete(rows);
+    }
+
+    private void Delete(List<(byte[] Key, SqlValue[] Row)> rows)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
+        Usage?.Deleted += rows.Count;
         foreach ((byte[] key, SqlValue[] row) in rows)
         {
-            Usage?.Deleted += 1;
             _run.Observer?.NoteDelete(_table, row, _store);
             if (_leavesTraces)
                 _store.Rows.Traces = _store.Rows.Traces.Leave(_store.Transaction, key, to: null);
             PutRow(key, row: null);
-            foreach (TableIndex index in _table.Indexes)
+            for (int i = 0; i < _table.Indexes.Count; i++)
             {
-                if (!index.IsPrimary && Keys.EntryOf(index, row) is { } entry)
+                if (_table.Indexes[i] is { IsPrimary: false } index && Storage.EntryOf(index, row) is { } entry)
                     Put(index, entry.Key, value: null);
             }
         }

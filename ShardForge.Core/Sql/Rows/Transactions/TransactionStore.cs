@@ -292,19 +292,21 @@ internal sealed class TransactionStore : StoreView
     public async ValueTask<OpenBatch> BeginBatchAsync(CancellationToken cancellationToken)
     {
         if (Transaction.IsStagingDue)
-            await TryStageAsync(cancellationToken).ConfigureAwait(false);
+            await TryStageAsync(mayOverlap: true, cancellationToken).ConfigureAwait(false);
         _openBatches++;
         return new OpenBatch(this);
     }
 
     /// <summary>Stages all buffered rows now. Returns false if that is not possible.</summary>
-    public async ValueTask<bool> TryStageAsync(CancellationToken cancellationToken)
+    public ValueTask<bool> TryStageAsync(CancellationToken cancellationToken) => TryStageAsync(mayOverlap: false, cancellationToken);
+
+    private async ValueTask<bool> TryStageAsync(bool mayOverlap, CancellationToken cancellationToken)
     {
         if (_openBatches > 0 || Transaction.Writes.Journal is null)
             return false;
 
         Transaction.Rows.NoteRead(PrivateAt);
-        await Transaction.Staging.StageAsync(cancellationToken).ConfigureAwait(false);
+        await Transaction.Staging.StageAsync(mayOverlap, cancellationToken).ConfigureAwait(false);
         return true;
     }
 
