@@ -89,7 +89,7 @@ internal sealed class Instruments
         Gauge(ClosedTimestampAge, Seconds, "Staleness of follower reads on the slowest replica.", static now => now.ClosedTimestampAge);
         Gauge(HoldAge, Seconds, "Age of the oldest snapshot or hold that keeps old versions.", static now => now.HoldAge);
         Gauge(FeedLag, Seconds, "Lag of the slowest change feed consumer on this node.", static now => now.FeedLag);
-        Gauge(BackupAge, Seconds, "Age of the newest data that this node has backed up or archived.", static now => now.BackupAge);
+        Gauge(BackupAge, Seconds, "Age of the newest backup or archived data that this node knows of.", static now => now.BackupAge);
         Gauge(CertificateExpiresIn, Seconds, "Time until this node's peer certificate expires.", static now => now.CertificateExpiresIn);
         Total(CacheHits, "{block}", "SSTable blocks that were found in the block cache.", static now => now.CacheHits);
         Total(CacheMisses, "{block}", "SSTable blocks that had to be read from disk.", static now => now.CacheMisses);

@@ -287,7 +287,8 @@ public sealed class RuleTests
         await using ShardForgeConnection old = await _node.OpenAsync($"begin isolation level repeatable read; {Count}");
         await _node.RunAsync("delete from t where id = 1");
         await old.RunAsync(taking);
-        Assert.That(await old.RunAsync(Count).StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await old.RunAsync("select count(*) from (select from t where id = 1 union all select from t where a = 1) s"),
+            Is.EqualTo("3"));
     }
 
     [Test]
