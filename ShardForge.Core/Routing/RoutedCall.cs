@@ -135,7 +135,7 @@ internal sealed class RoutedCall
         else if (response.Status == ShardStatus.Locked && request is ValidateRequest validate
                 && !LockRecord.IsOlder(validate.Age, validate.Transaction, response.Lock!))
             State = CallState.Answered;
-        else if (request is WriteRequest { Step: WriteStep.Prewrite } prewrite
+        else if (response.Status == ShardStatus.Locked && request is WriteRequest { Step: WriteStep.Prewrite } prewrite
                 && !LockRecord.IsOlder(prewrite.Age, prewrite.Id, response.Lock!) && !HasReadThrough(prewrite, response))
             State = IsInDoubt ? CallState.OutcomeUnknown : CallState.Failed;
         else

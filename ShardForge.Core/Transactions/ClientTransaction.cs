@@ -392,6 +392,8 @@ internal sealed class ClientTransaction
     /// <summary>Returns the memory that a rollback to a savepoint has freed.</summary>
     public void ReleaseUnusedMemory() => _memory.Shrink(MemoryBytes);
 
+    private int RollbackWaitsMax => _rows is { IsEmpty: false } || _staging is { HasSent: true } ? _context.Staging.RollbackWaitsMax : 0;
+
     private long MemoryBytes => TransactionMemory.OfWrites(_writes.BufferedCount, _writes.Bytes) + (_rows?.MemoryBytes ?? 0);
 
     /// <summary>Sets a savepoint at the current state of the write buffer.</summary>
@@ -546,7 +548,7 @@ internal sealed class ClientTransaction
             Start = _start,
             Known = _known,
             IsPatient = _options.IsPatient,
-            RollbackWaitsMax = _rows is { IsEmpty: false } || _staging is { HasSent: true } ? _context.Staging.RollbackWaitsMax : 0,
+            RollbackWaitsMax = RollbackWaitsMax,
             MayUseReserve = (MayUseReserve || _options.MayUseReserve) && _context.Features.AreKnown(FeatureLevels.Locks),
             Writes = writes,
             LockedAt = lockedAt,
@@ -604,6 +606,7 @@ internal sealed class ClientTransaction
     {
         using Deadline deadline = StartDeadline(cancellationToken);
         CommitSpec spec = new() { Id = _id, Age = _age, Start = readAt, Known = _known, Writes = [], ReadKeys = keys, ReadRanges = ranges };
+        spec = spec with { RollbackWaitsMax = RollbackWaitsMax };
         await new ReadValidation(_context, spec, _start).RunAsync(deadline).ConfigureAwait(false);
     }
 

@@ -75,7 +75,7 @@ public sealed class TableLeaseTests
         string name = await CreateAsync();
         Table table = (await _cluster[0].UntilLeasedAsync()).Tables.Single(each => each.Name == name);
         byte[] key = table.Storage.KeyOf([SqlValue.From(50L)]);
-        await _cluster[0].PrewriteAsync(key);
+        await (await _cluster[0].BeginCommitAsync(key))(key, null);
         ShardReplica leader = Enumerable.Range(0, 3).Select(node => _cluster[node].FindLeading(key)).OfType<ShardReplica>().First();
         Timestamp now = await _cluster[0].Node.Timestamps.NextAsync(default);
         ulong granted = leader.TableLeases.Grant("holder", now, [RowSnapshot.RowsOf(table).Keys], out _);
@@ -87,16 +87,23 @@ public sealed class TableLeaseTests
     public async Task R97_A_staged_delete_of_a_parent_waits_for_a_child_mark_that_is_prewritten()
     {
         string name = await CreateAsync();
-        await _cluster[0].RunAsync($"create table {name}_child (parent int references {name})");
+        await _cluster[0].RunAsync($"create table {name}_child (id int primary key, parent int references {name})");
         Table table = (await _cluster[0].UntilLeasedAsync()).Tables.Single(each => each.Name == name);
         byte[] mark = GuardKey.MarkOf(table.Storage.GuardKeyOf(table.PrimaryKey, [SqlValue.From(1L), SqlValue.Null]), new(1, 1));
         Assert.That(GuardKey.Is(mark) && !GuardKey.Is(table.Storage.KeyOf([SqlValue.From(1L)])));
         await using ShardForgeConnection parent = await _cluster[1].OpenAsync($"begin; insert into {name} values (13, 1)");
         Assert.That(await parent.Session.Transaction.Store!.TryStageAsync(default));
-        await _cluster[0].PrewriteAsync(mark);
-        await parent.RunAsync($"delete from {name} where id = 1");
-        Assert.That(Enumerable.Range(0, 3).Any(node => _cluster[node].FindLeading(mark) is { } leader && IsLocked(leader, mark)), Is.False);
-        await parent.RunAsync("commit");
+        TableStorage children = (await _cluster[0].UntilLeasedAsync()).Tables.Single(each => each.Name == $"{name}_child").Storage;
+        SqlValue[] child = [SqlValue.From(1L), SqlValue.From(1L)];
+        Func<byte[], byte[]?, Task> prewrite = await _cluster[0].BeginCommitAsync(mark, children.KeyOf(child));
+        await prewrite(mark, null);
+
+        // The child's row arrives after a delete that does not wait would have ended. On a stalled machine the child is rolled back.
+        Task<string> deleting = parent.RunAsync($"delete from {name} where id = 1").StateAsync();
+        await Task.WhenAny(deleting, Task.Delay(TimeSpan.FromMilliseconds(500)));
+        Task writing = prewrite(children.KeyOf(child), children.ValueOf(child, transaction: 0));
+        await writing.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        Assert.That($"{await deleting} {await _cluster[0].RunAsync($"select count(*) from {name}_child")}", Is.AnyOf("23503 1", "done 0"));
     }
 
     [Test]

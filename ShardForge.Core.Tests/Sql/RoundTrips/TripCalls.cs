@@ -36,23 +36,27 @@ internal static class TripCalls
         return await batch.ExecuteNonQueryAsync();
     }
 
-    /// <summary>Leaves the lock of a commit that goes no further. Whoever meets it rolls it back after two seconds.</summary>
-    public static async Task PrewriteAsync(this ShardForgeCluster node, byte[] key)
+    /// <summary>Starts a commit of some keys whose owner then dies. Whoever meets a lock ends it after two seconds.</summary>
+    /// <returns>A function that prewrites one of the keys with a value, or a tombstone.</returns>
+    public static async Task<Func<byte[], byte[]?, Task>> BeginCommitAsync(this ShardForgeCluster node, params byte[][] keys)
     {
         TransactionContext context = node.Node.Client.Context;
-        Timestamp now = await context.Timestamps.NextAsync(default);
-        using Deadline deadline = context.StartBackground();
-        WriteRequest request = new()
+        (Timestamp now, OperationId id) = (await context.Timestamps.NextAsync(default), context.NextId());
+        return async (key, value) =>
         {
-            Step = WriteStep.Prewrite,
-            Prewrite = new PrewriteSpec { Primary = key, SecondaryKeys = [], IsExplicit = true },
-            Id = context.NextId(),
-            Age = now,
-            KnownTimestamp = now,
-            Start = now,
-            Writes = [new KeyWrite(key, Value: null)],
+            using Deadline deadline = context.StartBackground();
+            WriteRequest request = new()
+            {
+                Step = WriteStep.Prewrite,
+                Prewrite = new PrewriteSpec { Primary = keys[0], SecondaryKeys = key == keys[0] ? keys[1..] : [] },
+                Id = id,
+                Age = now,
+                KnownTimestamp = now,
+                Start = now,
+                Writes = [value is null ? new KeyWrite(key, Value: null) : new KeyWrite(key, value)],
+            };
+            await context.Router.WriteAsync(request, SingleShard.Find, deadline);
         };
-        await context.Router.WriteAsync(request, SingleShard.Find, deadline);
     }
 
     /// <summary>Returns the node's replica of a key's shard, or null if it does not lead that shard.</summary>

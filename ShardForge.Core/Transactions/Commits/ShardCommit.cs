@@ -257,6 +257,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             Writes = [.. part.Writes],
             Start = spec.Start,
             LockedAt = part.LockedAt,
+            RollbackWaitsMax = spec.RollbackWaitsMax,
         };
         try
         {
