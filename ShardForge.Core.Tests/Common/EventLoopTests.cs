@@ -1,6 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using ShardForge.Common;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Tests.Common;
 
@@ -54,8 +55,7 @@ public sealed class EventLoopTests
         using Link blocking = await Link.OpenAsync(), other = await Link.OpenAsync();
         using CountdownEvent awaited = new(2);
         TaskCompletionSource isBlocked = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        Task<bool> blocked = BlockAsync();
-        await blocking.Client.SendAsync(new byte[1]);
+        Task<bool> blocked = Task.Run(BlockAsync);
         await isBlocked.Task.WaitAsync(s_limit);
         Task<int> reading = other.Stream.ReadAsync(new byte[8]).AsTask();
         await other.Client.SendAsync(new byte[1]);
@@ -65,7 +65,8 @@ public sealed class EventLoopTests
 
         async Task<bool> BlockAsync()
         {
-            _ = await blocking.Stream.ReadAsync(new byte[8]).ConfigureAwait(false);
+            while (blocking.IsOffLoop)
+                await blocking.EchoAsync().ConfigureAwait(false);
             EventLoop.Queue(() => awaited.Signal());
             isBlocked.SetResult();
             return awaited.Wait(s_limit);
@@ -77,17 +78,39 @@ public sealed class EventLoopTests
     {
         using Link link = await Link.OpenAsync();
         Task waiting = WaitAsync();
-        await link.Client.SendAsync(new byte[1]);
         await Assert.ThatAsync(() => waiting.WaitAsync(s_limit), Throws.InstanceOf<OperationCanceledException>());
 
         async Task WaitAsync()
         {
-            _ = await link.Stream.ReadAsync(new byte[8]).ConfigureAwait(false);
+            while (link.IsOffLoop)
+                await link.EchoAsync().ConfigureAwait(false);
             using Deadline deadline = new(TimeSpan.FromMilliseconds(20), TimeProvider.System, CancellationToken.None);
             Task forever = Task.Delay(Timeout.Infinite, deadline.Token);
             if (closes)
                 await link.Stream.DisposeAsync().ConfigureAwait(false);
             await forever.ConfigureAwait(false);
+        }
+    }
+
+    [Test]
+    public async Task A_caller_that_joins_a_request_of_the_loop_does_not_resume_there()
+    {
+        using Link link = await Link.OpenAsync();
+        using CancellationTokenSource limit = new(s_limit);
+        TaskCompletionSource<SharedKey.Answer> answer = new();
+        Task<bool> joining = await Task.Factory.StartNew(JoinAsync, limit.Token, TaskCreationOptions.None, TaskScheduler.Default);
+        await Task.Run(async () =>
+        {
+            while (link.IsOffLoop)
+                await link.EchoAsync().ConfigureAwait(false);
+            answer.SetResult(new SharedKey.Answer(Value: null, default, Error: null));
+        }).WaitAsync(s_limit);
+        Assert.That(await joining, Is.False);
+
+        async Task<bool> JoinAsync()
+        {
+            await new SharedKey.Newest(Known: null, answer.Task).WaitAsync(limit.Token).ConfigureAwait(false);
+            return EventLoop.IsOwnThread;
         }
     }
 
@@ -108,6 +131,17 @@ public sealed class EventLoopTests
         public Socket Socket { get; } = accepted;
 
         public PolledStream Stream { get; } = new(accepted);
+
+        public bool IsOffLoop => Epoll.IsSupported && EventLoop.Current is null;
+
+        /// <summary>Reads a byte that arrives later. The caller resumes on the loop, unless that is paused or the byte is quick.</summary>
+        public Task<int> EchoAsync()
+        {
+            Assert.That(Stream.IsPolled);
+            Task<int> reading = Stream.ReadAsync(new byte[8]).AsTask();
+            _ = Task.Run(() => Client.Send(new byte[1]));
+            return reading;
+        }
 
         public static async Task<Link> OpenAsync()
         {

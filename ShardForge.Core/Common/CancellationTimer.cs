@@ -85,6 +85,10 @@ internal sealed class CancellationTimer : IDisposable
                 SetTimerLocked();
         }
 
-        over?.Cancel();
+        // The waiters may be the application's, which must not resume on the loop.
+        if (EventLoop.IsOwnThread)
+            _ = over?.CancelAsync();
+        else
+            over?.Cancel();
     }
 }

@@ -15,8 +15,9 @@ namespace ShardForge.Common;
 /// <para>The loop is only a cheaper place for work that could run on the thread pool, and work moves there in three cases. A round that
 /// takes too long gives its queue away. A watchdog replaces a thread that is stuck in one work item, so blocking is safe. And while one
 /// thread is too few (<see cref="LoopLoad"/>), the loop is paused and only waits for sockets.</para>
-/// <para>A waiter resumes on the loop only if it began to wait there, so the application's code stays on its own threads. All nodes of a
-/// process share the loop, which ends with their last socket. Thread-safe.</para>
+/// <para>A waiter resumes on the loop only if it began to wait there, so the application's code stays on its own threads. A wait for a
+/// shared task needs <see cref="ThreadPoolYield.After"/> for that. All nodes of a process share the loop, which ends with their last
+/// socket. Thread-safe.</para>
 /// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "Its threads dispose what it owns when they end.")]
 internal sealed class EventLoop
@@ -50,6 +51,9 @@ internal sealed class EventLoop
 
     /// <summary>The loop that the calling thread runs, or null if there is none or it is paused.</summary>
     public static EventLoop? Current => s_runner is { Loop: { _isPaused: false } loop } runner && loop._runner == runner ? loop : null;
+
+    /// <summary>Whether the calling thread runs a loop, even a paused one, or did so until it was replaced.</summary>
+    public static bool IsOwnThread => s_runner is not null;
 
     // A running thread would keep a collectible load context (a plug-in) alive.
     private static bool IsWanted => Epoll.IsSupported && !LoadContext.IsCollectible

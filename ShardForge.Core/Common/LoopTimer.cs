@@ -2,7 +2,7 @@ using System.Diagnostics;
 
 namespace ShardForge.Common;
 
-/// <summary>Runs a callback after a few milliseconds on the <see cref="EventLoop"/>, for an owner that also has an ordinary timer.</summary>
+/// <summary>Runs a callback after a few milliseconds on the <see cref="EventLoop"/>, for an owner that also has another timer.</summary>
 /// <remarks>
 /// An ordinary timer wakes the timer thread and a pool worker, which then spins. The callback must not throw, and must allow for being
 /// called early or after its owner was disposed. Thread-safe.

@@ -7,14 +7,21 @@ namespace ShardForge.Common;
 /// work from monopolizing threads. The default value does not yield.
 /// </summary>
 /// <remarks><c>ForceYielding</c> is not enough: it goes to the front of the thread's local queue, so no other work runs first.</remarks>
-internal readonly struct ThreadPoolYield(bool waits, bool staysOnLoop = false) : ICriticalNotifyCompletion
+internal readonly struct ThreadPoolYield(bool waits, bool staysOnLoop = false, bool onlyOnLoop = false) : ICriticalNotifyCompletion
 {
-    public bool IsCompleted => !waits;
+    public bool IsCompleted => !waits || (onlyOnLoop && !EventLoop.IsOwnThread);
 
     public static ThreadPoolYield Wait() => new(waits: true);
 
     /// <summary>Yields for short work, which stays on the <see cref="EventLoop"/> if it is there.</summary>
     public static ThreadPoolYield Briefly() => new(waits: true, staysOnLoop: true);
+
+    /// <summary>Created before a wait for a task that callers share, and awaited after it, to go back to where the caller was.</summary>
+    /// <remarks>
+    /// A task that ends on the <see cref="EventLoop"/> resumes all its waiters there, one after the other. The application's code must not
+    /// run on the loop, and a waiter that blocks must not hold up the next one.
+    /// </remarks>
+    public static ThreadPoolYield After(Task shared) => new(!shared.IsCompleted, EventLoop.Current is not null, onlyOnLoop: true);
 
     public ThreadPoolYield GetAwaiter() => this;
 

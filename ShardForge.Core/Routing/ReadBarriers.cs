@@ -98,7 +98,9 @@ internal sealed class ReadBarriers(
         {
             if (!rounds.TryGetValue(leader, out Round round))
                 continue;
+            ThreadPoolYield back = ThreadPoolYield.After(round.Answer);
             await ((Task)round.Answer).WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await back;
             if (!round.Answer.IsCompleted)
                 return false;
             Dictionary<ShardId, ReadPromise>? promises = await round.Answer.ConfigureAwait(false);

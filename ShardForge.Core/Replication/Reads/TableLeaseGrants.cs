@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using ShardForge.Common;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
@@ -93,7 +94,9 @@ internal sealed class TableLeaseGrants(ReplicaCore core, ReplicaLocks locks) : R
     private async Task RevokeAsync(LeaderState leader, TableLease lease, CancellationToken cancellationToken)
     {
         Task<bool> revoking = lease.Revoking ??= Options.KeyLeaseHolders!.RevokeTableAsync(lease.Holder, lease.Rows);
+        ThreadPoolYield back = ThreadPoolYield.After(revoking);
         await ((Task)revoking).WaitAsync(TimeLeft(lease), cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await back;
         if (!revoking.IsCompleted || !await revoking.ConfigureAwait(false))
             await Task.Delay(TimeLeft(lease), cancellationToken).ConfigureAwait(false);
         Remove(leader, [lease]);

@@ -67,7 +67,9 @@ internal sealed class SharedKey(byte[] key)
             Volatile.Write(ref _last, question);
         }
 
+        ThreadPoolYield back = ThreadPoolYield.After(question.Answer);
         Answer answer = await question.Answer.WaitAsync(cancellationToken).ConfigureAwait(false);
+        await back;
         answer.Error?.Throw();
         return answer.Written <= readAt ? answer.Value
             : (await context.Reads.AskAsync(key, readAt, cancellationToken).ConfigureAwait(false)).Value;
@@ -96,7 +98,9 @@ internal sealed class SharedKey(byte[] key)
         {
             if (Asked is null)
                 return Known;
+            ThreadPoolYield back = ThreadPoolYield.After(Asked);
             Answer answer = await Asked.WaitAsync(cancellationToken).ConfigureAwait(false);
+            await back;
             answer.Error?.Throw();
             return answer.Value;
         }

@@ -86,7 +86,7 @@ internal static class ColdWaits
         s_rule.HasRefused |= s_rule.Refuses;
         if (DeferredReads.TryGiveUp() || s_rule.Refuses)
             return "The read may not wait for it on this thread.";
-        if (!Thread.CurrentThread.IsThreadPoolThread)
+        if (!Thread.CurrentThread.IsThreadPoolThread && !EventLoop.IsOwnThread)
             return Block(fetch);
         int waiting = Interlocked.Increment(ref s_poolThreads);
         bool isReplaced = waiting <= PoolThreadsMax && PoolMinimum.TryAddThread();
