@@ -45,9 +45,8 @@ public sealed record TableOverview
                 .ConfigureAwait(false);
             RelationSizes? sizes = catalog.Tables.Count == 0
                 ? null : await engine.Monitor.Cluster.GetSizesAsync(cancellationToken).ConfigureAwait(false);
-            return [.. catalog.Tables.Where(static table => !table.IsSystemTable)
-                .OrderBy(static table => table.Schema, StringComparer.Ordinal)
-                .ThenBy(static table => table.Name, StringComparer.Ordinal).Select(table => Of(table, sizes))];
+            Definition[] all = (Definition[])catalog.GetDerived(typeof(Definition), static (_, image) => Define(image), catalog);
+            return Array.ConvertAll(all, each => sizes is null ? each.Overview : each.With(sizes));
         }
         finally
         {
@@ -55,21 +54,25 @@ public sealed record TableOverview
         }
     }
 
-    private static TableOverview Of(Table table, RelationSizes? sizes) => new()
+    private static Definition[] Define(CatalogImage catalog) => [.. catalog.Tables.Where(static table => !table.IsSystemTable)
+        .OrderBy(static table => table.Schema, StringComparer.Ordinal).ThenBy(static table => table.Name, StringComparer.Ordinal)
+        .Select(Define)];
+
+    private static Definition Define(Table table)
     {
-        Bytes = sizes?.RowsOf(table).Bytes,
-        IndexBytes = sizes?.IndexBytesOf(table),
-        Rows = sizes?.RowsOf(table).Rows,
-        Schema = table.Schema,
-        Name = table.Name,
-        Columns = [.. table.Columns.Where(static column => !column.IsHidden).Select(static column => new ColumnOverview(
-            column.Name, TypeModifier.Format(column.Type, column.Modifier), !column.IsNotNull, DefaultOf(column)))],
-        Indexes = [.. table.Indexes.Where(index => !index.Columns.Any(part => table.Columns[table.IndexOfColumn(part.ColumnId)].IsHidden))
-            .Select(index => new IndexOverview(index.Name, index.IsPrimary, index.IsUnique || index.IsPrimary,
-                [.. index.Columns.Select(part => Describe(table, part))])
-            { Bytes = sizes?.BytesOf(table, index) })],
-        Checks = table.Checks.ToDictionary(static check => check.Name, static check => check.Condition),
-    };
+        TableIndex[] shown =
+            [.. table.Indexes.Where(index => !index.Columns.Any(part => table.Columns[table.IndexOfColumn(part.ColumnId)].IsHidden))];
+        return new Definition(table, shown, new TableOverview
+        {
+            Schema = table.Schema,
+            Name = table.Name,
+            Columns = [.. table.Columns.Where(static column => !column.IsHidden).Select(static column => new ColumnOverview(
+                column.Name, TypeModifier.Format(column.Type, column.Modifier), !column.IsNotNull, DefaultOf(column)))],
+            Indexes = [.. shown.Select(index => new IndexOverview(index.Name, index.IsPrimary, index.IsUnique || index.IsPrimary,
+                [.. index.Columns.Select(part => Describe(table, part))]))],
+            Checks = table.Checks.ToDictionary(static check => check.Name, static check => check.Condition).AsReadOnly(),
+        });
+    }
 
     private static string? DefaultOf(Column column) => column.Identity switch
     {
@@ -80,6 +83,19 @@ public sealed record TableOverview
 
     private static string Describe(Table table, IndexColumn part) =>
         table.Columns[table.IndexOfColumn(part.ColumnId)].Name + (part.IsDescending ? " desc" : "");
+
+    /// <summary>A table's overview without sizes, which is built once for each version of the catalog.</summary>
+    private sealed record Definition(Table Table, TableIndex[] Indexes, TableOverview Overview)
+    {
+        public TableOverview With(RelationSizes sizes)
+        {
+            IndexSize rows = sizes.RowsOf(Table);
+            IndexOverview[] indexes = new IndexOverview[Indexes.Length];
+            for (int i = 0; i < indexes.Length; i++)
+                indexes[i] = Overview.Indexes[i] with { Bytes = sizes.BytesOf(Table, Indexes[i]) };
+            return Overview with { Bytes = rows.Bytes, Rows = rows.Rows, IndexBytes = sizes.IndexBytesOf(Table), Indexes = indexes };
+        }
+    }
 }
 
 /// <summary>A column of a table.</summary>

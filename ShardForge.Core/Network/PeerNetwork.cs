@@ -353,7 +353,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         try
         {
             while (await timer.WaitForNextTickAsync(_stop.Token).ConfigureAwait(false))
-                _connections.Tick(quietTicksMax: (int)Math.Ceiling((Options.SilenceAlarm + Options.BusySlack()) / Options.HeartbeatInterval));
+                _connections.Tick((int)Math.Ceiling((Options.SilenceAlarm + Options.BusySlack()) / Options.HeartbeatInterval));
         }
         catch (OperationCanceledException)
         {

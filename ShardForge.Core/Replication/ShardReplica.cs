@@ -425,7 +425,10 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public ValueTask CleanAsync(CancellationToken cancellationToken) => _splitRemains.CleanAsync(cancellationToken);
 
     /// <summary>The approximate size in bytes of the shard's own data, once the leftovers of splits are removed.</summary>
-    public long SizeEstimate => _splitRemains.SizeEstimate;
+    public long SizeEstimate => EstimateSize(EngineStatistics);
+
+    /// <summary>Returns <see cref="SizeEstimate"/> from statistics that the caller has already read.</summary>
+    public long EstimateSize(StorageStatistics? statistics) => _splitRemains.EstimateSize(statistics);
 
     // ---- upkeep
 

@@ -119,7 +119,8 @@ internal sealed class NodeMonitor
         List<StorageStatistics> engines = [];
         foreach (ShardReplica replica in _replicas.Shards)
         {
-            StorageStatistics engine = replica.EngineStatistics ?? new StorageStatistics();
+            StorageStatistics? statistics = replica.EngineStatistics;
+            StorageStatistics engine = statistics ?? new StorageStatistics();
             (double Reads, double Writes)? load = _load.Of(replica.Replica);
             engines.Add(engine);
             replicas.Add(new ReplicaReport
@@ -128,7 +129,7 @@ internal sealed class NodeMonitor
                 IsLeader = replica.IsServing,
                 CommitIndex = _replicas.FindGroup(replica.Shard)?.CommitIndex.Value ?? 0,
                 AppliedIndex = replica.AppliedIndex.Value,
-                Bytes = replica.SizeEstimate,
+                Bytes = replica.EstimateSize(statistics),
                 Reads = engine.Reads,
                 Writes = engine.Writes,
                 ReadsPerSecond = load?.Reads,

@@ -36,7 +36,7 @@ internal sealed class SplitCleanup(ReplicaCore core) : ReplicaPart(core)
     /// An engine that does not report its live bytes is measured by its file, which never shrinks. The estimate is then the data counted at
     /// the cleanup plus the file's growth since.
     /// </remarks>
-    public long SizeEstimate => Core.Engine.GetStatistics() switch
+    public long EstimateSize(StorageStatistics? statistics) => statistics switch
     {
         null => 0,
         { LiveBytesEstimate: 0, MemtableBytes: 0 } engine when Interlocked.Read(ref _cleanedEpoch) > 0 =>
