@@ -1,5 +1,6 @@
 using System.Globalization;
 using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.Planning;
 
@@ -126,6 +127,19 @@ public sealed class CatalogGrowthTests
 
             return bytes;
         }
+    }
+
+    [Test]
+    public async Task A_version_that_a_plan_keeps_alive_does_not_keep_its_caches()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection session = await node.OpenAsync(Start + "select count(*) from pg_attribute, owners");
+        CatalogImage planned = await node.Node.Sql.Catalogs.ReadLatestAsync(node.Node.Client, CancellationToken.None);
+        CatalogObjects cached = planned.Objects;
+        for (int number = 0; number < 8; number++)
+            await session.RunAsync(Numbered("create table t# ()", number));
+
+        Assert.That(planned.Objects, Is.Not.SameAs(cached));
     }
 
     private static string Numbered(string text, int number) =>

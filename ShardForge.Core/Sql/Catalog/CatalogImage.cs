@@ -58,6 +58,9 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     private readonly ConcurrentDictionary<object, object> _derived = new();
     private readonly ConcurrentDictionary<long, object> _derivedOfTables = new();
     private Tuple<Guid, CatalogImage>? _withLaterPrivileges;
+    private CatalogTypes? _types;
+    private CatalogObjects? _objects;
+    private Table[]? _allTables;
 
     /// <summary>The catalog of a cluster that has never run DDL.</summary>
     public static CatalogImage Empty { get; } = new(Guid.Empty, Oids.FirstUserId, CatalogContents.Empty);
@@ -81,10 +84,10 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
 
     public ObjectImage Defined => _contents.Defined;
 
-    public CatalogTypes Types => field ?? LazyInitializer.EnsureInitialized(ref field, () => new CatalogTypes(this));
+    public CatalogTypes Types => _types ?? LazyInitializer.EnsureInitialized(ref _types, () => new CatalogTypes(this));
 
     /// <summary>The catalog's objects by OID, for <c>pg_catalog</c> and the system information functions.</summary>
-    public CatalogObjects Objects => field ?? LazyInitializer.EnsureInitialized(ref field, () => new CatalogObjects(this));
+    public CatalogObjects Objects => _objects ?? LazyInitializer.EnsureInitialized(ref _objects, () => new CatalogObjects(this));
 
     /// <summary>The catalog that <see cref="WithPrivilegesOf"/> derived this catalog from, or null if this is a stored version.</summary>
     public CatalogImage? Snapshot { get; private init; }
@@ -97,7 +100,7 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
 
     public IEnumerable<string> Schemas => Contents.Schemas.Keys.OrderBy(static name => name != PublicSchema);
 
-    public IReadOnlyCollection<Table> Tables => CatalogDependencies.NoteAll(field ??= [.. Contents.Tables.Keys.Select(GetTable)]);
+    public IReadOnlyCollection<Table> Tables => CatalogDependencies.NoteAll(_allTables ??= [.. Contents.Tables.Keys.Select(GetTable)]);
 
     public IEnumerable<View> Views => Contents.Views.Values;
 
@@ -246,6 +249,27 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     /// <summary>Does the same for a table's id, without boxing it.</summary>
     public object GetDerivedOfTable<TState>(long id, Func<long, TState, object> compute, TState state) =>
         CatalogDependencies.NoteAll(_derivedOfTables.GetOrAdd(id, compute, state));
+
+    /// <summary>Drops what has been computed from this version. A statement that still uses the version computes it again.</summary>
+    /// <remarks>
+    /// A cached plan keeps the version in which it was made alive, and the rows of <c>pg_attribute</c> alone can take many megabytes.
+    /// </remarks>
+    public void ReleaseCaches()
+    {
+        (_types, _objects, _allTables, _withLaterPrivileges) = (null, null, null, null);
+        Clear(_tables);
+        Clear(_references);
+        Clear(_derived);
+        Clear(_derivedOfTables);
+
+        // Clearing allocates, even if there is nothing to clear.
+        static void Clear<TKey, TValue>(ConcurrentDictionary<TKey, TValue> cache)
+            where TKey : notnull
+        {
+            if (!cache.IsEmpty)
+                cache.Clear();
+        }
+    }
 
     // ---- comparing versions
 

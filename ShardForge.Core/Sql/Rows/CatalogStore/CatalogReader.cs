@@ -15,8 +15,12 @@ internal sealed class CatalogReader
     // Several committed versions are cached, because snapshots differ in age.
     private const int ImagesMax = 32;
 
+    // The number of versions, committed or not, that keep their caches. DDL builds two or three.
+    private const int ImagesWithCachesMax = 6;
+
     private readonly Lock _gate = new();
     private readonly List<CatalogImage> _images = [];       // the most recently built one comes first
+    private readonly Queue<CatalogImage> _withCaches = new();
     private readonly SharedKey _version = new(CatalogRows.VersionKey);
     private volatile CatalogImage? _expected;
     private volatile Tuple<byte[], CatalogImage>? _last;        // the version row that was read last, and its catalog
@@ -75,6 +79,17 @@ internal sealed class CatalogReader
     /// <summary>Notes the catalog that a commit on this node is about to publish, so that it need not be read back.</summary>
     public void Expect(CatalogImage catalog) => _expected = catalog;
 
+    /// <summary>Notes a new version, committed or not, and releases the caches of an older one.</summary>
+    public void NoteBuilt(CatalogImage catalog)
+    {
+        lock (_gate)
+        {
+            _withCaches.Enqueue(catalog);
+            if (_withCaches.Count > ImagesWithCachesMax)
+                _withCaches.Dequeue().ReleaseCaches();
+        }
+    }
+
     private async ValueTask<CatalogImage> FindOrLoadAsync(byte[] row, IRowStore store, CancellationToken cancellationToken)
     {
         (Guid version, _, long number) = CatalogRows.ReadVersion(row);
@@ -95,8 +110,14 @@ internal sealed class CatalogReader
             if (_images.Find(image => image.Version == version) is { } known)
                 return known;
             _images.Insert(0, read);
+            NoteBuilt(read);
             if (_images.Count > ImagesMax)
+            {
+                // An old snapshot may have filled the caches again.
+                _images[ImagesMax].ReleaseCaches();
                 _images.RemoveAt(ImagesMax);
+            }
+
             return read;
         }
     }

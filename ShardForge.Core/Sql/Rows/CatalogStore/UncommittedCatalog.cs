@@ -33,7 +33,7 @@ internal sealed class UncommittedCatalog(TransactionStore store)
         if (_committed?.At != at)
             _committed = (at, await catalogs.ReadAsync(store.At(at, seesOwnWrites: false), cancellationToken).ConfigureAwait(false));
         return !_writes.TryGet(CatalogRows.VersionKey, out byte[]? row) ? _committed!.Value.Image
-            : _overlay?.Image is { } known && known.Version == CatalogRows.ReadVersion(row!).Version ? known : Build();
+            : _overlay?.Image is { } known && known.Version == CatalogRows.ReadVersion(row!).Version ? known : Build(catalogs);
     }
 
     /// <summary>Logs the transaction's changes. Called last before the commit, under the lock on the version row.</summary>
@@ -43,13 +43,13 @@ internal sealed class UncommittedCatalog(TransactionStore store)
         bool isLogged = store.Client.Context.Features.AreKnown(FeatureLevels.Locks);
         StoredEntry version = CatalogRows.OfVersion(store.TakeRowId(), own.NextId, isLogged ? committed.Number + 1 : 0);
         store.Write(version.Key, version.Value);
-        own = Build();
+        own = Build(catalogs);
         if (isLogged && CatalogLog.EntryOf(committed, own, store.Client.Context.Limits.ValueBytesMax) is { } entry)
             store.WriteDerived(entry.Key, entry.Value);
         catalogs.Expect(own);
     }
 
-    private CatalogImage Build()
+    private CatalogImage Build(CatalogReader catalogs)
     {
         (SortedMap writes, CatalogImage committed) = (Writes, _committed!.Value.Image);
         SortedMap rows = committed.Contents.Rows;
@@ -57,6 +57,7 @@ internal sealed class UncommittedCatalog(TransactionStore store)
         image = CatalogBuilder.Apply(image, CatalogDifference.OfKeys(oldWrites, writes).Concat(CatalogDifference.OfKeys(oldRows, rows))
             .Select(key => new SortedMapEntry(key, writes.TryGet(key, out byte[]? value) || rows.TryGet(key, out value) ? value : null)));
         _overlay = (image, writes, rows);
+        catalogs.NoteBuilt(image);
         return image;
     }
 }
