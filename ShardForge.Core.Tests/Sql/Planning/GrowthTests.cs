@@ -37,8 +37,9 @@ public sealed class GrowthTests
     [TestCase("select count(*) from t where a <= # and c::text <> all (array['0'‖, $#‖])", 100)]
     [TestCase("select sum(case c::text ‖when '#' then # ‖end) from t where a <= #", 100)]
     [TestCase("select count(*) from t where a in (0‖, #‖) and b in (0‖, #‖)", 100)]
-    [TestCase("select 0, 'a'‖ union all select #, 'b'‖", 100)]
-    [TestCase("select 0, 'a'‖ union select #, 'b'‖", 100)]
+    [TestCase("select 0, 'a'‖ union all select #, 'b'‖", 300)]
+    [TestCase("select 0, 'a'‖ union select #, 'b'‖", 300)]
+    [TestCase("with c0 as (select 0 n)‖, c# as (select n + 1 n from c§)‖ select * from c#", 20)]
     [TestCase("select * from t where a = 0‖ union all select * from t where a > # and a < # + 20‖", 50)]
     [TestCase("select count(*) from (values (0, 0)‖, (#, #.5)‖) v", 500)]
     [TestCase("select count(*) from t where a < 9‖ and c > -#‖", 200)]
@@ -68,6 +69,28 @@ public sealed class GrowthTests
         + " from r where n > 9) select * from r", "29 17 5")]
     public async Task Subqueries_in_many_branches_run_only_when_their_branch_is_reached(string pattern, string rows) =>
         Assert.That(await _node.RunAsync(GeneratedSql.Expand(pattern, 30)), Is.EqualTo(rows));
+
+    [TestCase("select count(*), sum(n) from (select 0 n‖ union all select #‖) u", "2001|2001000")]
+    [TestCase("select count(*) from (select 0‖ union select # % 7‖ union all select 1‖ union all select null‖) u", "2008")]
+    [TestCase("select count(*), max(n) from (select 0 n‖ union all select #‖ union all select 2000.5 except select 1) u", "2001|2000.5")]
+    [TestCase("with recursive r (n) as (select 0‖ union all select #‖ union all select -1 from r where n = 7) select count(*) from r",
+        "2002")]
+    public async Task A_chain_of_unions_does_not_count_as_nesting(string pattern, string rows) =>
+        Assert.That(await _node.RunAsync(GeneratedSql.Expand(pattern, 2_000)), Is.EqualTo(rows));
+
+    // The table is large enough for the filter to be pushed down, with the values of the parameters.
+    [TestCase("", "4001", "100")]
+    [TestCase("", null, "99")]
+    [TestCase("not", "4001", "4900")]
+    [TestCase("not", null, "0")]
+    public async Task A_long_list_of_parameters_filters_a_large_table(string negation, string? first, string count)
+    {
+        string list = GeneratedSql.Expand("$1‖, $#‖", 100), values = GeneratedSql.Expand("‖, 4000 + # + 1‖", 99);
+        await using ShardForgeConnection connection = await _node.Sql.OpenConnectionAsync();
+        await connection.RunAsync($"prepare p as select count(*) from t where c {negation} in ({list})");
+        Assert.That(await connection.RunAsync($"execute p({first ?? "null"}{values})"), Is.EqualTo(count));
+        await connection.RunAsync("deallocate p");
+    }
 
     private static async Task<long> MeasureAsync(ShardForgeConnection connection, string pattern, int size)
     {

@@ -30,6 +30,9 @@ internal sealed class PlanVerifier
     // Shared subplans and shared operands are visited once for each use, which can take exponential time. The rest goes unchecked.
     private const int OperatorsMax = 500, ExpressionSizeMax = 5_000;
 
+    // Each level of a chain of CTEs is a part that contains all earlier ones. A tall part is verified only with its whole statement.
+    private const int PartHeightMax = 40;
+
     private readonly RowLayout _layout;
     private readonly Dictionary<int, PlanNode> _outer = [];     // with the first operator that reads the slot
     private readonly HashSet<int> _filled = [];
@@ -49,6 +52,8 @@ internal sealed class PlanVerifier
     [Conditional("SHARDFORGE_INVARIANTS")]
     public static void Verify(RowLayout layout, AccessPath access, IReadOnlyList<SortKey> order)
     {
+        if (access.Node.Height > PartHeightMax)
+            return;
         PlanVerifier verifier = Run(layout, access.Node, []);
         verifier.RequireOuter(slot => !verifier._filled.Contains(slot));
         if (access.IsOrdered && !verifier.HasGivenUp)
@@ -60,6 +65,8 @@ internal sealed class PlanVerifier
     public static void VerifyRewrite(
         RowLayout layout, QueryPlan original, PlanNode rewritten, IEnumerable<OutputColumn> columns, IEnumerable<BoundExpression> added)
     {
+        if (rewritten.Height > PartHeightMax)
+            return;
         PlanVerifier before = Run(layout, original.Node, original.Columns.Select(static column => column.Value));
         if (before.HasGivenUp || added.Any(static condition => condition.Size > ExpressionSizeMax))
             return;

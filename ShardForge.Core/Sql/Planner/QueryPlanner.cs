@@ -115,9 +115,13 @@ internal sealed class QueryPlanner(PlanContext plan)
     /// <summary>Plans a chain of UNION or of UNION ALL as one operation with many branches, so that a row passes one operator.</summary>
     private QueryPlan PlanUnion(SetOperation last, Scope around)
     {
-        Stack<SetOperation> chain = new([last]);
-        while (chain.Peek().Left is SetOperation { Kind: SetOperationKind.Union } earlier && earlier.IsAll == last.IsAll)
-            chain.Push(earlier);
+        Stack<SetOperation> chain = new();
+        for (QueryBody at = last; at is SetOperation { Kind: SetOperationKind.Union } link && link.IsAll == last.IsAll; at = link.Left)
+        {
+            foreach (SetOperation operation in link.Between.Append(link).Reverse())
+                chain.Push(operation);
+        }
+
         List<int>? shared = chain.Count + 1 >= SharingBranchesMin ? [] : null;
         SetBuilder union = new(plan, PlanBranch(chain.Peek().Left));
         foreach (SetOperation operation in chain)

@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Tables;
@@ -21,16 +20,12 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
         new (CatalogDependencies, IReadOnlyList<string>)[statements.Count];
 
     private readonly StatementShape?[] _shapes = new StatementShape?[statements.Count];
-    private StrongBox<int>? _parameterCount;
 
     public IReadOnlyList<ParsedStatement> Statements { get; } =
         [.. statements.Select(static parsed => parsed with { Statement = TableFromQuery.Rewrite(parsed.Statement) })];
 
     /// <summary>The highest n of any <c>$n</c>.</summary>
-    public int ParameterCount => (_parameterCount ??= new(Statements.Where(static parsed => parsed.Text.Contains('$'))
-        .SelectMany(static parsed => Lexer.Read(parsed.Text, parameterNames: null, out _))
-        .Select(static token => token.Kind == TokenKind.Parameter && int.TryParse(token.Text, out int number) ? number : 0)
-        .DefaultIfEmpty().Max())).Value;
+    public int ParameterCount { get; } = statements.Select(static parsed => parsed.ParameterCount).DefaultIfEmpty().Max();
 
     /// <summary>The number of each named parameter, or null if the parameters are positional.</summary>
     public IReadOnlyDictionary<string, int>? ParameterNames { get; } = parameterNames;

@@ -37,6 +37,8 @@ internal sealed class FunctionValue : BoundExpression
 
     public SqlFunction Function { get; }
 
+    public ResolvedFunction Resolved => _resolved;
+
     protected override IReadOnlyList<BoundExpression> Children => _arguments;
 
     public override bool IsConstant =>

@@ -5,6 +5,8 @@ namespace ShardForge.Sql.Binder.Expressions;
 /// <summary>AND or OR over any number of operands, in three-valued logic.</summary>
 internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> operands) : BoundExpression(SqlTypes.Boolean)
 {
+    private const int MembershipCountMin = 64;
+
     private readonly Lazy<HashedConditions?>? _list = isAnd || !HashedConditions.MayPay(operands)
         ? null : new(() => HashedConditions.Of([.. operands]), LazyThreadSafetyMode.PublicationOnly);
 
@@ -30,6 +32,29 @@ internal sealed class LogicValue(bool isAnd, IReadOnlyList<BoundExpression> oper
         }
 
         return hasNull ? SqlValue.Null : SqlValue.From(IsAnd);
+    }
+
+    /// <summary>
+    /// Returns a long <c>a in ($1, $2, …)</c> as <c>a = any (constant)</c>, which is one node to hash and to send instead of thousands.
+    /// Returns null for any other expression, or unless <paramref name="fold"/> turns every value into a constant.
+    /// </summary>
+    public BoundExpression? TryAsMembership(Func<BoundExpression, BoundExpression> fold)
+    {
+        if (IsAnd || Parts.Length < MembershipCountMin
+            || Parts[0] is not FunctionValue { Function: { Name: "=", Schema: null }, Operands: [var key, ParameterValue] } first
+            || key.Type is not { IsRow: false, IsArray: false, IsUserDefined: false })
+            return null;
+        SqlValue[] values = new SqlValue[Parts.Length];
+        for (int i = 0; i < values.Length; i++)
+        {
+            if (Parts[i] is not FunctionValue { Operands: [var left, ParameterValue right] } call || call.Resolved != first.Resolved
+                || left != key || right.Type != key.Type || fold(right) is not ConstantValue constant)
+                return null;
+            values[i] = constant.Value;
+        }
+
+        ConstantValue array = new(key.Type.Array, SqlValue.From(SqlArray.Of(key.Type, values)));
+        return new ArrayComparisonValue(fold(key), array, first.Resolved, isAll: false);
     }
 
     protected override bool HasSameData(BoundExpression other) => ((LogicValue)other).IsAnd == IsAnd;

@@ -89,7 +89,11 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         if (expression is ConstantValue)
             return expression;
         if (SlotFinder.Any(expression, Decoder.Fills))
-            return SlotFinder.Rebuild(expression, [.. expression.Operands.Select(Fold)]) ?? expression;
+        {
+            return (expression as LogicValue)?.TryAsMembership(Fold)
+                ?? SlotFinder.Rebuild(expression, [.. expression.Operands.Select(Fold)]) ?? expression;
+        }
+
         try
         {
             return new ConstantValue(expression.Type, expression.Evaluate(Seed, Run), expression.Modifier);

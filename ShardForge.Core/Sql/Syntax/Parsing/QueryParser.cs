@@ -5,6 +5,8 @@ namespace ShardForge.Sql.Syntax.Parsing;
 /// <summary>Parses queries: SELECT, VALUES and TABLE, set operations, and their WITH, ORDER BY, LIMIT and locking clauses.</summary>
 internal sealed class QueryParser(Grammar grammar)
 {
+    private const int UnionBranchesMax = 10_000;
+
     private readonly Grammar _grammar = grammar;
     private readonly TokenReader _tokens = grammar.Tokens;
 
@@ -77,8 +79,28 @@ internal sealed class QueryParser(Grammar grammar)
         {
             Token word = _tokens.Take();
             bool isAll = AcceptAll();
-            _grammar.Height.Raise(word.Position);
             SetOperationKind kind = word.Text == "union" ? SetOperationKind.Union : SetOperationKind.Except;
+
+            // The last operation stays by itself, because in a recursive CTE it separates the two terms.
+            if (kind == SetOperationKind.Union
+                && left is SetOperation { Kind: SetOperationKind.Union, Left: SetOperation { Kind: SetOperationKind.Union } first } second
+                && first.IsAll == isAll && second.IsAll == isAll)
+            {
+                List<SetOperation> between = first.Between as List<SetOperation> ?? [];
+                if (between.Count + 4 > UnionBranchesMax)
+                {
+                    throw new SqlException(SqlState.StatementTooComplex, $"a UNION can have at most {UnionBranchesMax} branches",
+                        word.Position);
+                }
+
+                between.Add(first with { Between = [] });
+                left = second with { Left = first.Left, Between = between };
+            }
+            else
+            {
+                _grammar.Height.Raise(word.Position);
+            }
+
             left = new SetOperation(word.Position, kind, isAll, left, ParseIntersect());
         }
 

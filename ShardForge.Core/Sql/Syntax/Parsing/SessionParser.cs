@@ -280,9 +280,12 @@ internal sealed class SessionParser(Grammar grammar)
         string name = _tokens.Name();
         List<TypeReference> types = _tokens.Is("(") ? _tokens.ListInBrackets(_grammar.Types.Parse) : [];
         _tokens.Expect("as");
-        int start = _tokens.Current.Start;
+        (int start, int first) = (_tokens.Current.Start, _tokens.Index);
         Statement statement = _grammar.Statements.ParsePreparable();
-        return new Prepare(position, name, types, new ParsedStatement(statement, _tokens.Text[start.._tokens.EndOfPrevious]));
+        return new Prepare(position, name, types, new ParsedStatement(statement, _tokens.Text[start.._tokens.EndOfPrevious])
+        {
+            ParameterCount = _tokens.HighestParameterSince(first),
+        });
     }
 
     public Execute ParseExecute()

@@ -32,6 +32,7 @@ internal sealed class StatementParser(Grammar grammar)
             statements.Add(new ParsedStatement(statement, _tokens.Text[start.._tokens.EndOfPrevious])
             {
                 AsOf = _asOf,
+                ParameterCount = _tokens.HighestParameterSince(first),
                 Fingerprint = StatementText.Fingerprint(_tokens.TakenSince(first)),
                 Surrounded = _tokens.Text.AsMemory(
                     before..(_tokens.Peek().Kind == TokenKind.End ? _tokens.Text.Length : _tokens.Current.Start)),

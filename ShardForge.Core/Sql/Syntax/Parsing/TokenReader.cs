@@ -37,6 +37,19 @@ internal sealed class TokenReader
 
     public ReadOnlySpan<Token> TakenSince(int index) => CollectionsMarshal.AsSpan(_tokens)[index.._index];
 
+    /// <summary>Returns the highest n of any <c>$n</c> among the tokens that were taken since an index, or 0.</summary>
+    public int HighestParameterSince(int index)
+    {
+        int highest = 0;
+        foreach (Token token in TakenSince(index))
+        {
+            if (token.Kind == TokenKind.Parameter && int.TryParse(token.Text, out int number))
+                highest = Math.Max(highest, number);
+        }
+
+        return highest;
+    }
+
     public Token Peek(int distance = 1) => _tokens[Math.Min(_index + distance, _tokens.Count - 1)];
 
     public Token Take()

@@ -61,7 +61,14 @@ internal sealed record SelectBody(int Position, IReadOnlyList<SelectItem> Items)
 
 internal sealed record ValuesBody(int Position, IReadOnlyList<IReadOnlyList<Expression>> Rows) : QueryBody(Position);
 
-internal sealed record SetOperation(int Position, SetOperationKind Kind, bool IsAll, QueryBody Left, QueryBody Right) : QueryBody(Position);
+internal sealed record SetOperation(int Position, SetOperationKind Kind, bool IsAll, QueryBody Left, QueryBody Right) : QueryBody(Position)
+{
+    /// <summary>
+    /// In a long chain of the same UNION, the operations whose right sides come between <see cref="Left"/> and <see cref="Right"/>. The
+    /// tree of such a chain is thus two levels high, however many branches it has.
+    /// </summary>
+    public IReadOnlyList<SetOperation> Between { get; init; } = [];
+}
 
 /// <summary>A parenthesized query that has its own WITH, ORDER BY, LIMIT or locking clause.</summary>
 internal sealed record NestedQuery(int Position, Query Query) : QueryBody(Position);

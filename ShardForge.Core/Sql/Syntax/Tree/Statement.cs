@@ -12,6 +12,9 @@ internal sealed record ParsedStatement(Statement Statement, string Text)
     /// <summary>The literal after AS OF SYSTEM TIME, or null if the statement reads current data.</summary>
     public string? AsOf { get; init; }
 
+    /// <summary>The highest n of any <c>$n</c>.</summary>
+    internal int ParameterCount { get; init; }
+
     /// <summary>The hash of the statement without its constants, or 0 if it was not computed.</summary>
     internal long Fingerprint { get; init; }
 
