@@ -46,7 +46,9 @@ internal static unsafe partial class HugePages
             NativeMemory.AlignedFree(block);
     }
 
-    private static byte* Map(nuint bytes)
+    /// <summary>Maps ordinary pages, which <see cref="Unmap"/> returns to the OS at once. Only on Linux.</summary>
+    /// <exception cref="OutOfMemoryException">The OS has no memory.</exception>
+    public static byte* Map(nuint bytes)
     {
         nint address = Map(0, bytes, ReadAndWrite, PrivateAnonymous, -1, 0);
         if (address != -1)
@@ -55,7 +57,7 @@ internal static unsafe partial class HugePages
         return null;
     }
 
-    private static void Unmap(byte* address, nuint bytes)
+    public static void Unmap(byte* address, nuint bytes)
     {
         // munmap fails only for invalid arguments, so the result is ignored.
         if (bytes > 0)

@@ -14,6 +14,10 @@ namespace ShardForge.Common;
 internal sealed unsafe class NativeList<T> : IDisposable
     where T : unmanaged
 {
+    // From this size on, Linux maps the memory directly. After glibc has freed one such block, it would serve all smaller ones from the
+    // arenas, and keep up to twice that size unused in each.
+    private const int MappedBytesMin = 2 * 1024 * 1024;
+
     private readonly int _firstCapacity;
     private T* _items;
     private int _capacity, _count;
@@ -86,13 +90,37 @@ internal sealed unsafe class NativeList<T> : IDisposable
                 "Array.MaxLength", itemsMax, wanted,
                 $"A list in memory was to hold {wanted:N0} items; the limit is {itemsMax:N0}. Nothing was added to it.");
         int capacity = (int)Math.Min(itemsMax, Math.Max(wanted, Math.Max(_firstCapacity, 2L * _capacity)));
-        _items = (T*)NativeMemory.Realloc(_items, (nuint)capacity * (nuint)sizeof(T));
+        if (IsMapped(capacity))
+        {
+            // Reserved space may already have been written, so the whole capacity is copied.
+            T* mapped = (T*)HugePages.Map(BytesOf(capacity));
+            NativeMemory.Copy(_items, mapped, BytesOf(_capacity));
+            FreeItems();
+            _items = mapped;
+        }
+        else
+        {
+            _items = (T*)NativeMemory.Realloc(_items, BytesOf(capacity));
+        }
+
         _capacity = capacity;
+    }
+
+    private static nuint BytesOf(int capacity) => (nuint)capacity * (nuint)sizeof(T);
+
+    private static bool IsMapped(int capacity) => OperatingSystem.IsLinux() && BytesOf(capacity) >= MappedBytesMin;
+
+    private void FreeItems()
+    {
+        if (IsMapped(_capacity))
+            HugePages.Unmap((byte*)_items, BytesOf(_capacity));
+        else
+            NativeMemory.Free(_items);
     }
 
     private void Free()
     {
-        NativeMemory.Free(_items);
+        FreeItems();
         _items = null;
         _capacity = _count = 0;
     }

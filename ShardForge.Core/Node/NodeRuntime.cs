@@ -385,7 +385,7 @@ internal sealed class NodeRuntime
             _core.Tasks.Watch(IdleShardMaintenance.TaskName, _quiet.RunAsync(historyWindow)),
             _core.Tasks.Watch(ErasedRangePurge.TaskName, new ErasedRangePurge(_core, _replicas, _release).RunAsync()),
             transactions.RunAsync(_core.Stopping),
-            _core.Memory.Bytes is null ? Task.CompletedTask : NativeHeap.TrimAsync(_core.Stopping),
+            NativeHeap.TrimAsync(_core.Stopping),
             Cold?.RunAsync(record.ClusterId) ?? Task.CompletedTask,
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
             Repair.RunAsync(),
