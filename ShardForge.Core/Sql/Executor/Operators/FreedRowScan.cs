@@ -47,8 +47,9 @@ internal sealed class FreedRowScan(TableScanNode scan, SortedMap old, RowDecoder
     private async IAsyncEnumerable<Entry> MergeAsync(PlacedRange range)
     {
         using IEnumerator<SortedMapEntry> olds = old.In(range.Keys, scan.IsReverse).Where(each => range.Contains(each.Key)).GetEnumerator();
-        IAsyncEnumerator<KeyValuePair<byte[], byte[]>> others =
-            _view.ScanExceptAsync(old, range, new ScanOptions { Reverse = scan.IsReverse }, run.Cancellation).GetAsyncEnumerator();
+        IAsyncEnumerator<KeyValuePair<byte[], byte[]>> others = _view
+            .ScanExceptAsync(old, range, new ScanOptions { Reverse = scan.IsReverse }, run.Cancellation)
+            .GetAsyncEnumerator(run.Cancellation);
         await using ConfiguredAsyncDisposable ending = others.ConfigureAwait(false);
         bool hasOld = olds.MoveNext(), hasOther = await others.MoveNextAsync().ConfigureAwait(false);
         while (hasOld || hasOther)
