@@ -91,6 +91,19 @@ public sealed class ColdStorageTests
     }
 
     [Test]
+    public async Task A_refused_start_leaves_no_folder_for_cold_storage()
+    {
+        using TempFolder data = new(), parent = new();
+        ShardForgeConfig config = new() { DataDirectory = data, ShardCount = 1 };
+        await using ShardForgeCluster holder = await ShardForgeCluster.OpenAsync(config);
+        Directory.CreateDirectory(parent);
+
+        config = config with { ColdStorage = new() { Folder = Path.Combine(parent, "cold", "orders") } };
+        await Assert.ThatAsync(() => ShardForgeCluster.OpenAsync(config), Throws.InstanceOf<ConfigurationException>());
+        Assert.That(Directory.GetFileSystemEntries(parent), Is.Empty);
+    }
+
+    [Test]
     public async Task The_rows_and_indexes_of_tables_become_cold()
     {
         using TempFolder folder = new();

@@ -78,6 +78,13 @@ internal sealed class BackgroundTasks(TimeProvider timeProvider, string nodeId =
         }
     }
 
+    /// <summary>Records how far the current or last round of a recurring task has got.</summary>
+    public void NoteProgress(string name, long done, long total, string unit)
+    {
+        lock (_gate)
+            FindLocked(name).Progress = (done, total, unit);
+    }
+
     /// <summary>Records that a round of a recurring task has succeeded.</summary>
     public void NoteSuccess(string name)
     {
@@ -215,6 +222,9 @@ internal sealed class BackgroundTasks(TimeProvider timeProvider, string nodeId =
             LastError = fault?.Message ?? loop.Error,
             LastErrorAt = fault is null ? loop.ErrorAt : null,
             Failures = loop.Failures,
+            Done = loop.Progress?.Done,
+            Total = loop.Progress?.Total,
+            Unit = loop.Progress?.Unit,
         };
     }
 
@@ -229,6 +239,8 @@ internal sealed class BackgroundTasks(TimeProvider timeProvider, string nodeId =
         public DateTimeOffset? ErrorAt { get; set; }
 
         public int Failures { get; set; }
+
+        public (long Done, long Total, string Unit)? Progress { get; set; }
 
         /// <summary>The monotonic time of the first of the consecutive failures.</summary>
         public long FirstFailed { get; set; }

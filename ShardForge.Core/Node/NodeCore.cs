@@ -126,6 +126,20 @@ internal sealed class NodeCore
     /// <param name="cancellationToken">Cancels the start.</param>
     public async Task StartAsync(Func<Timestamp?> oldestOpenSnapshot, CancellationToken cancellationToken)
     {
+        string? newColdFolder = ColdStart.FindMissingFolder(Config);
+        try
+        {
+            await StartPartsAsync(oldestOpenSnapshot, cancellationToken).ConfigureAwait(false);
+        }
+        catch (ConfigurationException) when (newColdFolder is not null)
+        {
+            ColdStart.RemoveIfEmpty(newColdFolder);
+            throw;
+        }
+    }
+
+    private async Task StartPartsAsync(Func<Timestamp?> oldestOpenSnapshot, CancellationToken cancellationToken)
+    {
         // Validate the directory, bind the port, and only then lock the directory, so that a refused start leaves nothing behind.
         Location = DataLocation.Inspect(Config, _environment, Random);
         if (!Location.IsFormed)

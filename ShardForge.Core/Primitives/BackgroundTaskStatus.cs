@@ -61,7 +61,7 @@ public sealed record BackgroundTaskStatus
     /// <summary>The whole amount of work, in <see cref="Unit"/>, or null if it is not known in advance.</summary>
     public long? Total { get; init; }
 
-    /// <summary>The unit of progress: <c>bytes</c>, <c>keys</c>, <c>rows</c> or <c>replicas</c>. Null without progress.</summary>
+    /// <summary>The unit of progress: <c>bytes</c>, <c>keys</c>, <c>rows</c>, <c>tables</c> or <c>replicas</c>. Null without progress.</summary>
     public string? Unit { get; init; }
 
     /// <summary>The message of the last error, or null. A recurring task keeps it after it has recovered.</summary>

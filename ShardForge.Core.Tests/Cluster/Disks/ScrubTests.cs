@@ -14,6 +14,18 @@ public sealed class ScrubTests
     private static readonly ShardForgeConfig s_config =
         new() { DataDirectory = "/data", ShardCount = 1, OperationTimeout = Patience, ScrubBytesPerSecond = null };
 
+    [Test]
+    public async Task A_pass_shows_its_progress()
+    {
+        using TempFolder folder = new();
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(s_config with { DataDirectory = folder });
+        await db.PutAsync("k", "v");
+        await db.ScrubAsync();
+
+        Assert.That((await db.Admin.GetTasksAsync()).Where(static task => task.Name == "background scrub")
+            .Select(static task => $"{task.Done} of {task.Total} {task.Unit}"), Is.EqualTo(["1 of 1 replicas"]));
+    }
+
     [TestCase("lsm", "*.sst", 40)]
     [TestCase("lsm", "*.sst", -20)]
     [TestCase("lsm", "*.sst", -300)]

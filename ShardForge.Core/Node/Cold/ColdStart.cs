@@ -51,6 +51,29 @@ internal static class ColdStart
         ColdStub? FindStub() => StubScan.Of(location.Files, location.ShardFolders, cancellationToken).Named.Values.FirstOrDefault();
     }
 
+    /// <summary>Returns the outermost directory that <see cref="CheckAsync"/> would create for a folder store, or null.</summary>
+    public static string? FindMissingFolder(ShardForgeConfig config)
+    {
+        string? missing = null;
+        for (string? at = config.ColdStorage?.Folder is { } folder ? Path.GetFullPath(folder) : null; at is not null && !Path.Exists(at);)
+            (missing, at) = (at, Path.GetDirectoryName(at));
+        return missing;
+    }
+
+    /// <summary>Removes the directories that a refused start has created. One that another node has filled meanwhile stays.</summary>
+    public static void RemoveIfEmpty(string folder)
+    {
+        try
+        {
+            Array.ForEach(Directory.GetDirectories(folder), RemoveIfEmpty);
+            Directory.Delete(folder);
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            // It was never created, or is not empty. The caller reports why the start was refused.
+        }
+    }
+
     // The name is the same at each start, so that an object which a crash has left is deleted by the next.
     private static string ProbeName(ShardForgeConfig config) =>
         $"probe-{XxHash64.HashToUInt64(Encoding.UTF8.GetBytes($"{config.ClusterName}/{config.NodeId}/{config.DataDirectory}")):x16}";

@@ -88,8 +88,14 @@ internal sealed class Scrubber(NodeCore core, OpenReplicas replicas, DiskWatch w
         {
             await threads.RunAsync($"scrub {core.NodeId}", () =>
             {
-                foreach (ShardReplica replica in replicas.Shards)
+                ShardReplica[] all = [.. replicas.Shards];
+                foreach ((int done, ShardReplica replica) in all.Index())
+                {
+                    core.Tasks.NoteProgress(TaskName, done, all.Length, "replicas");
                     Try(() => ScrubReplica(replica.Handle, pace, verified: null, cancellationToken));
+                }
+
+                core.Tasks.NoteProgress(TaskName, all.Length, all.Length, "replicas");
                 Try(() => ScrubLog(pace));
                 Try(ScrubNodeFiles);
             }).ConfigureAwait(false);

@@ -25,7 +25,7 @@ export default {
       when(settings, all => table('Settings', [
         { title: 'Setting', kind: 'wide', cell: setting => twoLines(h('b', setting.name), setting.description) },
         { title: 'Value', cell: setting => twoLines(h('code', setting.value), setting.isChanged && `Default: ${setting.default}`) },
-        { title: 'Source', cell: setting => setting.isChanged ? badge('Changed', 'info') : muted('Default') },
+        { title: 'Source', cell: setting => setting.isChanged ? badge('Changed', 'info') : muted('Configured or default') },
         { title: 'Applied', cell: setting => applied(setting, status?.value?.overview.nodes) },
         { title: 'Actions', kind: 'actions', cell: actions },
       ], all, { key: setting => setting.name }))),
