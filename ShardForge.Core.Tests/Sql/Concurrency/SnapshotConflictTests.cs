@@ -93,6 +93,36 @@ public sealed class SnapshotConflictTests
     }
 
     [Test]
+    public async Task A_change_of_the_primary_key_never_shows_rows_other_than_the_snapshots(
+        [Values("alter table keyed drop constraint keyed_pkey", "alter table keyless add primary key (id)")] string change,
+        [Values] bool isOwn, [Values("", "delete from {0} where id = 1", "insert into {0} values (3)")] string meanwhile)
+    {
+        string table = change.Split(' ')[2];
+        await _node.RunAsync("create table keyed (id int primary key); create table keyless (id int)");
+        await _node.RunAsync($"insert into {table} values (1), (2)");
+        await using ShardForgeConnection session = await _node.OpenAsync("begin isolation level repeatable read; table child; savepoint s");
+        await _node.RunAsync($"select; {meanwhile.Replace("{0}", table, StringComparison.Ordinal)}");
+        await (isOwn ? session.RunAsync(change) : _node.RunAsync(change));
+        Task<string> read = session.RunAsync($"select id from {table} order by id");
+        string state = await read.StateAsync();
+
+        Assert.That(read.IsCompletedSuccessfully ? await read : state, Is.EqualTo(isOwn && meanwhile == "" ? "1 2" : "40001"));
+        if (isOwn)
+            Assert.That(await session.RunAsync($"rollback to s; select id from {table} order by id"), Is.EqualTo("1 2"));
+    }
+
+    [Test]
+    public async Task A_primary_key_can_be_replaced_and_committed_after_rows_have_changed([Values] bool reads)
+    {
+        await _node.RunAsync("create table keyed (id int primary key); insert into keyed values (1), (2)");
+        await using ShardForgeConnection session = await _node.OpenAsync("begin isolation level repeatable read; table child");
+        await _node.RunAsync("delete from keyed where id = 1");
+        await session.RunAsync("alter table keyed drop constraint keyed_pkey; alter table keyed add primary key (id)");
+
+        Assert.That(await session.RunAsync(reads ? "table keyed" : "commit").StateAsync(), Is.EqualTo(reads ? "40001" : "done"));
+    }
+
+    [Test]
     public async Task A_reused_key_is_validated_if_its_lock_is_lost([Values("1, 30", "3, 10")] string keys)
     {
         await using ShardForgeConnection session = await BeginAsync();

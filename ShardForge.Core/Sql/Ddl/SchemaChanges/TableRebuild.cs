@@ -100,6 +100,7 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
         foreach (TableIndex index in conversion.Indexes.Where(static index => index.IsDeferrable))
             await DeferredKeys.CheckAllAsync(table, index, SnapshotAt(_store.ReadAt), context.Evaluation, _cancellation)
                 .ConfigureAwait(false);
+        await _store.SnapshotCatalog.NoteRebuiltAsync(old, table, _cancellation).ConfigureAwait(false);
         await EnterAsync(RebuildPhase.Committing).ConfigureAwait(false);
         return table;
     }

@@ -12,10 +12,13 @@ namespace ShardForge.Sql.Rows.Transactions;
 /// after the snapshot appears empty, and a newer index is maintained but not read.
 /// <para>In PostgreSQL, DDL waits for transactions that have read the table. Here it does not, so a plain SELECT after such a change keeps
 /// using the snapshot's catalog, and any other statement that needs the old rows fails with 40001.</para>
+/// <para>A change of the primary key rewrites the table here, but not in PostgreSQL, whose snapshot keeps its rows. A statement on such a
+/// table fails with 40001, unless the transaction made the change itself and no row had changed since its snapshot.</para>
 /// </remarks>
 internal sealed class SnapshotCatalog(TransactionStore store)
 {
     private readonly Dictionary<long, Table> _read = [];
+    private HashSet<long>? _aheadOfSnapshot;        // own storages whose rows were copied from a later state
     private CatalogImage? _first;
     private (CatalogImage Present, CatalogImage Seen, KeyRange[] Hidden)? _last;
     private KeyRange[] _hidden = [];
@@ -83,15 +86,40 @@ internal sealed class SnapshotCatalog(TransactionStore store)
     private static bool HasChanged(long table, CatalogImage first, CatalogImage present) => first.FindTable(table) is { } old
         && (present.FindTable(table) is not { } now || !CatalogRows.AreEqual(old, now));
 
+    private static bool HasOtherKey(Table old, Table table) => old.StorageId != table.StorageId
+        && !old.PrimaryKey.Columns.Select(static part => part.ColumnId)
+            .SequenceEqual(table.PrimaryKey.Columns.Select(static part => part.ColumnId));
+
+    /// <summary>Notes that the transaction has copied the latest rows of a table, and keeps writers out of it.</summary>
+    public async ValueTask NoteRebuiltAsync(Table old, Table table, CancellationToken cancellationToken)
+    {
+        if (store.Snapshot.IsZero || !HasOtherKey(old, table))
+            return;
+        bool isAhead = store.Schema!.IsPrivate(old) ? _aheadOfSnapshot?.Contains(old.StorageId) == true
+            : await store.Client.ExportAsync(RowSnapshot.RowsOf(old), store.Snapshot,
+                await store.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false), cancellationToken)
+                .AnyAsync(cancellationToken).ConfigureAwait(false);
+        if (isAhead)
+            (_aheadOfSnapshot ??= []).Add(table.StorageId);
+    }
+
     /// <exception cref="TransactionConflictException">The plan reads a table that was rewritten after this transaction first read
-    /// it.</exception>
+    /// it, or whose primary key has changed since the snapshot.</exception>
     public void NoteRead(IStatementAccess plan)
     {
         foreach (TableLock each in plan.TableLocks)
         {
-            if (plan.Catalog.FindTable(each.Id) is not { } table || store.Schema?.IsPrivate(table) == true)
+            if (plan.Catalog.FindTable(each.Id) is not { } table)
                 continue;
-            if (!_read.TryAdd(table.Id, table) && WasRewritten(_read[table.Id], table))
+            bool isOwn = store.Schema?.IsPrivate(table) == true;
+            if (isOwn ? _aheadOfSnapshot?.Contains(table.StorageId) == true
+                : _first?.FindTable(table.Id) is { } old && HasOtherKey(old, table))
+            {
+                throw new TransactionConflictException(
+                    $"The primary key of table \"{table.Name}\" has changed since the transaction's snapshot. Nothing was written.");
+            }
+
+            if (!isOwn && !_read.TryAdd(table.Id, table) && WasRewritten(_read[table.Id], table))
                 throw Changed(table);
         }
     }
