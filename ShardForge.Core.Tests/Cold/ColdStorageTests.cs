@@ -1,5 +1,7 @@
 using System.Data.Common;
 using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Admin;
 using ShardForge.Backup;
 using ShardForge.Hosting;
@@ -101,6 +103,38 @@ public sealed class ColdStorageTests
         config = config with { ColdStorage = new() { Folder = Path.Combine(parent, "cold", "orders") } };
         await Assert.ThatAsync(() => ShardForgeCluster.OpenAsync(config), Throws.InstanceOf<ConfigurationException>());
         Assert.That(Directory.GetFileSystemEntries(parent), Is.Empty);
+    }
+
+    [Test]
+    public async Task A_refused_start_keeps_the_empty_folders_beside_its_cold_storage()
+    {
+        using TempFolder data = new(), parent = new();
+        ShardForgeConfig config = new() { DataDirectory = data, ShardCount = 1 };
+        await using ShardForgeCluster holder = await ShardForgeCluster.OpenAsync(config);
+        string other = Path.Combine(parent, "new", "node-2", "shards");
+
+        // The start is refused at the data directory's lock, which it takes after it has created the network's logger.
+        config = config with { ColdStorage = new() { Folder = Path.Combine(parent, "new", "cold") } };
+        using NetworkLoggerHook loggers = new(() => Directory.CreateDirectory(other));
+        config = config with { LoggerFactory = loggers };
+        await Assert.ThatAsync(() => ShardForgeCluster.OpenAsync(config), Throws.InstanceOf<ConfigurationException>());
+        Assert.That((Directory.Exists(other), Directory.Exists(config.ColdStorage.Folder)), Is.EqualTo((true, false)));
+    }
+
+    private sealed class NetworkLoggerHook(Action onCreate) : ILoggerFactory
+    {
+        public ILogger CreateLogger(string categoryName)
+        {
+            if (categoryName == "ShardForge.Network")
+                onCreate();
+            return NullLogger.Instance;
+        }
+
+        public void AddProvider(ILoggerProvider provider) => throw new NotSupportedException();
+
+        public void Dispose()
+        {
+        }
     }
 
     [Test]

@@ -126,14 +126,14 @@ internal sealed class NodeCore
     /// <param name="cancellationToken">Cancels the start.</param>
     public async Task StartAsync(Func<Timestamp?> oldestOpenSnapshot, CancellationToken cancellationToken)
     {
-        string? newColdFolder = ColdStart.FindMissingFolder(Config);
+        List<string> newColdFolders = ColdStart.FindMissingFolders(Config);
         try
         {
             await StartPartsAsync(oldestOpenSnapshot, cancellationToken).ConfigureAwait(false);
         }
-        catch (ConfigurationException) when (newColdFolder is not null)
+        catch (ConfigurationException)
         {
-            ColdStart.RemoveIfEmpty(newColdFolder);
+            ColdStart.RemoveIfEmpty(newColdFolders);
             throw;
         }
     }

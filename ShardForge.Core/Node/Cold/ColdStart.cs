@@ -51,26 +51,30 @@ internal static class ColdStart
         ColdStub? FindStub() => StubScan.Of(location.Files, location.ShardFolders, cancellationToken).Named.Values.FirstOrDefault();
     }
 
-    /// <summary>Returns the outermost directory that <see cref="CheckAsync"/> would create for a folder store, or null.</summary>
-    public static string? FindMissingFolder(ShardForgeConfig config)
+    /// <summary>Returns the directories that <see cref="CheckAsync"/> would create for a folder store, innermost first.</summary>
+    public static List<string> FindMissingFolders(ShardForgeConfig config)
     {
-        string? missing = null;
-        for (string? at = config.ColdStorage?.Folder is { } folder ? Path.GetFullPath(folder) : null; at is not null && !Path.Exists(at);)
-            (missing, at) = (at, Path.GetDirectoryName(at));
+        List<string> missing = [];
+        string? at = config.ColdStorage?.Folder is { } folder ? Path.GetFullPath(folder) : null;
+        for (; at is not null && !Path.Exists(at); at = Path.GetDirectoryName(at))
+            missing.Add(at);
         return missing;
     }
 
-    /// <summary>Removes the directories that a refused start has created. One that another node has filled meanwhile stays.</summary>
-    public static void RemoveIfEmpty(string folder)
+    /// <summary>Removes the directories that a refused start has created, unless another node has put something into them.</summary>
+    public static void RemoveIfEmpty(List<string> folders)
     {
         try
         {
-            Array.ForEach(Directory.GetDirectories(folder), RemoveIfEmpty);
-            Directory.Delete(folder);
+            // The probe leaves directories in the store's own folder. Those beside that folder belong to others.
+            if (folders is [string store, ..] && Directory.Exists(store))
+                Array.ForEach(Directory.GetDirectories(store), static inner => RemoveIfEmpty([inner]));
+            foreach (string folder in folders.Where(Directory.Exists))
+                Directory.Delete(folder);
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
-            // It was never created, or is not empty. The caller reports why the start was refused.
+            // It is not empty, so its parents stay too. The caller reports why the start was refused.
         }
     }
 
