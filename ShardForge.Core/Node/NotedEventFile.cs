@@ -30,7 +30,7 @@ internal sealed class NotedEventFile : IAsyncDisposable
             if (MetadataFile.TryLoad(files, _path, Magic) is { } json)
                 history.RestoreNoted(JsonSerializer.Deserialize(json, EventJson.Default.ListNotedEvent)!);
         }
-        catch (Exception error) when (error is CorruptionException or IOException)
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException or ShardForgeException)
         {
             // The other nodes have seen most of these events too, and the next save replaces the file.
         }
