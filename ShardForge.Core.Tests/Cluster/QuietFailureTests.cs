@@ -67,6 +67,36 @@ public sealed class QuietFailureTests
     }
 
     [Test]
+    public async Task Old_backups_that_cannot_be_removed_are_reported()
+    {
+        SkippingTime time = new();
+        MemoryStore store = new();
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
+        {
+            ShardCount = 1,
+            OperationTimeout = Patience,
+            TimeProvider = time,
+            BackupStores = new Dictionary<string, BackupStoreOptions> { ["main"] = new() { Store = store } },
+        });
+        await db.PutAsync("k", "v");
+        await db.Settings.SetAsync(ClusterSetting.BackupRetention, TimeSpan.FromHours(1));
+        await db.Settings.SetAsync(ClusterSetting.BackupStore, "main");
+        await db.Admin.BackupNowAsync(full: true);
+        await db.Admin.BackupNowAsync(full: true);
+        store.Writing = static (name, bytes) =>
+            name.Contains("/pruned/", StringComparison.Ordinal) ? throw new IOException("Pruning is forbidden.") : Task.FromResult(bytes);
+        time.Skip(2 * 3_600);
+        await db.Admin.BackupNowAsync(full: true);
+
+        Assert.That((await db.UntilProblemAsync(HealthProblemKinds.TaskFailing)).Text,
+            Does.Contain("could not remove old backups").And.Contain("Pruning is forbidden."));
+        store.Writing = null;
+        time.Skip(1);
+        await db.Admin.BackupNowAsync(full: true);
+        await TestData.UntilAsync(() => db.FindProblem(HealthProblemKinds.TaskFailing) is null, Patience, "the problem is gone");
+    }
+
+    [Test]
     public async Task A_transaction_that_stays_open_for_hours_holds_history()
     {
         SkippingTime time = new();
