@@ -106,7 +106,7 @@ public sealed class SnapshotConflictTests
         Task<string> read = session.RunAsync($"select id from {table} order by id");
         string state = await read.StateAsync();
 
-        Assert.That(read.IsCompletedSuccessfully ? await read : state, Is.EqualTo(isOwn && meanwhile == "" ? "1 2" : "40001"));
+        Assert.That(read.IsCompletedSuccessfully ? await read : state, Is.EqualTo(isOwn && meanwhile.Length == 0 ? "1 2" : "40001"));
         if (isOwn)
             Assert.That(await session.RunAsync($"rollback to s; select id from {table} order by id"), Is.EqualTo("1 2"));
     }
