@@ -22,6 +22,10 @@ internal interface IExecutorSession : IRowsSession
     /// <summary>Plans the statement that checks a foreign key or carries out its action.</summary>
     IRunnablePlan Plan(Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters);
 
+    /// <summary>Calls a trigger function, and returns the fields of the row that it returns, or null for NULL.</summary>
+    /// <remarks>The rows have the fields of <see cref="TriggerCall.RowType"/>, are null where absent, and are not changed.</remarks>
+    ValueTask<SqlValue[]?> CallTriggerAsync(TriggerCall call, SqlValue[]? oldRow, SqlValue[]? newRow, StatementRun run);
+
     /// <summary>Cancels the statement of a session on any node, or ends the session. Returns whether the session was found.</summary>
     Task<bool> SignalAsync(ServerView server, int processId, bool terminates, CancellationToken cancellationToken);
 

@@ -52,6 +52,9 @@ internal sealed partial class SqlSession
         Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters) =>
         StatementPlan.Create(statement, catalog, evaluation, parameters);
 
+    ValueTask<SqlValue[]?> IExecutorSession.CallTriggerAsync(TriggerCall call, SqlValue[]? oldRow, SqlValue[]? newRow, StatementRun run) =>
+        throw SqlException.NotSupported("A trigger function");
+
     Task<bool> IExecutorSession.SignalAsync(ServerView server, int processId, bool terminates, CancellationToken cancellationToken) =>
         IsObserver ? throw RefuseAction(terminates ? "pg_terminate_backend" : "pg_cancel_backend")
         : Engine.Clients.SignalAsync(server, processId, terminates ? ClientSignal.Terminate : ClientSignal.Cancel, cancellationToken);

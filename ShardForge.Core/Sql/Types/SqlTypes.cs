@@ -160,6 +160,7 @@ internal static class SqlTypes
     // Pseudo-types, for anonymous records and function signatures. No column can have them.
     public static readonly SqlType Record = Of("record", 2249, 2287, TypeCategory.Pseudo, new RecordFormat());
     public static readonly SqlType Void = Of("void", 2278, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
+    public static readonly SqlType Trigger = Of("trigger", 2279, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType Any = Of("any", 2276, 0, TypeCategory.Pseudo, new TextFormat(), "\"any\"", 4);
     public static readonly SqlType AnyElement = Of("anyelement", 2283, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyArray = Of("anyarray", 2277, 0, TypeCategory.Pseudo, new TextFormat());
@@ -177,7 +178,7 @@ internal static class SqlTypes
         Timestamp, TimestampTz, Interval, TimeTz, Bit, VarBit, Numeric, RegClass, RegType, Uuid, Jsonb, JsonPath, RegNamespace, RegRole,
         RegProcedure, RegCollation, Int2Vector, OidVector, NodeTree, AclItem,
         Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr,
-        Record, Void, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
+        Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
     ];
 
     public static IReadOnlyList<SqlType> WithArrays { get; } = [.. All, .. Arrays()];

@@ -133,7 +133,6 @@ internal static class TypeRelations
     private static uint OidOf(string type) => type switch
     {
         "cstring" => 2_275,
-        "trigger" => 2_279,
         "internal" => 2_281,
         _ => SqlTypes.TryGet(type, out SqlType? found) ? found.Oid : 0,
     };
