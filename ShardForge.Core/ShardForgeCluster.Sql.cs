@@ -31,24 +31,39 @@ public sealed partial class ShardForgeCluster
     /// </summary>
     public EndPoint? PostgresEndPoint => _postgres?.EndPoint;
 
+    /// <summary>
+    /// A connection string with which Npgsql, and so Entity Framework Core and other PostgreSQL libraries, reach this node without a port
+    /// or a password. It connects as the superuser <c>shardforge</c>, and is valid until the node is disposed.
+    /// </summary>
+    /// <remarks>
+    /// The first use opens a Unix socket in a new temporary directory, which only the user of this process can enter and which disposal
+    /// removes. It needs no <see cref="ShardForgeConfig.Postgres"/> listener. A connection waits up to 50 seconds for the cluster to become
+    /// ready.
+    /// </remarks>
+    /// <exception cref="IOException">No temporary directory is writable and has a path that is short enough for a socket.</exception>
+    /// <exception cref="PlatformNotSupportedException">The operating system has no Unix sockets.</exception>
+    /// <example><code>
+    /// services.AddDbContext&lt;Library&gt;(options => options.UseNpgsql(db.ConnectionString));
+    /// </code></example>
+    public string ConnectionString => PrivateListener.Start();
+
+    internal PrivateListener PrivateListener { get; }
+
+    private ILogger CreateSqlLogger() => (_node.Config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Sql");
+
     private void StartPostgres()
     {
         if (_node.Config.Postgres is not { } options)
             return;
-        ILogger logger = (_node.Config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Sql");
         using (ExecutionContext.SuppressFlow())
-            _postgres = PostgresListener.Start(new ListenerContext(options, _node.Sql, WaitUntilReadyAsync, logger));
+            _postgres = PostgresListener.Start(new ListenerContext(options, _node.Sql, WaitUntilReadyAsync, CreateSqlLogger()));
     }
 
     /// <summary>
-    /// Stops the PostgreSQL listener. With <paramref name="isKill"/>, connections are dropped without a message, as in a crash.
+    /// Stops the PostgreSQL listeners. With <paramref name="isKill"/>, connections are dropped without a message, as in a crash.
     /// </summary>
-    internal ValueTask StopPostgresAsync(bool isKill)
-    {
-        if (isKill)
-            _postgres?.DropClients();
-        return _postgres?.DisposeAsync() ?? default;
-    }
+    internal async ValueTask StopPostgresAsync(bool isKill) =>
+        await Task.WhenAll(_postgres?.StopAsync(isKill) ?? Task.CompletedTask, PrivateListener.StopAsync(isKill)).ConfigureAwait(false);
 
     /// <summary>Stops the listener before the node, so that clients are told why and their transactions end cleanly.</summary>
     private async Task StopAsync()

@@ -3,6 +3,7 @@ using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Node;
 using ShardForge.Replication.Protocol;
+using ShardForge.Sql.PgWire;
 using ShardForge.Transactions;
 
 namespace ShardForge;
@@ -31,12 +32,13 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     private readonly StoreClient _client;
     private readonly CallMeter _calls;
 
-    private ShardForgeCluster(NodeRuntime node)
+    private ShardForgeCluster(NodeRuntime node, PrivateSocketDirectory? socket)
     {
         _node = node;
         _client = node.Client;
         Settings = new SettingsRegistry(node.Settings);
         _calls = node.Client.Context.Instruments.Calls;
+        PrivateListener = new PrivateListener(node.Config.Postgres, socket, node.Sql, WaitUntilReadyAsync, CreateSqlLogger());
     }
 
     /// <summary>The id of this node.</summary>
@@ -78,7 +80,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     internal static async Task<ShardForgeCluster> OpenWithoutWaitAsync(
         ShardForgeConfig config, NodeEnvironment environment, CancellationToken cancellationToken)
     {
-        ShardForgeCluster cluster = new(await NodeRuntime.OpenAsync(config, environment, cancellationToken).ConfigureAwait(false));
+        ShardForgeCluster cluster = new(
+            await NodeRuntime.OpenAsync(config, environment, cancellationToken).ConfigureAwait(false), environment.PrivateSocket);
         try
         {
             cluster.StartPostgres();

@@ -1,9 +1,12 @@
+using System.Data.Common;
 using System.Diagnostics.Metrics;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using ShardForge.Node;
+using ShardForge.Sql;
 
 namespace ShardForge.Hosting;
 
@@ -11,8 +14,9 @@ namespace ShardForge.Hosting;
 public static class ShardForgeServiceCollectionExtensions
 {
     /// <summary>
-    /// Registers one node: <see cref="ShardForgeCluster"/>, <see cref="ITransactionalStore"/> and <see cref="IKeyValueStore"/> as
-    /// singletons, opened and stopped with the host.
+    /// Registers one node: <see cref="ShardForgeCluster"/>, <see cref="ITransactionalStore"/>, <see cref="IKeyValueStore"/> and
+    /// <see cref="ShardForgeDataSource"/> as singletons, opened and stopped with the host. The data source is also the
+    /// <see cref="DbDataSource"/>, unless the application has registered one before.
     /// </summary>
     /// <param name="services">The application's services.</param>
     /// <param name="config">The node's settings. Without a <see cref="ShardForgeConfig.LoggerFactory"/> it gets the application's.</param>
@@ -72,6 +76,8 @@ public static class ShardForgeServiceCollectionExtensions
             WithDefaults(configure(provider), provider), NodeEnvironment.Default with { Meters = provider.GetService<IMeterFactory>() }));
         services.AddSingleton<IKeyValueStore>(static provider => provider.GetRequiredService<ShardForgeCluster>());
         services.AddSingleton<ITransactionalStore>(static provider => provider.GetRequiredService<ShardForgeCluster>());
+        services.AddSingleton(static provider => provider.GetRequiredService<ShardForgeCluster>().Sql);
+        services.TryAddSingleton<DbDataSource>(static provider => provider.GetRequiredService<ShardForgeDataSource>());
         services.AddSingleton<IHostedService>(provider =>
             new NodeHostedService(provider, options ?? new ShardForgeHostingOptions()));
         return services;

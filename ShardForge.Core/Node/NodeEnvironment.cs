@@ -1,6 +1,7 @@
 using System.Diagnostics.Metrics;
 using ShardForge.Common;
 using ShardForge.Network;
+using ShardForge.Sql.PgWire;
 
 namespace ShardForge.Node;
 
@@ -50,4 +51,7 @@ internal sealed record NodeEnvironment
 
     /// <summary>The idle time after which a peer connection is considered dead and closed, or null for the default.</summary>
     public TimeSpan? SilenceAlarm { get; init; }
+
+    /// <summary>The directory of the private socket if it outlives the node, as in a test cluster. Null gives the node its own.</summary>
+    public PrivateSocketDirectory? PrivateSocket { get; init; }
 }

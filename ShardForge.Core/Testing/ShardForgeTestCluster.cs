@@ -4,6 +4,7 @@ using ShardForge.Common;
 using ShardForge.Network;
 using ShardForge.Node;
 using ShardForge.Routing;
+using ShardForge.Sql.PgWire;
 using ShardForge.Testing.Network;
 
 namespace ShardForge.Testing;
@@ -67,6 +68,14 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     /// <exception cref="InvalidOperationException">The node is down.</exception>
     public ShardForgeCluster this[int node] => At(node).Cluster
         ?? throw new InvalidOperationException($"Node {node} is down. Restart it first.");
+
+    /// <summary>
+    /// An Npgsql connection string that lists all present nodes. A new connection goes to the first one that is up, so the code under test
+    /// continues after a kill. Use a node's <see cref="ShardForgeCluster.ConnectionString"/> to stay with that node, also over a restart.
+    /// </summary>
+    /// <exception cref="IOException">No temporary directory is writable and has a path that is short enough for a socket.</exception>
+    public string ConnectionString =>
+        PrivateListener.ConnectionStringOf(_nodes.Select(static node => node.OpenSocket()), _nodes[0].DatabaseName);
 
     internal NetworkFaults Faults => _faults;
 
@@ -230,6 +239,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         if (Interlocked.Exchange(ref _disposed, 1) != 0)
             return;
         await Task.WhenAll(_nodes.Select(static node => node.EndAsync(EndOfNode.Dispose))).ConfigureAwait(false);
+        foreach (TestNode node in _nodes)
+            node.Socket.Dispose();
         if (_folder is not null && Directory.Exists(_folder))
             Directory.Delete(_folder, recursive: true);
     }
@@ -343,6 +354,26 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
 
         public ShardForgeCluster? Cluster => _cluster;
 
+        public PrivateSocketDirectory Socket { get; } = new();
+
+        public string DatabaseName { get; private set; } = config.ClusterName;
+
+        /// <summary>Returns the directory of the node's private socket. A node that is down opens the socket when it restarts.</summary>
+        public string OpenSocket()
+        {
+            string directory = Socket.GetOrCreate();
+            try
+            {
+                _cluster?.PrivateListener.Start();
+            }
+            catch (ObjectDisposedException)
+            {
+                // The node has just gone down.
+            }
+
+            return directory;
+        }
+
         public async Task OpenAsync(CancellationToken cancellationToken)
         {
             await _turn.WaitAsync(cancellationToken).ConfigureAwait(false);
@@ -356,6 +387,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     StorageEngine = owner._options.StorageEngineOf?.Invoke(index) ?? config.StorageEngine,
                 };
                 labelled = owner._options.Configure?.Invoke(index, labelled) ?? labelled;
+                DatabaseName = labelled.ClusterName;
                 _cluster = await ShardForgeCluster.OpenWithoutWaitAsync(labelled, new NodeEnvironment
                 {
                     FileSystem = files,
@@ -368,7 +400,10 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     DiskReserveBytes = DiskReserveBytes,
                     SilenceAlarm = owner._options.ElectionTimeout * 5,
                     ColdRound = TimeSpan.FromMilliseconds(100),
+                    PrivateSocket = Socket,
                 }, cancellationToken).ConfigureAwait(false);
+                if (Socket.IsCreated)
+                    _cluster.PrivateListener.Start();
                 _cluster.Node.ReloadElectionSlack();      // the delay may have changed while the node was opening
             }
             finally

@@ -1,10 +1,12 @@
 // snippet: ef-program
-using System.Net;
-using System.Security.Cryptography;
 using Microsoft.EntityFrameworkCore;
-using ShardForge;
-using ShardForge.Sql;
 // end
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+// snippet: ef-program
+using ShardForge;
+// end
+using ShardForge.Hosting;
 
 namespace ShardForge.Samples;
 
@@ -14,14 +16,8 @@ public static class LibraryProgram
     public static async Task RunAsync()
     {
         // snippet: ef-program
-        string password = RandomNumberGenerator.GetHexString(32);       // only this process needs it
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
-        {
-            DataDirectory = "data",
-            Postgres = new PostgresListenerOptions { EndPoint = new IPEndPoint(IPAddress.Loopback, 0), AdministratorPassword = password },
-        });
-
-        await using Library library = new($"Host={node.PostgresEndPoint};Username=shardforge;Password={password};Database=postgres");
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = "data" });
+        await using Library library = new(db.ConnectionString);
         await library.Database.MigrateAsync();
         library.Books.Add(new Book { Title = "Frankenstein", Year = 1818 });
         await library.SaveChangesAsync();
@@ -29,4 +25,15 @@ public static class LibraryProgram
             Console.WriteLine($"{book.Id}: {book.Title} ({book.Year})");
         // end
     }
+
+    public static void Register(HostApplicationBuilder builder)
+    {
+        // snippet: ef-host
+        builder.Services.AddShardForge(builder.Configuration);
+        builder.Services.AddDbContext<Shop>((services, options) =>
+            options.UseNpgsql(services.GetRequiredService<ShardForgeCluster>().ConnectionString));
+        // end
+    }
+
+    private sealed class Shop(DbContextOptions<Shop> options) : DbContext(options);
 }

@@ -8,14 +8,14 @@ namespace ShardForge.Sql.PgWire;
 internal sealed partial class ListenerContext(
     PostgresListenerOptions options, SqlEngine engine, Func<CancellationToken, Task> waitUntilReady, ILogger logger)
 {
-    // How long a login waits for the cluster to become ready. A single node is ready sooner than this.
-    private static readonly TimeSpan s_readyLimit = TimeSpan.FromSeconds(1);
-
     private readonly Lock _gate = new();
     private volatile bool _isReady;
     private int _count, _superuserCount;
 
     public PostgresListenerOptions Options { get; } = options;
+
+    /// <summary>How long a login waits for the cluster to become ready. A single node is ready sooner than the default.</summary>
+    public TimeSpan ReadyLimit { get; init; } = TimeSpan.FromSeconds(1);
 
     public SqlEngine Engine { get; } = engine;
 
@@ -27,12 +27,12 @@ internal sealed partial class ListenerContext(
 
     public ClientLogin Login { get; } = new(options, engine);
 
-    /// <summary>Whether every shard has had a leader since the node was opened. Waits briefly if not.</summary>
+    /// <summary>Whether every shard has had a leader since the node was opened. Waits for a while if not.</summary>
     public async ValueTask<bool> IsReadyAsync(CancellationToken cancellationToken)
     {
         if (_isReady)
             return true;
-        using CancellationTokenSource clock = new(s_readyLimit, TimeProvider);
+        using CancellationTokenSource clock = new(ReadyLimit, TimeProvider);
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, cancellationToken);
         try
         {

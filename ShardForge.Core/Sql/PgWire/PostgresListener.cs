@@ -34,13 +34,17 @@ internal sealed class PostgresListener : IAsyncDisposable
     /// <summary>The bound address, with the actual port if port 0 was configured.</summary>
     public EndPoint EndPoint { get; private set; } = null!;
 
+    /// <summary>Listens on the configured addresses, or only on the Unix socket at <paramref name="privatePath"/>.</summary>
     /// <exception cref="ConfigurationException">An address cannot be bound.</exception>
-    public static PostgresListener Start(ListenerContext context)
+    public static PostgresListener Start(ListenerContext context, string? privatePath = null)
     {
         PostgresListener listener = new(context);
         try
         {
-            listener.Bind();
+            if (privatePath is null)
+                listener.Bind();
+            else
+                listener.BindUnix(privatePath);
         }
         catch
         {
@@ -63,11 +67,13 @@ internal sealed class PostgresListener : IAsyncDisposable
         Bind(socket, address, nameof(PostgresListenerOptions.EndPoint));
         EndPoint = socket.LocalEndPoint!;
 
-        string? path = _context.Options.FindUnixPath(((IPEndPoint)EndPoint).Port);
-        if (path is null)
-            return;
+        if (_context.Options.FindUnixPath(((IPEndPoint)EndPoint).Port) is { } path)
+            BindUnix(path);
+    }
 
-        // We own the TCP port, so an existing socket file was left by a node that was killed.
+    private void BindUnix(string path)
+    {
+        // We own the TCP port or the directory, so an existing socket file was left by a node that was killed.
         File.Delete(path);
         Socket local = new(AddressFamily.Unix, SocketType.Stream, ProtocolType.Unspecified);
         _sockets.Add(local);
@@ -144,17 +150,19 @@ internal sealed class PostgresListener : IAsyncDisposable
             waiting.List?.Remove(waiting);
     }
 
-    public void DropClients()
+    /// <summary>Stops the listener. With <paramref name="isKill"/>, connections are dropped without a message, as in a crash.</summary>
+    public Task StopAsync(bool isKill)
     {
-        foreach (ClientConnection client in _clients.Keys)
+        foreach (ClientConnection client in isKill ? _clients.Keys : [])
             client.Drop();
+        return DisposeAsync().AsTask();
     }
 
     private void CloseSockets()
     {
         foreach (Socket socket in _sockets)
             socket.Dispose();
-        if (_unixPath is not null)
+        if (File.Exists(_unixPath))
             File.Delete(_unixPath);
     }
 

@@ -1,0 +1,92 @@
+using System.Data.Common;
+using System.Runtime.Versioning;
+using Microsoft.Extensions.DependencyInjection;
+using Npgsql;
+using ShardForge.Hosting;
+using ShardForge.Sql.PgWire;
+using ShardForge.Testing;
+
+namespace ShardForge.Tests.Sql.Wire;
+
+[Parallelizable(ParallelScope.All)]
+public sealed class PrivateSocketTests
+{
+    [Test]
+    [Platform("Linux")]
+    [SupportedOSPlatform("linux")]
+    public async Task Each_node_has_a_socket_that_only_its_user_reaches_and_that_disposal_removes()
+    {
+        await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, ClusterName = "a" });
+        await using ShardForgeCluster other = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, ClusterName = "b" });
+        string[] asked = await Task.WhenAll(Enumerable.Range(0, 8).Select(_ => Task.Run(() => first.ConnectionString)));
+        string directory = new NpgsqlConnectionStringBuilder(asked[0]).Host!;
+
+        Assert.That(asked, Is.All.EqualTo(asked[0]));
+        Assert.That(first.PostgresEndPoint, Is.Null);
+        Assert.That(File.GetUnixFileMode(directory), Is.EqualTo(UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.UserExecute));
+        Assert.That(await QueryAsync(first.ConnectionString, "select current_database()"), Is.EqualTo("a"));
+        Assert.That(await QueryAsync(other.ConnectionString, "select current_database()"), Is.EqualTo("b"));
+
+        await first.DisposeAsync();
+        Assert.That(directory, Does.Not.Exist);
+        Assert.That(() => first.ConnectionString, Throws.InstanceOf<ObjectDisposedException>());
+
+        // A cleaner of the temporary directory does not keep a node from stopping.
+        Directory.Delete(new NpgsqlConnectionStringBuilder(other.ConnectionString).Host!, recursive: true);
+        await other.DisposeAsync();
+    }
+
+    [Test]
+    [Platform("Linux")]
+    public void A_temporary_directory_that_cannot_hold_the_socket_is_passed_over()
+    {
+        DirectoryInfo root = Directory.CreateTempSubdirectory("shardforge-");
+        try
+        {
+            string[] unfit = [root.CreateSubdirectory(new string('x', 90)).FullName, Path.Combine(root.FullName, "missing")];
+            using PrivateSocketDirectory found = new([.. unfit, "/tmp"]);
+            using PrivateSocketDirectory none = new(unfit);
+            Assert.That(Path.GetDirectoryName(found.GetOrCreate()), Is.EqualTo("/tmp"));
+            Assert.That(none.GetOrCreate, Throws.InstanceOf<IOException>().With.Message.Contains("TMPDIR"));
+        }
+        finally
+        {
+            root.Delete(recursive: true);
+        }
+    }
+
+    [Test]
+    public async Task A_test_cluster_fails_over_and_its_nodes_keep_their_addresses()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        (string any, string first) = (cluster.ConnectionString, cluster[0].ConnectionString);
+        await QueryAsync(any, "create table t as select 7 as n");
+
+        await cluster.KillAsync(0);
+        Assert.That(await QueryAsync(any, "select n from t"), Is.EqualTo(7), $"seed {cluster.Seed}");
+
+        await cluster.RestartAsync(0);
+        Assert.That(await QueryAsync(first, "select n from t"), Is.EqualTo(7), $"seed {cluster.Seed}");
+
+        await cluster.DisposeAsync();
+        Assert.That(new NpgsqlConnectionStringBuilder(any).Host!.Split(',').Where(Directory.Exists), Is.Empty);
+    }
+
+    [Test]
+    public async Task A_host_provides_the_data_source_and_accepts_connections_before_it_has_started()
+    {
+        await using ServiceProvider services =
+            new ServiceCollection().AddShardForge(new ShardForgeConfig { ShardCount = 1 }).BuildServiceProvider();
+        await QueryAsync(services.GetRequiredService<ShardForgeCluster>().ConnectionString, "create table t as select 7 as n");
+
+        await using DbCommand command = services.GetRequiredService<DbDataSource>().CreateCommand("select n from t");
+        Assert.That(await command.ExecuteScalarAsync(), Is.EqualTo(7));
+    }
+
+    private static async Task<object?> QueryAsync(string connectionString, string text)
+    {
+        await using NpgsqlDataSource source = NpgsqlDataSource.Create(connectionString);
+        await using NpgsqlCommand command = source.CreateCommand(text);
+        return await command.ExecuteScalarAsync();
+    }
+}
