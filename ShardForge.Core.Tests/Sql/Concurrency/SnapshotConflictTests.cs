@@ -112,6 +112,29 @@ public sealed class SnapshotConflictTests
     }
 
     [Test]
+    public async Task A_primary_key_that_another_session_has_replaced_does_not_empty_the_snapshot()
+    {
+        await _node.RunAsync("create table keyed (id int primary key); insert into keyed values (1), (2)");
+        await using ShardForgeConnection session = await _node.OpenAsync("begin isolation level repeatable read; table child");
+        await _node.RunAsync("alter table keyed drop constraint keyed_pkey; alter table keyed add primary key (id)");
+
+        Assert.That(await session.RunAsync("table keyed").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [TestCase(7, "0 9")]
+    [TestCase(0, "40001")]
+    public async Task Where_current_of_tells_the_two_rows_of_a_reused_key_apart(int fetched, string expected)
+    {
+        await using ShardForgeConnection session = await BeginAsync();
+        await _node.RunAsync("delete from t where id = 1");
+        await session.RunAsync($"insert into t values (1, 10, 7); declare c cursor for select from t where id = 1 and n = {fetched}");
+        await session.RunAsync("move c");
+        string state = await session.RunAsync("update t set n = 9 where current of c").StateAsync();
+
+        Assert.That(state == "done" ? await session.RunAsync("select n from t where id = 1 order by n") : state, Is.EqualTo(expected));
+    }
+
+    [Test]
     public async Task A_primary_key_can_be_replaced_and_committed_after_rows_have_changed([Values] bool reads)
     {
         await _node.RunAsync("create table keyed (id int primary key); insert into keyed values (1), (2)");

@@ -17,7 +17,8 @@ namespace ShardForge.Tests.Sql.Security;
 public sealed class PrivilegeTests
 {
     [Test]
-    public async Task Roles_and_owners_behave_as_in_PostgreSQL([Values("RoleGrants", "Owners", "SchemaUsage")] string name)
+    public async Task Roles_and_owners_behave_as_in_PostgreSQL(
+        [Values("RoleGrants", "Owners", "SchemaUsage", "UnreadRelations")] string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

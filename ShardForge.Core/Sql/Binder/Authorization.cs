@@ -59,9 +59,12 @@ internal static class Authorization
         if (wanted != Privileges.Select)
             wanted &= ~Privileges.Select;
         if (s_ofRows.Any(one => wanted.HasFlag(one) && !security.MayAnyColumn(user, relation, one)))
-            throw Denied(relation);
+            DeferredDenial.Raise(plan.Denial, Denied(relation));
         foreach ((int id, ScopeColumn column) in used.Columns)
+        {
             column.PermissionError = security.May(user, relation, Privileges.Select, id) ? null : $"permission denied for {relation}";
+            column.Denial = plan.Denial;
+        }
     }
 
     /// <summary>Checks a privilege on a column that a statement assigns, or that ON CONFLICT compares.</summary>
@@ -77,7 +80,7 @@ internal static class Authorization
     {
         if (ReaderOf(plan) is { } user && plan.Catalog.Objects.TryGetRelation(oid, out RelationEntry? relation)
             && !plan.Catalog.Security.MayAnyColumn(user, NamedObject.Of(relation), wanted))
-            throw Denied(NamedObject.Of(relation));
+            DeferredDenial.Raise(plan.Denial, Denied(NamedObject.Of(relation)));
     }
 
     /// <summary>

@@ -50,6 +50,9 @@ internal abstract class BindContext
 
     public bool LocksRows { get; set; }
 
+    /// <summary>Collects the privilege errors of the CTE that is being bound, or is null if they are thrown at once.</summary>
+    public DeferredDenial? Denial { get; set; }
+
     /// <summary>
     /// Takes one unit from the replanning budget, and returns false once it is spent. Nested subqueries multiply the plans that are tried,
     /// so conditions are pushed down only a limited number of times.

@@ -61,7 +61,8 @@ internal sealed class ExpressionBinder
 
     private BoundExpression BindAsWritten(Expression expression, Scope scope) => expression switch
     {
-        ColumnReference column => BindName(column, scope) ?? throw scope.Missing(column.Parts, column.Position),
+        ColumnReference column => BindName(column, scope) ?? AttributeNotation.TryBind(_plan, column, scope)
+            ?? throw scope.Missing(column.Parts, column.Position),
         AllColumns all => new RowBinder(_plan).TryBindWhole(all.Qualifier, all.Position, scope, hasStar: true)
             ?? BindVariable(all.Qualifier, all.Position)
             ?? throw scope.Missing([.. all.Qualifier, "*"], all.Position),
@@ -95,8 +96,7 @@ internal sealed class ExpressionBinder
         GreatestLeastExpression extreme => BindExtreme(extreme, scope),
         ArrayConstructor array => BindArray(array, scope),
         ArrayElement or ArraySlice => new SubscriptBinder(_plan).Bind(expression, scope),
-        FieldSelection selection =>
-            new RowBinder(_plan).BindField(Bind(selection.Operand, scope), selection.Field, selection.Position, offset: 1),
+        FieldSelection selection => new RowBinder(_plan).BindSelection(selection, scope),
         BitStringLiteral bits => new ConstantValue(SqlTypes.Bit, BitFormat.Parse(bits)),
         RowConstructor row => new RowBinder(_plan).Bind(row, scope),
         CollateExpression collate => BindCollate(collate, scope),

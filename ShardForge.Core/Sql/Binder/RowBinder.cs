@@ -56,6 +56,18 @@ internal sealed class RowBinder(BindContext plan)
         BoundExpression Read(ScopeColumn column) => scope.ReadForWholeRow(owner, table, column, position);
     }
 
+    /// <summary>Binds <c>(value).name</c>, which selects a field or else calls a function.</summary>
+    public BoundExpression BindSelection(FieldSelection selection, Scope scope)
+    {
+        int firstSubquery = scope.Subqueries.Count;
+        BoundExpression row = plan.Expressions.Bind(selection.Operand, scope);
+        if (FindField(row, selection.Field) is not null || FindViewFields(row) is not null)
+            return BindField(row, selection.Field, selection.Position, offset: 1);
+        scope.Subqueries.RemoveRange(firstSubquery, scope.Subqueries.Count - firstSubquery);
+        return AttributeNotation.TryBind(plan, selection.Operand, selection.Field, scope)
+            ?? GetField(row, selection.Field, selection.Position);
+    }
+
     /// <summary>
     /// Binds a field selection. The field's name is <paramref name="offset"/> tokens after <paramref name="position"/>, which a rename
     /// needs to know.

@@ -82,6 +82,9 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     /// <summary>The permission error for reading the column, or null if the user may read it.</summary>
     public string? PermissionError { get; set; }
 
+    /// <summary>Collects that error if the column's table is in a CTE.</summary>
+    public DeferredDenial? Denial { get; set; }
+
     /// <summary>
     /// Returns an expression that reads the column. Every column reference goes through this method, which checks privileges.
     /// </summary>
@@ -90,7 +93,9 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     {
         for (ScopeColumn? column = this; column is not null && !isStored; column = column.Original)
         {
-            column.IsNamed = column.PermissionError is null ? true : throw AccessErrors.Denied(column.PermissionError);
+            if (column.PermissionError is not null)
+                DeferredDenial.Raise(column.Denial, AccessErrors.Denied(column.PermissionError));
+            column.IsNamed = true;
             column.IsNeeded |= !isOfWholeRow;
         }
 

@@ -60,6 +60,6 @@ internal interface IOpenCursor
     /// <summary>The ids of the relations that the cursor reads.</summary>
     long[] Relations { get; }
 
-    /// <summary>Returns the primary key of the row that the cursor stands on.</summary>
+    /// <summary>Returns the primary key of the row that the cursor stands on, and then its <c>xmin</c>.</summary>
     ReadOnlySpan<SqlValue> KeyIn(Table table);
 }

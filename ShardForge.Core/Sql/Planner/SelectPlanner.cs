@@ -47,7 +47,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         if (ReferenceEquals(syntax, plan.CursorQuery) && output.Streams && !isDistinct && items is [TableItem only])
         {
             plan.CursorTable = only.Table;
-            output.Columns.AddRange(only.ReadKey().Select(static value => new OutputColumn("", value)));
+            output.Columns.AddRange(only.ReadKey().Append(only.ReadXmin()).Select(static value => new OutputColumn("", value)));
         }
 
         bool isVolatile = plan.SideEffects > sideEffects;

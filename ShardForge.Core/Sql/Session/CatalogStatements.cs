@@ -65,7 +65,8 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             throw;
         }
 
-        Cursor cursor = new(ResultRows.Describe(plan)[..^(planning.CursorTable?.PrimaryKey.Columns.Count ?? 0)], source, declare.CanScroll)
+        int hiddenCount = (planning.CursorTable?.PrimaryKey.Columns.Count + 1) ?? 0;
+        Cursor cursor = new(ResultRows.Describe(plan)[..^hiddenCount], source, declare.CanScroll)
         {
             Table = planning.CursorTable,
             LocksRows = planning.LocksRows,

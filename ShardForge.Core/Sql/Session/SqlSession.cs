@@ -465,7 +465,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     private async ValueTask<StatementResult> CreateFromQueryAsync(CreateTableAs create, ScriptRun script, TransactionStore store,
         CatalogImage catalog, EvaluationContext evaluation, CancellationToken cancellationToken)
     {
-        PlanContext context = new(catalog, evaluation, script.CreateParameters());
+        PlanContext context = new(catalog, evaluation with { OnlyDescribes = !create.WithData }, script.CreateParameters());
         DdlContext definition = new(store, catalog, evaluation, cancellationToken);
         Insert? insert = TableFromQuery.Create(definition, create, context);
         await definition.CompleteAsync().ConfigureAwait(false);

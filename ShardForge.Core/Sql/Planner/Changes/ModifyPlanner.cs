@@ -93,9 +93,16 @@ internal sealed class ModifyPlanner(PlanContext plan)
     private IEnumerable<BoundExpression> BindCurrentRow(ModifyTarget target, CurrentRowOf current)
     {
         Table table = target.IsView ? throw SqlException.NotSupported("WHERE CURRENT OF on a view", current.Position) : target.Item.Table;
-        return target.Item.ReadKey().Select((column, i) => plan.Expressions.Equal(column, new ContextValue(column.Type, TypeModifier.None,
-            $"{current.Cursor}[{i}]", context => context.Server!.SessionAs<IPlannerSession>().GetCursor(current.Cursor).KeyIn(table)[i]),
-                current.Position));
+        IEnumerable<BoundExpression> key = target.Item.ReadKey().Select((column, i) => Equal(column, i, cursor => cursor.KeyIn(table)[i]));
+
+        // A transaction that has reused a key sees two rows with it (FreedKeys). A cursor on the new row means only that one.
+        BoundExpression isOwn = Equal(target.Item.ReadXmin(), -1, cursor =>
+            cursor.KeyIn(table)[^1] is { IsNull: false } xmin && xmin.Integer == cursor.Transaction!.Id ? xmin : SqlValue.Null);
+        return key.Append(new BooleanTestValue(isOwn, expected: false, isNegated: true));
+
+        BoundExpression Equal(BoundExpression column, int number, Func<IOpenCursor, SqlValue> read) => plan.Expressions.Equal(column,
+            new ContextValue(column.Type, TypeModifier.None, $"{current.Cursor}[{number}]",
+                context => read(context.Server!.SessionAs<IPlannerSession>().GetCursor(current.Cursor))), current.Position);
     }
 
     /// <summary>Binds RETURNING. Without that clause the plan has no columns, and its rows are only counted.</summary>

@@ -14,6 +14,7 @@ namespace ShardForge.Sql.Planner.Ctes;
 internal sealed class PlannedCte(CteBinder binder, CommonTableExpression syntax, Scope scope) : CteEntry(syntax)
 {
     private QueryPlan? _rows;
+    private SqlException? _denial;
     private bool _isPlanning;
     private bool _isRecursive;
     private bool _isInFirstTerm;
@@ -34,16 +35,30 @@ internal sealed class PlannedCte(CteBinder binder, CommonTableExpression syntax,
         if (_isPlanning)
             throw SqlException.NotSupported("Mutual recursion between WITH items", position);
         (binder.Current, _isPlanning) = (this, true);
-        QueryPlan rows = Syntax.Body switch
-        {
-            Query { Body: SetOperation { Kind: SetOperationKind.Union } union } query when MayBeRecursive => PlanUnion(query, union),
-            Query query => Share(binder.Plan.Queries.Plan(query, scope)),
-            _ => binder.PlanChange(Syntax),
-        };
+        QueryPlan rows = PlanBody();
         if (!_isRecursive && (Syntax.Search is not null || Syntax.Cycle is not null))
             throw new SqlException(SqlState.SyntaxError, "WITH query is not recursive", Syntax.Position);
         _rows = rows with { Columns = Rename(rows.Columns) };
         (binder.Current, _isPlanning) = (around, false);
+    }
+
+    private QueryPlan PlanBody()
+    {
+        // A data-modifying CTE runs even if nothing references it, so its privilege errors are not held back.
+        DeferredDenial? outer = binder.Plan.Denial, own = binder.Plan.Denial = Syntax.Body is Query ? new DeferredDenial() : null;
+        try
+        {
+            return Syntax.Body switch
+            {
+                Query { Body: SetOperation { Kind: SetOperationKind.Union } union } query when MayBeRecursive => PlanUnion(query, union),
+                Query query => Share(binder.Plan.Queries.Plan(query, scope)),
+                _ => binder.PlanChange(Syntax),
+            };
+        }
+        finally
+        {
+            (binder.Plan.Denial, _denial) = (outer, own?.Close());
+        }
     }
 
     private QueryPlan Share(QueryPlan query)
@@ -68,6 +83,8 @@ internal sealed class PlannedCte(CteBinder binder, CommonTableExpression syntax,
                 source.Position);
         }
 
+        if (_denial is not null)
+            DeferredDenial.Raise(plan.Denial, _denial);
         if (_rows.Node is CteScanNode shared)
             shared.ReaderCount++;
         return Refer(plan, source, _rows);

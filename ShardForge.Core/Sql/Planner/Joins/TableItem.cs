@@ -40,8 +40,11 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
         Table.PrimaryKey.Columns.Select(key => Names.Columns[Table.IndexOfColumn(key.ColumnId)].Read(table: null, isStored: true));
 
     /// <summary>Reads what identifies a row. The key alone does not, in a transaction that has reused one (<c>FreedKeys</c>).</summary>
-    public IEnumerable<SlotValue> ReadIdentity() => ReadKey()
-        .Concat(Names.Columns.Where(static column => column.IsSystem).Select(static xmin => xmin.Read(table: null, isStored: true)));
+    public IEnumerable<BoundExpression> ReadIdentity() => ReadKey().Append(ReadXmin());
+
+    /// <summary>Reads <c>xmin</c>, or NULL if a released build has let the table have a column of that name.</summary>
+    public BoundExpression ReadXmin() => Names.Columns.FirstOrDefault(static column => column is { IsSystem: true, Name: "xmin" })
+        ?.Read(table: null, isStored: true) ?? (BoundExpression)new ConstantValue(SqlTypes.Xid, SqlValue.Null);
 
     public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         new AccessPlanner(plan, this).Choose(conditions, goal.Order);

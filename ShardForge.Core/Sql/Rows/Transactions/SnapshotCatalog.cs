@@ -87,8 +87,7 @@ internal sealed class SnapshotCatalog(TransactionStore store)
         && (present.FindTable(table) is not { } now || !CatalogRows.AreEqual(old, now));
 
     private static bool HasOtherKey(Table old, Table table) => old.StorageId != table.StorageId
-        && !old.PrimaryKey.Columns.Select(static part => part.ColumnId)
-            .SequenceEqual(table.PrimaryKey.Columns.Select(static part => part.ColumnId));
+        && old.PrimaryKey.Oid != table.PrimaryKey.Oid;
 
     /// <summary>Notes that the transaction has copied the latest rows of a table, and keeps writers out of it.</summary>
     public async ValueTask NoteRebuiltAsync(Table old, Table table, CancellationToken cancellationToken)

@@ -47,8 +47,8 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     public required long DeclaredAt { get; init; }
 
     /// <summary>
-    /// The table whose primary key follows the <see cref="Columns"/> in each row, for WHERE CURRENT OF. Null if the cursor is not
-    /// updatable.
+    /// The table whose primary key and <c>xmin</c> follow the <see cref="Columns"/> in each row, for WHERE CURRENT OF. Null if the
+    /// cursor is not updatable.
     /// </summary>
     public Table? Table { get; init; }
 
@@ -90,7 +90,7 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
 
     public SqlValue[] Show(SqlValue[] row) => Table is null ? row : row[..Columns.Count];
 
-    /// <summary>Returns the primary key of the current row, for WHERE CURRENT OF.</summary>
+    /// <summary>Returns the primary key of the current row and then its <c>xmin</c>, for WHERE CURRENT OF.</summary>
     /// <exception cref="SqlException">24000: the cursor is not positioned on a row of that table.</exception>
     public ReadOnlySpan<SqlValue> KeyIn(Table table)
     {

@@ -7,6 +7,8 @@ namespace ShardForge.Sql.Types.Functions;
 /// <summary>Implements the <c>format</c> function, as in <c>format('%s, %2$I = %-10L', …)</c>.</summary>
 internal static class TextTemplate
 {
+    private const int PaddingStep = 1 << 16;
+
     public static string Fill(IReadOnlyList<SqlType> types, ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
     {
         string template = arguments[0].Text;
@@ -43,8 +45,11 @@ internal static class TextTemplate
             if (width == int.MinValue)
                 throw new SqlException(SqlState.NumberOutOfRange, "number is out of range");
             Texts.CheckSize(Math.Abs(width));
-            Interrupts.Spend(Math.Abs(width));
-            result.Append(isLeft || width < 0 ? value.PadRight(Math.Abs(width)) : value.PadLeft(width));
+            isLeft |= width < 0;
+            result.Append(isLeft ? value : "");
+            for (int missing = width == 0 ? 0 : Math.Abs(width) - Texts.CountCharacters(value); missing > 0; missing -= PaddingStep)
+                Texts.CheckGrowth(result.Append(' ', Math.Min(missing, PaddingStep)));
+            result.Append(isLeft ? "" : value);
             next = index + 1;
         }
 
