@@ -19,7 +19,8 @@ public sealed class FunctionsPageTests
         AssertListed("aggregate functions", kinds[FunctionKind.Aggregate]);
         AssertListed("window functions", kinds[FunctionKind.Window]);
         AssertListed("set-returning functions", kinds[FunctionKind.Set]);
-        AssertListed("extension functions", ExtensionFunctions.All.Values.SelectMany(static extension => extension.Functions));
+        AssertListed("extension functions",
+            [.. ExtensionFunctions.Uuid.Functions.AllFunctions, .. ExtensionFunctions.Crypto.Functions.AllFunctions]);
     }
 
     [Test]

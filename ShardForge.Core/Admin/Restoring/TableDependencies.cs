@@ -50,7 +50,8 @@ internal sealed class TableDependencies
         while (_unread.TryDequeue(out SchemaObject? item))
         {
             if (item is UserType type)
-                Add(type.Parts.Select(static part => part.Type), [type.Default, .. type.Checks.Select(static check => check.Condition)]);
+                Add(type.Parts.Select(static part => part.Type),
+                    [type.Extension, type.Default, .. type.Checks.Select(static check => check.Condition)]);
             else if (item is Routine routine)
                 Add(TypesOf(routine), [routine.Body, routine.Extension, .. routine.Parameters.Select(static each => each.Default)]);
             else

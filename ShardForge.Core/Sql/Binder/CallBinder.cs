@@ -22,7 +22,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
             throw SqlException.NotSupported($"Function {call.Name.Name}", call.Position);
         if (call.Name is { Schema: "information_schema", Name: "_pg_expandarray" })
             call = call with { Name = call.Name with { Schema = null } };
-        if (call.Name.Schema is not (null or "pg_catalog"))
+        if (call.Name.Schema is not (null or "pg_catalog") && !ExtensionResolver.HasAggregate(plan, call.Name))
             throw new SqlException(SqlState.UndefinedFunction, $"function {call.Name}() does not exist", call.Position);
         call = NamedArguments.Arrange(call);
         FunctionKind kind = FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name) is [var first, ..] ? first.Kind : FunctionKind.Scalar;
@@ -227,8 +227,8 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
                 call.Position);
         }
 
-        ResolvedFunction function = OverloadResolver.ResolveFunction(
-            FunctionCatalog.BuiltIn, call.Name.Name, Array.ConvertAll(arguments, static argument => argument.Type), call.Position);
+        ResolvedFunction function =
+            ExtensionResolver.ResolveAggregate(plan, call, Array.ConvertAll(arguments, static argument => argument.Type));
         BoundExpression[] cast =
             [.. arguments.Select((argument, i) => plan.Types.CastImplicitly(argument, function.Arguments[i], call.Position))];
         return (ExpressionBinder.WithActualTypes(function, cast), cast);

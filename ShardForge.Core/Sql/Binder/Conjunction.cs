@@ -41,7 +41,7 @@ internal static class Conjunction
     }
 
     private static bool IsPlainTest(BoundExpression test) =>
-        test is NullTestValue or FunctionValue { Function: { Name: "=" or "<>" or "<" or "<=" or ">" or ">=", Schema: null } }
+        test is NullTestValue or FunctionValue { Function: { Name: "=" or "<>" or "<" or "<=" or ">" or ">=", IsNative: true } }
         && test.Operands.All(static operand => !operand.Type.IsRow && !operand.Type.IsArray
             && (operand is CastValue { IsRelabelling: true } cast ? cast.Operand : operand)
                 is SlotValue or ConstantValue or ParameterValue);

@@ -24,6 +24,9 @@ internal sealed class ExpressionBinder
 
     private TypeBinder Types => _plan.Types;
 
+    /// <summary>Whether an expression from <see cref="SqlParser.ParseExpression"/> is being bound.</summary>
+    public bool IsInStoredExpression { get; private set; }
+
     /// <summary>Binds a boolean condition, as in WHERE, ON, HAVING or CHECK.</summary>
     public BoundExpression BindCondition(Expression expression, Scope scope, string clause) =>
         Types.ToBoolean(Bind(expression, scope), clause, expression.Position);
@@ -44,6 +47,8 @@ internal sealed class ExpressionBinder
     /// </summary>
     public BoundExpression Bind(Expression expression, Scope scope)
     {
+        if (expression.IsStoredRoot && !IsInStoredExpression)
+            return BindStored(expression, scope);
         using Interrupts.Scope interrupts = Interrupts.Watch(_plan.Evaluation.GetCancellation());
         StackGuard.Check();
         int firstSubquery = scope.Subqueries.Count;
@@ -57,6 +62,19 @@ internal sealed class ExpressionBinder
         // dropped.
         scope.Subqueries.RemoveRange(firstSubquery, scope.Subqueries.Count - firstSubquery);
         return grouped;
+    }
+
+    private BoundExpression BindStored(Expression expression, Scope scope)
+    {
+        IsInStoredExpression = true;
+        try
+        {
+            return Bind(expression, scope);
+        }
+        finally
+        {
+            IsInStoredExpression = false;
+        }
     }
 
     private BoundExpression BindAsWritten(Expression expression, Scope scope) => expression switch
@@ -222,10 +240,7 @@ internal sealed class ExpressionBinder
 
     public BoundExpression Operate(OperatorName name, BoundExpression? left, BoundExpression right)
     {
-        if (name.Schema is not (null or "pg_catalog"))
-            throw new SqlException(SqlState.UndefinedFunction, $"operator does not exist: {name.Schema}.{name.Symbol}", name.Position);
-        ResolvedFunction resolved =
-            OverloadResolver.ResolveOperator(FunctionCatalog.BuiltIn, name.Symbol, left?.Type, right.Type, name.Position);
+        ResolvedFunction resolved = ExtensionResolver.ResolveOperator(_plan, name, left?.Type, right.Type);
         return Call(resolved, left is null ? [right] : [left, right], name.Position);
     }
 
@@ -366,14 +381,15 @@ internal sealed class ExpressionBinder
         BoundExpression array = Bind(comparison.Array, scope);
         if (array.Type == SqlTypes.Unknown)
         {
-            array = Types.CastImplicitly(array, (left.Type == SqlTypes.Unknown ? SqlTypes.Text : left.Type).Array,
-                comparison.Array.Position);
+            // The operator decides the type where it is not the left operand's, as for path ~ any ('{a.*}').
+            SqlType wanted = left.Type.Template is null ? left.Type
+                : ExtensionResolver.ResolveOperator(_plan, comparison.Operator, left.Type, SqlTypes.Unknown).Arguments[1];
+            array = Types.CastImplicitly(array, (wanted == SqlTypes.Unknown ? SqlTypes.Text : wanted).Array, comparison.Array.Position);
         }
 
         if (array.Type.Element is not { } element)
             throw new SqlException(SqlState.WrongObjectType, "op ANY/ALL (array) requires array on right side", comparison.Position);
-        ResolvedFunction resolved = OverloadResolver.ResolveOperator(
-            FunctionCatalog.BuiltIn, comparison.Operator.Symbol, left.Type, element, comparison.Operator.Position);
+        ResolvedFunction resolved = ExtensionResolver.ResolveOperator(_plan, comparison.Operator, left.Type, element);
         if (resolved.Result != SqlTypes.Boolean)
             throw new SqlException(SqlState.WrongObjectType, "op ANY/ALL (array) requires operator to yield boolean", comparison.Position);
         return new ArrayComparisonValue(
@@ -447,7 +463,7 @@ internal sealed class ExpressionBinder
     {
         BoundExpression right = Bind(nullIf.Right, scope);
         ResolvedFunction resolved =
-            OverloadResolver.ResolveOperator(FunctionCatalog.BuiltIn, "=", left.Type, right.Type, nullIf.Position);
+            ExtensionResolver.ResolveOperator(_plan, new OperatorName(nullIf.Position, null, "="), left.Type, right.Type);
         BoundExpression equality = Call(resolved, [left, right], nullIf.Position);
 
         // The result has the type that the first argument was cast to for the comparison.

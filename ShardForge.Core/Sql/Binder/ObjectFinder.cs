@@ -26,8 +26,9 @@ internal sealed class ObjectFinder(BindContext plan)
             ObjectKind.Schema => plan.Catalog.Objects.FindSchema(name.Name) is { } schema ? NamedObject.Of(schema) : null,
             ObjectKind.Database => name.Name == plan.Evaluation.DatabaseName ? NamedObject.Database(name.Name) : null,
             ObjectKind.Role => plan.Catalog.Security.Find(name.Name) is { } role ? new NamedObject(kind, role.Oid, null, role.Name) : null,
-            ObjectKind.Extension =>
-                plan.Catalog.Defined.Extensions.Where(each => each.Name == name.Name).Select(NamedObject.Of).FirstOrDefault(),
+            ObjectKind.Extension when InstalledExtensions.PlPgSql is var builtIn && name.Name == builtIn.Name =>
+                new NamedObject(kind, builtIn.Oid, builtIn.Schema, builtIn.Name),
+            ObjectKind.Extension => plan.Catalog.Extensions.Find(name.Name) is { } extension ? NamedObject.Of(extension) : null,
             ObjectKind.Type or ObjectKind.Domain => FindType(name),
             ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine => FindRoutine(kind, name),
             _ => plan.Catalog.Objects.FindRelation(name.Schema is null

@@ -11,6 +11,9 @@ internal sealed record UsedObject(uint Oid, string Schema, string Name, int Posi
     /// <summary>The literal's type, if the reference is a string literal and not a name.</summary>
     public SqlType? LiteralType { get; init; }
 
+    /// <summary>Whether this is an operator or aggregate of an extension. The OID is then that of the extension.</summary>
+    public bool IsOfExtension { get; init; }
+
     /// <summary>The value that a date or time literal had in the current session at this moment, or null for other references.</summary>
     public SqlValue? Time { get; init; }
 }

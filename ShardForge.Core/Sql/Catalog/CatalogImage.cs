@@ -70,6 +70,8 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     /// </summary>
     public Guid Version { get; } = version;
 
+    public InstalledExtensions Extensions => new(this);
+
     /// <summary>The position of this version in the log of changes, or 0 if it was not logged.</summary>
     public long Number { get; init; }
 

@@ -10,6 +10,9 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
 
     public SchemaObject? Definition { get; private init; }
 
+    /// <summary>The name of the extension that the object is a member of, or null.</summary>
+    public string? Extension => (Definition as Routine)?.Extension ?? (Definition as UserType)?.Extension;
+
     /// <summary>The name of the <c>pg_catalog</c> table that lists objects of this kind.</summary>
     public string Class => Kind switch
     {

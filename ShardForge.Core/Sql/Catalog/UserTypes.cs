@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Contrib;
 using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Catalog;
@@ -86,6 +87,7 @@ internal sealed class UserTypes
         if (definition.Kind == UserTypeKind.Composite)
             return CreateComposite(definition.Schema, definition.Name, definition.Oid, parts, definition);
         SqlType? parent = definition.Kind == UserTypeKind.Domain ? parts[0].Type : null;
+        SqlType? template = definition.Kind == UserTypeKind.Base ? BuiltInExtensions.FindType(definition.Name) : null;
         string shown = DisplayNameOf(definition.Schema, definition.Name);
         return new SqlType
         {
@@ -95,9 +97,10 @@ internal sealed class UserTypes
             Oid = definition.Oid,
             ArrayOid = definition.Oid | ArrayBit,
             Definition = definition,
-            Category = parent?.Category ?? TypeCategory.Enum,
-            Length = parent?.Length ?? sizeof(int),
-            Format = parent?.Format ?? new EnumFormat(shown, definition.Labels),
+            Template = template,
+            Category = (parent ?? template)?.Category ?? TypeCategory.Enum,
+            Length = (parent ?? template)?.Length ?? sizeof(int),
+            Format = (parent ?? template)?.Format ?? new EnumFormat(shown, definition.Labels),
             Parent = parent,
             ParentModifier = parent?.ModifierOr(parts[0].Modifier) ?? TypeModifier.None,
         };

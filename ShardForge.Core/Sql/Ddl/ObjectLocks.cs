@@ -75,8 +75,7 @@ internal sealed class ObjectLocks(DdlContext context)
         for (Queue<uint> open = new(context.Change.UsedObjects); open.TryDequeue(out uint used);)
         {
             uint oid = CatalogTypes.SourceOf(used);
-            SchemaObject? defined = Catalog.Defined.Routines.GetValueOrDefault(oid) as SchemaObject
-                ?? Catalog.Defined.Types.Find(oid)?.Definition;
+            SchemaObject? defined = Catalog.Defined.Find(oid);
             if (defined is null || !seen.Add(oid))
                 continue;
             await TakeAsync(defined, TableLockMode.AccessShare).ConfigureAwait(false);

@@ -18,6 +18,7 @@ internal abstract class SystemRows
             InformationConstraints.All, InformationOthers.All, CommentRelations.All, UserTypeRelations.All,
             RoutineRelations.All, PrivilegeRelations.All, SessionRelations.All, DependencyRelations.All, DependencyRelations.OfDefaults,
             RuleRelations.All, StatisticsRelations.All, ActivityRelations.All,
+            ExtensionRelations.All,
         ]);
 
     private Func<object, EvaluationContext, SqlValue>[] _cells = [];

@@ -34,7 +34,7 @@ internal static class SqlParser
     {
         Grammar grammar = new(text, null) { IsStored = true };
         Expression expression = grammar.Expressions.Parse();
-        return grammar.Tokens.Current.Kind == TokenKind.End ? expression : throw grammar.Tokens.Unexpected();
+        return grammar.Tokens.Current.Kind == TokenKind.End ? expression with { IsStoredRoot = true } : throw grammar.Tokens.Unexpected();
     }
 
     /// <summary>Parses a single type name, as in <c>'numeric(10,2)'::regtype</c>.</summary>

@@ -1,3 +1,5 @@
+using ShardForge.Sql.Types.Contrib;
+
 namespace ShardForge.Sql.Types;
 
 /// <summary>An object in a schema that is not a relation: a type, a routine or an extension.</summary>
@@ -7,4 +9,7 @@ internal abstract record SchemaObject(long Id, string Schema, string Name)
 }
 
 /// <summary>An installed extension. Its functions are stored as routines that carry the extension's name.</summary>
-internal sealed record Extension(long Id, string Schema, string Name) : SchemaObject(Id, Schema, Name);
+internal sealed record Extension(long Id, string Schema, string Name) : SchemaObject(Id, Schema, Name)
+{
+    public BuiltInExtension Code => BuiltInExtensions.Find(Name)!;
+}

@@ -66,6 +66,9 @@ internal sealed class SqlType : IEquatable<SqlType>
     /// <summary>The catalog entry of an enum, a domain or a composite type, otherwise null.</summary>
     public UserType? Definition { get; init; }
 
+    /// <summary>For a type of an extension or its array type, the extension's own definition, which is the same on every node.</summary>
+    public SqlType? Template { get; init; }
+
     /// <summary>The fields of a composite type or of a record whose shape is known, otherwise null.</summary>
     public IReadOnlyList<TypeField>? Fields { get; init; }
 
@@ -111,6 +114,7 @@ internal sealed class SqlType : IEquatable<SqlType>
         Category = TypeCategory.Array,
         Element = this,
         Schema = Schema,
+        Template = Template?.Array,
         Parent = Parent is null ? null : Base.Array,
         ParentModifier = ParentModifier,
         Format = new ArrayFormat(this),

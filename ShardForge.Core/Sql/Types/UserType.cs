@@ -1,3 +1,4 @@
+using ShardForge.Sql.Types.Contrib;
 using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Types;
@@ -5,6 +6,8 @@ namespace ShardForge.Sql.Types;
 /// <summary>The values are the letters of <c>pg_type.typtype</c>.</summary>
 internal enum UserTypeKind
 {
+    /// <summary>A type of an extension.</summary>
+    Base = 'b',
     Composite = 'c',
     Domain = 'd',
     Enum = 'e',
@@ -19,6 +22,8 @@ internal sealed record TypePart(string Name, uint Type, int Modifier);
 /// <summary>The stored definition from CREATE TYPE or CREATE DOMAIN.</summary>
 internal sealed record UserType(long Id, string Schema, string Name, UserTypeKind Kind) : SchemaObject(Id, Schema, Name)
 {
+    public string? Extension => Kind == UserTypeKind.Base ? BuiltInExtensions.OwnerOfType(Name).Name : null;
+
     public IReadOnlyList<EnumLabel> Labels { get; init; } = [];
 
     /// <summary>The fields of a composite type. A domain has one part, its base type.</summary>

@@ -60,7 +60,8 @@ internal sealed class AggregateCall
     /// </summary>
     public bool IsSame(AggregateCall other)
     {
-        if (Function != other.Function || IsDistinct != other.IsDistinct || OrderBy.Count + other.OrderBy.Count > 0
+        if ((Function.Template ?? Function) != (other.Function.Template ?? other.Function)
+            || IsDistinct != other.IsDistinct || OrderBy.Count + other.OrderBy.Count > 0
             || Arguments.Count != other.Arguments.Count || Filter is null != other.Filter is null
                 || Filter?.Matches(other.Filter!) == false)
             return false;

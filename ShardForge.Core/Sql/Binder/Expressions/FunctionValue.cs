@@ -42,7 +42,7 @@ internal sealed class FunctionValue : BoundExpression
     protected override IReadOnlyList<BoundExpression> Children => _arguments;
 
     public override bool IsConstant =>
-        Function is { Volatility: Volatility.Immutable, Schema: null } && (_arguments.Length == 0 || base.IsConstant);
+        Function is { Volatility: Volatility.Immutable, IsNative: true } && (_arguments.Length == 0 || base.IsConstant);
 
     public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
     {

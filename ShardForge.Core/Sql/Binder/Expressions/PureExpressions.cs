@@ -32,7 +32,7 @@ internal static class PureExpressions
     private static bool IsPureNode(BoundExpression expression) => expression switch
     {
         ArrayComparisonValue any => any.Comparison.Volatility == Volatility.Immutable,
-        FunctionValue call => call.Function is { Volatility: Volatility.Immutable, Schema: null },
+        FunctionValue call => call.Function is { Volatility: Volatility.Immutable, IsNative: true },
         CastValue cast => cast.Cast.Volatility == Volatility.Immutable,
         _ => expression is ConstantValue or ParameterValue or SlotValue or LogicValue or NotValue or NullTestValue or BooleanTestValue
             or DistinctTestValue or CaseValue or CoalesceValue or GreatestLeastValue or NullIfValue or ArrayValue or ArrayElementValue

@@ -36,7 +36,11 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         foreach (UsedObject used in Objects.Where(static used => used.LiteralType is null))
         {
             string prefix = (used.Oid & UserTypes.ArrayBit) == 0 ? "" : "_";
-            if (edits.Find(used.Position) is { } at)
+            if (used.IsOfExtension)
+            {
+                MoveMember(edits, used, NewName.Find(moved, used.Oid)?.Schema ?? used.Schema);
+            }
+            else if (edits.Find(used.Position) is { } at)
             {
                 edits.ReplaceName(at, NewName.Find(moved, CatalogTypes.SourceOf(used.Oid)) is { } now
                     ? Join(now.Schema, prefix + now.Name) : Join(used.Schema, used.Name));
@@ -46,6 +50,17 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         foreach (UsedRelation used in Relations)
             Rename(edits, used, NewName.Find(moved, Oids.Of(used.Id)) ?? new(0, used.Schema, used.Name));
         return edits.ToString();
+    }
+
+    /// <summary>Sets the schema of an extension's aggregate, or of its operator if that is written with a schema.</summary>
+    private static void MoveMember(TokenEdits edits, UsedObject used, string schema)
+    {
+        if (edits.Find(used.Position) is not { } at)
+            return;
+        if (char.IsLetter(used.Name[0]))
+            edits.ReplaceName(at, Join(schema, used.Name));
+        else if (edits.Tokens[at].Is("operator") && edits.Tokens[at + 3].Is("."))
+            edits.Replace(at + 2, 1, Identifiers.Quote(schema));
     }
 
     /// <summary>
@@ -118,9 +133,11 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
 
     /// <summary>
     /// Normalizes the date, time and object name literals, so that their meaning no longer depends on the time zone, date style, search
-    /// path or current date.
+    /// path or current date. It also qualifies a call that only its argument types tell from a built-in function.
     /// </summary>
-    public string FixLiterals() => Edit(Text, (tokens, at) => FixLiteral(tokens, at, [])).ToString();
+    public string FixLiterals() => Edit(Text, (tokens, at) => FixLiteral(tokens, at, []) ?? (tokens[at + 1].Is("(")
+        && Objects.FirstOrDefault(each => each.Position == tokens[at].Position) is { IsOfExtension: false, LiteralType: null } call
+            ? Join(call.Schema, call.Name) : null)).ToString();
 
     /// <summary>Whether a stored text may refer to a relation in a <c>regclass</c> literal.</summary>
     public static bool MayNameRelation(string? text) =>

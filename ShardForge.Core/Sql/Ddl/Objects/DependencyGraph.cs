@@ -87,6 +87,7 @@ internal sealed class DependencyGraph(DdlContext context)
             { Definition: Routine routine } => NeedsOf(routine),
             { Definition: UserType { Kind: UserTypeKind.Domain } domain } =>
                 [domain.Parts[0].Type, .. domain.Default is null ? [] : _texts.Bind(domain.Default, domain, isDefault: true).Needs],
+            { Definition: UserType { Extension: { } extension } } => [_catalog.Extensions.Find(extension)!.Oid],
             { Relation.View: { } view } =>
                 [.. _texts.Bind(view).Needs, .. view.Sources.Select(Oids.Of),
                     .. view.Columns.Select(static column => column.TypeOid)],

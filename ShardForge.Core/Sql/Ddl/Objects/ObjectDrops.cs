@@ -40,10 +40,12 @@ internal sealed class ObjectDrops(DdlContext context)
 
             if (drop.Kind == ObjectKind.Table && target.Kind != ObjectKind.Table)
                 throw ObjectFinder.WrongKind(drop.Kind, name);
+            if (target is { Kind: ObjectKind.Extension, Definition: null })
+                throw SqlException.NotSupported($"Dropping {target}", name.Position);
             if (!context.Catalog.HasSchema(target.Schema ?? target.Name))
                 throw AccessErrors.Denied($"permission denied: \"{name}\" is a system catalog");
             Authorization.CheckOwner(context.Evaluation, target, isDrop: true);
-            if (target.Definition is Routine { Extension: { } extension })
+            if (target.Extension is { } extension)
                 throw new SqlException(
                     SqlState.DependentObjectsStillExist, $"cannot drop {target} because extension {extension} requires it");
             targets.Add(target);
@@ -61,7 +63,7 @@ internal sealed class ObjectDrops(DdlContext context)
         DependencyGraph graph = new(context);
         List<(Dependent Item, string Source)> dependents = graph.FindDependents(targets);
         (Dependent Item, string Source)[] listed =
-            [.. dependents.Where(static each => each.Item.Whole.Definition is not Routine { Extension: not null })];
+            [.. dependents.Where(static each => each.Item.Whole.Extension is null)];
         if (listed.Length > 0 && !isCascade)
         {
             throw Dependents.StillNeeded(targets is [var only] ? graph.Describe(only) : "desired object(s)",

@@ -69,7 +69,7 @@ internal sealed class ObjectRunner(DdlContext context)
                 await new RoutineDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 return create.IsProcedure ? "CREATE PROCEDURE" : "CREATE FUNCTION";
             case CreateExtension create:
-                await new RoutineDefinitions(context).InstallAsync(create).ConfigureAwait(false);
+                await new ExtensionDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 context.Change.Finish();
                 return "CREATE EXTENSION";
             default:
@@ -121,7 +121,7 @@ internal sealed class ObjectRunner(DdlContext context)
         return type;
     }
 
-    private void RequireFree(SchemaObject defined)
+    public void RequireFree(SchemaObject defined)
     {
         if (defined is Routine routine && RoutineDefinitions.FindSame(context.Catalog, routine) is not null)
             throw RoutineDefinitions.Duplicate(routine);
@@ -139,8 +139,9 @@ internal sealed class ObjectRunner(DdlContext context)
         await context.ObjectLocks.TakeExclusiveAsync(target).ConfigureAwait(false);
         switch (target.Definition, alter.Actions[0])
         {
-            case (Extension, _):
-                throw SqlException.NotSupported("ALTER EXTENSION", alter.Position);
+            case (_, var action) when target.Kind == ObjectKind.Extension:
+                await new ExtensionDefinitions(context).AlterAsync(target, action).ConfigureAwait(false);
+                return;
             case (_, SetOwner set):
                 new Ownership(context).Give(target, set.Owner);
                 break;
@@ -179,6 +180,8 @@ internal sealed class ObjectRunner(DdlContext context)
     {
         if (moved is Routine { Extension: not null } member && context.Catalog.Defined.Routines[member.Oid].Name != member.Name)
             throw SqlException.NotSupported("A new name for a function of an extension");
+        if (moved is UserType { Kind: UserTypeKind.Base })
+            throw SqlException.NotSupported("A new name for a type of an extension");
         RequireFree(moved);
         if (moved is Routine)
             context.Change.OverloadedNames.Add((moved.Schema, moved.Name));

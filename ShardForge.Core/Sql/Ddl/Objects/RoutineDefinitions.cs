@@ -1,5 +1,4 @@
 using System.Globalization;
-using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -9,12 +8,11 @@ using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Ddl.Objects;
 
-/// <summary>Runs CREATE and ALTER for functions and procedures, and CREATE EXTENSION, which installs functions.</summary>
+/// <summary>Runs CREATE and ALTER for functions and procedures.</summary>
 internal sealed class RoutineDefinitions(DdlContext context)
 {
     private const int ParametersMax = 100;
@@ -210,45 +208,5 @@ internal sealed class RoutineDefinitions(DdlContext context)
 
         static IEnumerable<(string, uint)> OutputsOf(Routine each) =>
             each.Parameters.Where(static one => one.IsOutput).Select(static one => (one.Name, one.Type));
-    }
-
-    public async ValueTask InstallAsync(CreateExtension create)
-    {
-        if (create.Name == "plpgsql" || context.Catalog.Defined.Extensions.Any(each => each.Name == create.Name))
-        {
-            context.Skip(new SqlException(SqlState.DuplicateObject, $"extension \"{create.Name}\" already exists"), create.IfNotExists);
-            return;
-        }
-
-        if (!ExtensionFunctions.All.TryGetValue(create.Name, out (string Version, IReadOnlyList<SqlFunction> Functions) available)
-            || (create.Version ?? available.Version) != available.Version)
-            throw new SqlException(SqlState.FeatureNotSupported, $"extension \"{create.Name}\" is not available");
-        if (create.Name == ExtensionFunctions.Statements)
-        {
-            if (!context.Evaluation.Server!.User.IsSuperuser)
-                throw AccessErrors.Denied($"permission denied to create extension \"{create.Name}\"");
-            await context.Store.Client.Context.Features
-                .RequireAsync(FeatureLevels.Locks, context.Cancellation, "Statement statistics").ConfigureAwait(false);
-        }
-
-        Authorization.CheckDatabase(context.Evaluation, Privileges.Create);
-        string schema = context.SchemaOf(new ObjectName(create.Position, create.Schema, create.Name));
-        context.Change.Put(new Extension(context.Change.TakeId(), schema, create.Name));
-        foreach (SqlFunction function in available.Functions)
-        {
-            Routine routine = new(context.Change.TakeId(), schema, function.Name)
-            {
-                Parameters = [.. function.Arguments.Select((type, i) =>
-                    new RoutineParameter(function.ArgumentNames[i] ?? "", ParameterMode.In, type.Oid, Default: null))],
-                Result = function.Result.Oid,
-                Body = function.Name,
-                Volatility = function.Volatility,
-                IsStrict = true,
-                Parallel = 's',
-                Cost = 1,
-                Extension = create.Name,
-            };
-            context.Change.Put(FindSame(context.Catalog, routine) is null ? routine : throw Duplicate(routine));
-        }
     }
 }

@@ -4,6 +4,7 @@ using ShardForge.Replication.Protocol;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Contrib;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Executor.Pushdown;
@@ -13,7 +14,7 @@ namespace ShardForge.Sql.Executor.Pushdown;
 /// </summary>
 /// <remarks><code>
 /// expression   | type | modifier 4 | operands | kind 1 | payload of the kind |
-/// type         oid 4, of a built-in type         value   0 for NULL, or 1 and its bytes as in a row (StoredValue)
+/// type         oid 4, built-in or a template     value   0 for NULL, or 1 and its bytes as in a row (StoredValue)
 /// function     | name | oids of its declared arguments |
 /// </code></remarks>
 /// <param name="target">Receives the bytes.</param>
@@ -51,7 +52,8 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
 
     public void Write(SqlType type)
     {
-        IsSerializable &= SqlTypes.TryGet(type.Oid, out SqlType? known) && ReferenceEquals(known, type)
+        type = type.Template ?? type;
+        IsSerializable &= ReferenceEquals(FindType(type.Oid), type)
             && (type.Element ?? type).Category is not (TypeCategory.Pseudo or TypeCategory.Unknown);
         Writer.Int32((int)type.Oid);
     }
@@ -68,6 +70,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
 
     public void Write(SqlFunction function)
     {
+        function = function.Template ?? function;
         IsSerializable &= Named(function.Name).Contains(function);
         Writer.OptionalText(function.Name);
         Writer.Count(function.Arguments.Count);
@@ -120,8 +123,9 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
 
     // ---- deserialization
 
-    public static SqlType ReadType(ref ShardReader reader) =>
-        SqlTypes.TryGet((uint)reader.Int32(), out SqlType? type) ? type : throw Unknown("type");
+    public static SqlType ReadType(ref ShardReader reader) => FindType((uint)reader.Int32()) ?? throw Unknown("type");
+
+    private static SqlType? FindType(uint oid) => SqlTypes.TryGet(oid, out SqlType? type) ? type : BuiltInExtensions.FindType(oid);
 
     public static SqlValue ReadValue(ref ShardReader reader, SqlType type) =>
         reader.Boolean() ? StoredValue.Read(reader.Span(), type) : SqlValue.Null;
@@ -168,7 +172,8 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
     }
 
     private static IEnumerable<SqlFunction> Named(string name) =>
-        FunctionCatalog.BuiltIn.GetFunctions(name).Concat(FunctionCatalog.BuiltIn.GetOperators(name));
+        BuiltInExtensions.All.Select(static each => each.Functions).Prepend(FunctionCatalog.BuiltIn)
+            .SelectMany(table => table.GetFunctions(name).Concat(table.GetOperators(name)));
 
     private static InvalidDataException Unknown(string what) => new($"A pushed-down scan uses an unknown {what}.");
 }

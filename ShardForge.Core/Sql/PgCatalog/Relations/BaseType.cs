@@ -1,6 +1,7 @@
 using System.Globalization;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Contrib;
 
 namespace ShardForge.Sql.PgCatalog.Relations;
 
@@ -35,6 +36,17 @@ internal sealed record BaseType(
                 Functions =
                 ["domain_in", inherited.Functions[1], "domain_recv", inherited.Functions[3], "-", "-", "-", "-"]
             };
+        if (type is { IsArray: false, Template: { } template })
+        {
+            ExtensionOperatorClass? operators = BuiltInExtensions.OwnerOfType(type.Name).OperatorClasses
+                .FirstOrDefault(each => each is { Method: "btree", IsDefault: true } && each.Type == template);
+            return s_byOid[type.IsString ? SqlTypes.Text.Oid : SqlTypes.Bytea.Oid] with
+            {
+                OperatorClass = operators is null ? 0 : BuiltInExtensions.OidOf(operators),
+                OperatorClassName = operators?.Name ?? "-",
+            };
+        }
+
         if (type.Category is TypeCategory.Enum or TypeCategory.Composite)
             return s_byOid[type.IsRow ? SqlTypes.Record.Oid : SqlTypes.AnyEnum.Oid];
         return type.Element is { } element && Of(element) is var inner

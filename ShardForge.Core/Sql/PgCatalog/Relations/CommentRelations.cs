@@ -23,6 +23,7 @@ internal static class CommentRelations
 
     private static SystemRows<Entry> CreateRows(bool areShared) => new(server => server.Objects.Comments
         .UnionBy(server.Catalog.Objects.Exists(s_public.Key.Oid) ? [s_public] : [], static each => each.Key)
+        .UnionBy([ExtensionRelations.PlPgSqlComment], static each => each.Key)
         .Where(each => (each.Key.Class is "pg_database" or "pg_authid") == areShared)
         .Select(each => new Entry(each.Key, each.Key.NumberIn(server.Catalog), each.Value))
             .Where(static entry => entry.Column is not null))

@@ -5,19 +5,16 @@ using ShardForge.Sql.PgCatalog.Texts;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.PgCatalog.Relations;
 
-/// <summary>The rows for user-defined functions, procedures and extensions in <c>pg_catalog</c> and <c>information_schema</c>.</summary>
+/// <summary>The rows for user-defined functions and procedures in <c>pg_catalog</c> and <c>information_schema</c>.</summary>
 internal static class RoutineRelations
 {
     private const uint LanguageC = 13;
     private const uint LanguageSql = 14;
-    private const uint ProcClass = 1_255;
-    private const uint ExtensionClass = 3_079;
 
     /// <summary>A routine's row. In relations that list parameters, <paramref name="Index"/> selects the parameter.</summary>
     private sealed record Entry(Routine Routine, CatalogImage Catalog, int Index = 0)
@@ -70,30 +67,6 @@ internal static class RoutineRelations
                 ? Cell.Array(SqlTypes.Text, [Text("search_path=" + string.Join(", ", path.Select(Identifiers.Quote)))]) : SqlValue.Null,
             ["proacl"] = static entry => AccessList.ToValue(entry.Catalog.Security.GrantsOn(entry.Routine.Oid), entry.Catalog.Security),
         },
-        ["pg_extension"] = new SystemRows<Extension>(static server => server.Catalog.Defined.Extensions)
-        {
-            ["oid"] = static extension => Number(extension.Oid),
-            ["extname"] = static extension => Text(extension.Name),
-            ["extrelocatable"] = static _ => Flag(true),
-            ["extversion"] = static extension => Text(ExtensionFunctions.All[extension.Name].Version),
-        }.With("extowner", static (extension, context) => Number(context.Server!.Catalog.Security.OwnerOf(extension.Oid)))
-            .With("extnamespace", static (extension, context) => Number(context.Server!.Objects.FindSchema(extension.Schema)!.Oid)),
-        ["pg_available_extensions"] = new SystemRows<string>(static _ => ExtensionFunctions.All.Keys)
-        {
-            ["name"] = Text,
-            ["default_version"] = static name => Text(ExtensionFunctions.All[name].Version),
-        }.With("installed_version", static (name, context) =>
-            Text(context.Server!.Catalog.Defined.Extensions.Any(each => each.Name == name) ? ExtensionFunctions.All[name].Version : null)),
-        ["pg_depend"] =
-            new SystemRows<Entry>(static server => RoutinesOf(server).Where(static entry => entry.Routine.Extension is not null))
-            {
-                IsCached = true,
-                ["classid"] = static _ => Number(ProcClass),
-                ["objid"] = static entry => Number(entry.Routine.Oid),
-                ["refclassid"] = static _ => Number(ExtensionClass),
-                ["refobjid"] = static entry => Number(entry.Catalog.Defined.Extensions.First(each => each.Name == entry.Routine.Extension).Oid),
-                ["deptype"] = static _ => Letter('e'),
-            },
         ["information_schema.routines"] = new SystemRows<Entry>(UsableRoutinesOf)
         {
             ["specific_schema"] = static entry => Text(entry.Routine.Schema),

@@ -121,6 +121,8 @@ internal static class TypeRelations
         },
     };
 
+    public static uint OidOfMethod(string name) => s_methods.First(each => each.Name == name).Oid;
+
     /// <summary>
     /// Returns the oid of a type's support function. <paramref name="place"/> is an index into <see cref="BaseType.Functions"/>.
     /// </summary>

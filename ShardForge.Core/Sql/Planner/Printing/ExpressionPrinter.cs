@@ -6,6 +6,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Planner.Printing;
 
@@ -43,14 +44,14 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         DomainValue value => value.DeclaredType.Parent is null
             ? Print(value.Operands[0]) : PrintCast(value.Operands[0], value.DeclaredType.NameIn(context)),
         RoutineValue call => $"{SearchPaths.Qualify(call.Routine.Schema, call.Routine.Name, context)}({PrintAll(call.Arguments)})",
-        FunctionValue { Function.Schema: { } schema } call =>
+        FunctionValue { Function.Schema: { } schema } call when SymbolOf(call) is null =>
             $"{SearchPaths.Qualify(schema, call.Function.Name, context)}({PrintAll(call.Operands)})",
         FieldValue part => $"({Print(part.Operands[0])}).{Identifiers.Quote(part.Name)}",
         RowValue row => $"ROW({PrintAll(row.Operands)})",
         SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
         ContextValue value => PrintContext(value),
         CastValue cast => PrintCast(cast.Operand, NameOf(cast.Type, cast.Modifier)),
-        FunctionValue call when SymbolOf(call) is { } symbol => PrintOperator(symbol, call.Operands),
+        FunctionValue call when SymbolOf(call) is not null => PrintOperator(NameOf(call.Function), call.Operands),
         FunctionValue { Function.Name: "extract", Operands: [ConstantValue part, var time] } =>
             $"EXTRACT({part.Value.Text} FROM {Print(time)})",
         FunctionValue call => $"{Identifiers.Quote(call.Function.Name)}({PrintAll(call.Operands)})",
@@ -66,7 +67,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         ArrayElementValue { Operands: [var array, ..] } element => (array is SlotValue ? Print(array) : $"({Print(array)})")
             + string.Concat(element.Operands.Skip(1).Select(subscript => $"[{Print(subscript)}]")),
         ArrayComparisonValue any => Bracket(
-            $"{PrintOperand(any.Operands[0])} {any.Comparison.Name} {(any.IsAll ? "ALL" : "ANY")} ({Print(any.Operands[1])})"),
+            $"{PrintOperand(any.Operands[0])} {NameOf(any.Comparison)} {(any.IsAll ? "ALL" : "ANY")} ({Print(any.Operands[1])})"),
         CoalesceValue coalesce => $"COALESCE({PrintAll(coalesce.Operands)})",
         GreatestLeastValue extreme => $"{(extreme.IsGreatest ? "GREATEST" : "LEAST")}({PrintAll(extreme.Operands)})",
         ArrayValue array => $"ARRAY[{PrintAll(array.Operands)}]",
@@ -79,7 +80,11 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     private string Bracket(string text) => isPretty ? text : $"({text})";
 
     private static string? SymbolOf(BoundExpression expression) =>
-        expression is FunctionValue { Function.Name: var name } && !char.IsLetter(name[0]) && name[0] != '_' ? name : null;
+        expression is FunctionValue { Function: { IsNative: true, Name: var name } } && !char.IsLetter(name[0]) && name[0] != '_'
+            ? name : null;
+
+    private string NameOf(SqlFunction @operator) => @operator.Schema is { } schema && !context.SearchPath.Contains(schema)
+        ? $"OPERATOR({Identifiers.Quote(schema)}.{@operator.Name})" : @operator.Name;
 
     /// <summary>Whether an expression needs no parentheses next to any operator.</summary>
     private static bool IsClosed(BoundExpression expression) => StackGuard.Descend(expression) switch
@@ -128,7 +133,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     /// </summary>
     private string? ListOf(LogicValue choice)
     {
-        if (choice.Operands.Count < 2 || choice.Operands[0] is not FunctionValue { Function.Name: "=", Operands: [var value, _] })
+        if (choice.Operands.Count < 2 || choice.Operands[0] is not FunctionValue { Function.Name: "=", Operands: [var value, _] } first)
             return null;
         List<BoundExpression> values = [];
         foreach (BoundExpression operand in choice.Operands)
@@ -138,7 +143,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
             values.Add(right);
         }
 
-        return Bracket($"{PrintOperand(value)} = ANY (ARRAY[{PrintAll(values)}])");
+        return Bracket($"{PrintOperand(value)} {NameOf(first.Function)} ANY (ARRAY[{PrintAll(values)}])");
     }
 
     private string PrintConstant(ConstantValue constant)

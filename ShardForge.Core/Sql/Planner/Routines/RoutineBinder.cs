@@ -5,7 +5,6 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Planner.Routines;
@@ -63,15 +62,14 @@ internal sealed class RoutineBinder(PlanContext plan)
     private FunctionValue? TryBindInPlace(RoutineInstance instance, BoundExpression[] inputs)
     {
         Routine routine = instance.Routine;
-        BoundExpression? value = routine.Extension is null ? GetExpression(instance) : null;
-        if (value is null && routine.Extension is null)
+        if (routine.Extension is not null)
+            return ExtensionCalls.Bind(plan.Catalog, instance, inputs);
+        if (GetExpression(instance) is not { } value)
             return null;
-        FunctionBody body = value is not null ? Compute
-            : ExtensionFunctions.All[routine.Extension!].Functions.First(each =>
-                each.Name == routine.Name && each.Arguments.SequenceEqual(instance.Inputs)).Bind(instance.Inputs);
+        FunctionBody body = Compute;
 
         // VOLATILE is only the default, so an inlined body without volatile parts is treated as STABLE.
-        bool isStable = routine.Volatility == Volatility.Volatile && value is not null && !VolatilityCheck.IsVolatile(value);
+        bool isStable = routine.Volatility == Volatility.Volatile && !VolatilityCheck.IsVolatile(value);
         SqlFunction function = new()
         {
             Name = routine.Name,

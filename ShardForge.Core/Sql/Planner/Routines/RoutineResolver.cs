@@ -46,9 +46,10 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
     {
         IReadOnlyList<SqlFunction> builtIn = call.Name.Schema is null ? FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name) : [];
         SqlType[] types = Array.ConvertAll(arguments, static argument => argument.Type);
-        List<Candidate> candidates = call.IsStored && OverloadResolver.CanResolve(builtIn, types) ? []
-            : [.. routines.GroupBy(static routine => routine.Schema)
-                .SelectMany(schema => schema.Select(Arrange).OfType<Candidate>().OrderBy(static each => each.IsSpread))];
+        if (call.IsStored && OverloadResolver.CanResolve(builtIn, types))
+            routines = [.. routines.Where(each => each.Extension is not null && types.Any(static type => type.Template is not null))];
+        List<Candidate> candidates = [.. routines.GroupBy(static routine => routine.Schema)
+            .SelectMany(schema => schema.Select(Arrange).OfType<Candidate>().OrderBy(static each => each.IsSpread))];
 
         // Among equal signatures, the first on the search path hides the others.
         IReadOnlyList<string> path = plan.SchemasOf(call.Name);

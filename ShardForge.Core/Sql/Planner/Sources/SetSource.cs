@@ -6,6 +6,7 @@ using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Planner.Sources;
 
@@ -32,7 +33,7 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, List<Q
 
     private static bool HasSeveralForms(SqlType type) => type.IsRow || type.Element is not null || type.RangeElement is not null
         || type == SqlTypes.Numeric || type == SqlTypes.Float4 || type == SqlTypes.Float8 || type == SqlTypes.Interval
-        || type == SqlTypes.Jsonb || type == SqlTypes.Char;
+        || type == SqlTypes.Jsonb || type == SqlTypes.Char || type.Format is IKeyedFormat;
 
     /// <summary>Returns the branches of a UNION ALL chain that PostgreSQL would flatten, or null for any other set operation.</summary>
     public IEnumerable<QueryPlan>? FindBranches() =>

@@ -27,6 +27,7 @@ namespace ShardForge.Sql.Rows.Encodings;
 /// interval                 16 bytes of microseconds, sign flipped; a month has 30 days
 /// enum                     its sort position, as an integer
 /// inet, cidr; arrays, …    as bytea: see NetworkAddress and ContainerKey
+/// citext, …                as bytea: the sort key of an IKeyedFormat
 /// NULL                     FF, which sorts last; 00 for NULLS FIRST
 /// descending               every byte complemented                             1 = 7E FE   NULL = 00
 /// </code>
@@ -43,7 +44,8 @@ internal static class KeyEncoding
 
     /// <summary>Returns whether the key encoding loses information, so that the row must also store the column's value.</summary>
     public static bool IsLossy(SqlType type) => type == SqlTypes.Numeric || type == SqlTypes.Float4 || type == SqlTypes.Float8
-        || type == SqlTypes.Char || type == SqlTypes.Interval || type.Category == TypeCategory.Enum || IsContainer(type);
+        || type == SqlTypes.Char || type == SqlTypes.Interval || type.Category == TypeCategory.Enum || IsContainer(type)
+        || type.Format is IKeyedFormat;
 
     private static bool IsContainer(SqlType type) =>
         type.Format is ArrayFormat or RowTypeFormat or RangeFormat or JsonbFormat or TimeTzFormat;
@@ -75,7 +77,8 @@ internal static class KeyEncoding
                 break;
             case KeyKind.Bytes:
                 key.Write([Zero]);
-                AppendEscaped(key, IsContainer(type) ? ContainerKey.Of(type, value) : value.Bytes, escapesZero: true);
+                AppendEscaped(key, IsContainer(type) ? ContainerKey.Of(type, value)
+                    : type.Format is IKeyedFormat keyed ? keyed.KeyOf(value) : value.Bytes, escapesZero: true);
                 break;
             case KeyKind.Uuid:
                 key.Write([Zero]);
@@ -106,6 +109,7 @@ internal static class KeyEncoding
         FloatFormat => KeyKind.Float,
         NumericFormat => KeyKind.Numeric,
         IntervalFormat => KeyKind.Interval,
+        IKeyedFormat => KeyKind.Bytes,
         _ => IsContainer(type) && type.Format.HasOrder && type.Element?.IsPseudo != true ? KeyKind.Bytes : throw NotSupported(type),
     };
 

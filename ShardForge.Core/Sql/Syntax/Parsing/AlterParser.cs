@@ -23,6 +23,12 @@ internal sealed class AlterParser(Grammar grammar)
         ObjectName name = target.Name;
         if (_grammar.Objects.TryParseActions(kind) is { } own)
             return new Alter(position, kind, name, ifExists, own);
+        if (kind == ObjectKind.Extension && _tokens.Accept("update"))
+        {
+            string? version = _tokens.Accept("to") ? _grammar.Options.ParseValue() : null;
+            return new Alter(position, kind, name, ifExists, [new UpdateExtension(position, version)]);
+        }
+
         if (kind == ObjectKind.Type && _tokens.Accept("rename", "value"))
             return ParseRenameLabel(position, name);
         if (_tokens.Is("rename"))

@@ -397,13 +397,16 @@ internal sealed class DdlParser(Grammar grammar)
         bool ifNotExists = _grammar.Options.AcceptIfNotExists();
         CreateExtension extension = new(position, _tokens.Name(), ifNotExists);
         _tokens.Accept("with");
-        while (_tokens.IsAny("schema", "version"))
+
+        // CASCADE has nothing to do, because no extension needs another.
+        while (_tokens.IsAny("schema", "version", "cascade"))
         {
+            if (_tokens.Accept("cascade"))
+                continue;
             extension = _tokens.Take().Is("schema")
                 ? extension with { Schema = _tokens.Name() } : extension with { Version = _grammar.Options.ParseValue() };
         }
 
-        _tokens.Accept("cascade");
         return extension;
     }
 

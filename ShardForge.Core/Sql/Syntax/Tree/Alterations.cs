@@ -67,3 +67,5 @@ internal sealed record SetOwner(int Position, string Owner) : AlterAction(Positi
 internal sealed record SetOptions(int Position, IReadOnlyList<OptionItem> Options) : AlterAction(Position);
 
 internal sealed record SetPersistence(int Position, TablePersistence Persistence) : AlterAction(Position);
+
+internal sealed record UpdateExtension(int Position, string? Version) : AlterAction(Position);

@@ -4,7 +4,11 @@ namespace ShardForge.Sql.Syntax.Tree;
 /// The base class of expression nodes. Syntax that is only another notation for an operator or function is desugared: <c>a like b</c>
 /// becomes <c>a ~~ b</c>, and <c>extract(day from d)</c> becomes <c>pg_catalog.extract('day', d)</c>.
 /// </summary>
-internal abstract record Expression(int Position) : SyntaxNode(Position);
+internal abstract record Expression(int Position) : SyntaxNode(Position)
+{
+    /// <summary>Whether this is the whole of an expression that the catalog stores.</summary>
+    internal bool IsStoredRoot { get; init; }
+}
 
 // ---- values
 

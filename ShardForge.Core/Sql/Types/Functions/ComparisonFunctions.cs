@@ -112,7 +112,7 @@ internal static class ComparisonFunctions
         }
     }
 
-    private static void AddOrdered(FunctionCatalog table, SqlType type)
+    public static void AddOrdered(FunctionCatalog table, SqlType type)
     {
         TypeFormat format = type.Format;
         foreach ((string symbol, Orders holds) in s_symbols)

@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Contrib;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Functions;
@@ -8,22 +9,20 @@ namespace ShardForge.Sql.Types.Functions;
 /// <summary>The functions that CREATE EXTENSION installs: all of uuid-ossp, and the hash and random functions of pgcrypto.</summary>
 internal static class ExtensionFunctions
 {
-    public const string Statements = "pg_stat_statements";
-
     private const int RandomBytesMax = 1_024;
 
     // Version 1 counts steps of 100 ns from the first day of the Gregorian calendar (RFC 9562, section 5.1).
     private static readonly long s_gregorianTicks = new DateTime(1582, 10, 15).Ticks;
 
-    public static IReadOnlyDictionary<string, (string Version, IReadOnlyList<SqlFunction> Functions)> All { get; } =
-        new Dictionary<string, (string, IReadOnlyList<SqlFunction>)>(StringComparer.Ordinal)
-        {
-            ["uuid-ossp"] = ("1.1", [.. UuidFunctions()]),
-            ["pgcrypto"] = ("1.3", [.. CryptoFunctions()]),
+    public static BuiltInExtension Uuid { get; } =
+        new("uuid-ossp", "1.1", "generate universally unique identifiers (UUIDs)", static table => table.AddAll(UuidFunctions()));
 
-            // Its views and its function are built in, so installing it adds only the name.
-            [Statements] = ("1.10", []),
-        };
+    public static BuiltInExtension Crypto { get; } =
+        new("pgcrypto", "1.3", "cryptographic functions", static table => table.AddAll(CryptoFunctions()));
+
+    /// <summary>Its views and its function are built in, so installing it adds only the name.</summary>
+    public static BuiltInExtension Statements { get; } =
+        new("pg_stat_statements", "1.10", "track planning and execution statistics of all SQL statements executed", static _ => { });
 
     private static SqlFunction Define(string signature, FunctionBody body, Volatility volatility = Volatility.Immutable) =>
         Signature.Parse(signature, _ => body, volatility);

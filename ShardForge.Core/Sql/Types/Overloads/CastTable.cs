@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using ShardForge.Sql.Types.Contrib;
 
 namespace ShardForge.Sql.Types.Overloads;
 
@@ -33,7 +34,8 @@ internal sealed record SqlCast(SqlType Source, SqlType Target, CastContext Conte
 internal static class CastTable
 {
     private static readonly Dictionary<(uint Source, uint Target), SqlCast> s_casts =
-        Casts.All().ToDictionary(cast => (cast.Source.Oid, cast.Target.Oid));
+        Casts.All().Concat(BuiltInExtensions.All.SelectMany(static each => each.Casts))
+            .ToDictionary(cast => (cast.Source.Oid, cast.Target.Oid));
 
     public static IEnumerable<SqlCast> All => s_casts.Values;
 
@@ -41,12 +43,17 @@ internal static class CastTable
     {
         cast = source == target
             || source == SqlTypes.Unknown ? new SqlCast(source, target, CastContext.Implicit, BodyFromUnknown(source, target))
-            : s_casts.GetValueOrDefault((source.Oid, target.Oid)) ?? FindByElements(source, target, context) ?? FindByText(source, target);
+            : FindListed(source, target) ?? FindByElements(source, target, context) ?? FindByText(source, target);
         return cast is not null && cast.Context <= context;
     }
 
     public static bool CanCast(SqlType source, SqlType target, CastContext context) =>
         PolymorphicTypes.Accepts(target, source) || TryFind(source, target, context, out _);
+
+    // The casts of an extension are listed for its templates. They need no check that it is installed, since its types exist only then.
+    private static SqlCast? FindListed(SqlType source, SqlType target) =>
+        s_casts.GetValueOrDefault(((source.Template ?? source).Oid, (target.Template ?? target).Oid)) is not { } cast ? null
+        : (source.Template ?? target.Template) is null ? cast : cast with { Source = source, Target = target };
 
     /// <summary>Returns the conversion of an untyped literal, which is parsed from its text.</summary>
     private static FunctionBody? BodyFromUnknown(SqlType source, SqlType target) =>

@@ -15,6 +15,9 @@ internal sealed class FunctionCatalog
     private readonly Dictionary<string, List<SqlFunction>> _functions = new(StringComparer.Ordinal);
     private readonly Dictionary<string, List<SqlFunction>> _operators = new(StringComparer.Ordinal);
 
+    /// <summary>Creates the functions and operators of an extension.</summary>
+    public FunctionCatalog(Action<FunctionCatalog> define) => define(this);
+
     private FunctionCatalog()
     {
         ComparisonFunctions.AddTo(this);
@@ -109,6 +112,12 @@ internal sealed class FunctionCatalog
         Add(_functions,
             Signature.Parse(signature, new Signature.Work(FunctionKind.Window, null, null, null, []), Volatility.Immutable,
                 isStrict: false));
+
+    public void AddAll(IEnumerable<SqlFunction> functions)
+    {
+        foreach (SqlFunction function in functions)
+            Add(_functions, function);
+    }
 
     private static void Add(Dictionary<string, List<SqlFunction>> table, SqlFunction function)
     {

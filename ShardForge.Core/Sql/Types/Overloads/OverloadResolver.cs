@@ -39,13 +39,21 @@ internal static class OverloadResolver
     {
         if (table.ResolvedOperators.TryGetValue((symbol, left, right), out ResolvedFunction? known))
             return known;
-        SqlType[] arguments = left is null ? [right] : [left, right];
-        List<Candidate> candidates = Fit(table.GetOperators(symbol).Where(each => each.Arguments.Count == arguments.Length), arguments);
-        ResolvedFunction found = ChooseLikeOther(candidates, arguments) ?? Choose(candidates, arguments, out bool isAmbiguous)
-            ?? throw Missing("operator", left is null ? $"{symbol} {right}" : $"{left} {symbol} {right}", isAmbiguous, position);
-        if (Array.TrueForAll(arguments, static type => SqlTypes.TryGet(type.Oid, out SqlType? builtIn) && ReferenceEquals(builtIn, type)))
+        ResolvedFunction found = ResolveOperator(table.GetOperators(symbol), symbol, left, right, position);
+        if ((left is null || IsBuiltIn(left)) && IsBuiltIn(right))
             table.ResolvedOperators[(symbol, left, right)] = found;
         return found;
+
+        static bool IsBuiltIn(SqlType type) => SqlTypes.TryGet(type.Oid, out SqlType? builtIn) && ReferenceEquals(builtIn, type);
+    }
+
+    public static ResolvedFunction ResolveOperator(
+        IEnumerable<SqlFunction> operators, string symbol, SqlType? left, SqlType right, int position)
+    {
+        SqlType[] arguments = left is null ? [right] : [left, right];
+        List<Candidate> candidates = Fit(operators.Where(each => each.Arguments.Count == arguments.Length), arguments);
+        return ChooseLikeOther(candidates, arguments) ?? Choose(candidates, arguments, out bool isAmbiguous)
+            ?? throw Missing("operator", left is null ? $"{symbol} {right}" : $"{left} {symbol} {right}", isAmbiguous, position);
     }
 
     private static SqlException Missing(string kind, string call, bool isAmbiguous, int position)

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Contrib;
 
 namespace ShardForge.Sql.Types.Overloads;
 
@@ -64,7 +65,7 @@ internal static class Signature
     {
         bool isArray = name.EndsWith("[]", StringComparison.Ordinal);
         string element = isArray ? name[..^2] : name;
-        return SqlTypes.TryGet(element, out SqlType? type)
+        return SqlTypes.TryGet(element, out SqlType? type) || (type = BuiltInExtensions.FindType(element)) is not null
             ? isArray ? type.Array : type
             : throw new ArgumentException($"There is no type {element}.", nameof(name));
     }

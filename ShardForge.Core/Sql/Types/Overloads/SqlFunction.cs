@@ -82,5 +82,29 @@ internal sealed class SqlFunction
 
     public Volatility Volatility { get; init; }
 
+    /// <summary>The extension whose built-in code this is, or null.</summary>
+    public string? Extension { get; private init; }
+
+    /// <summary>The extension's own overload, of which this one is a copy with the types of a catalog.</summary>
+    public SqlFunction? Template { get; private init; }
+
+    /// <summary>Whether the library implements the function, as opposed to a body in SQL.</summary>
+    public bool IsNative => Schema is null || Template is not null;
+
+    public SqlFunction InstallAs(string extension, string schema, IReadOnlyList<SqlType> arguments, SqlType result) => new()
+    {
+        Name = Name,
+        Schema = schema,
+        Extension = extension,
+        Template = this,
+        Arguments = arguments,
+        Result = result,
+        Kind = Kind,
+        Bind = Bind,
+        BindAggregate = BindAggregate,
+        IsStrict = IsStrict,
+        Volatility = Volatility,
+    };
+
     public override string ToString() => $"{Name}({string.Join(", ", Arguments)})";
 }

@@ -1,0 +1,51 @@
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Contrib;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Planner.Routines;
+
+/// <summary>Binds the call of a routine that stands for the built-in code of an extension.</summary>
+internal static class ExtensionCalls
+{
+    /// <returns>The call. For a set-returning function its value is the array of all rows, as for any routine.</returns>
+    public static FunctionValue Bind(CatalogImage catalog, RoutineInstance instance, BoundExpression[] inputs)
+    {
+        Routine routine = instance.Routine;
+        SqlType[] declared = [.. routine.InputTypes.Select(catalog.Types.Get)];
+        SqlFunction template = BuiltInExtensions.Find(routine.Extension!)!.Functions.GetFunctions(routine.Name).First(each =>
+            each.Arguments.Count - each.OptionalCount <= declared.Length
+            && each.Arguments.Take(declared.Length).SequenceEqual(declared.Select(static type => type.Template ?? type)));
+        SqlType[] actual = Array.ConvertAll(inputs, static input => input.Type);
+        SqlFunction function = !routine.ReturnsSet ? template.InstallAs(routine.Extension!, routine.Schema, declared, instance.Result) : new()
+        {
+            Name = routine.Name,
+            Schema = routine.Schema,
+            Arguments = declared,
+            Result = instance.Result.Base.Array,
+            IsStrict = template.IsStrict,
+            Volatility = template.Volatility,
+            Bind = types => Collect(template.BindRows!(types), instance.Result, isRow: template.Columns.Count > 1),
+        };
+        return new FunctionValue(new ResolvedFunction(function, actual, function.Result), inputs);
+    }
+
+    private static FunctionBody Collect(SetFunctionBody body, SqlType result, bool isRow)
+    {
+        SqlType[] types = [.. result.Fields?.Select(static field => field.Type) ?? []];
+        string[] names = [.. result.Fields?.Select(static field => field.Name) ?? []];
+        return (arguments, context) =>
+        {
+            List<SqlValue> rows = [];
+            foreach (SqlValue[] row in body([.. arguments], context))
+            {
+                SizeLimits.CheckArray(rows.Count + 1);
+                rows.Add(isRow ? SqlValue.From(new SqlRecord(types, [.. row]) { Names = names }) : row[0]);
+            }
+
+            return SqlValue.From(SqlArray.Of(result, [.. rows]));
+        };
+    }
+}
