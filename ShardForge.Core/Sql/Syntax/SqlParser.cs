@@ -3,6 +3,9 @@ using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Syntax;
 
+/// <summary>An infix operation, with the position of its first token and that of the token after it.</summary>
+internal sealed record WrittenOperation(Expression Operation, int Start, int Next);
+
 /// <summary>Parses SQL text into syntax trees, following PostgreSQL's grammar.</summary>
 /// <remarks>
 /// The stages are <see cref="Lexer"/> → <see cref="TokenReader"/> → <see cref="StatementParser"/> and the other parsers of
@@ -35,6 +38,14 @@ internal static class SqlParser
         Grammar grammar = new(text, null) { IsStored = true };
         Expression expression = grammar.Expressions.Parse();
         return grammar.Tokens.Current.Kind == TokenKind.End ? expression with { IsStoredRoot = true } : throw grammar.Tokens.Unexpected();
+    }
+
+    /// <summary>Returns the infix operations of valid statements, inner ones first.</summary>
+    public static List<WrittenOperation> FindOperations(string text)
+    {
+        Grammar grammar = new(text, null) { Operations = [] };
+        grammar.Statements.ParseAll();
+        return grammar.Operations;
     }
 
     /// <summary>Parses a single type name, as in <c>'numeric(10,2)'::regtype</c>.</summary>

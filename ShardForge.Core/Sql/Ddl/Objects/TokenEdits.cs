@@ -27,6 +27,20 @@ internal sealed class TokenEdits
 
     public void Replace(int index, int count, string replacement) => _edits[index] = (count, replacement);
 
+    /// <summary>Returns the edited text of the tokens from one index to another.</summary>
+    public string TextOf(int first, int last)
+    {
+        StringBuilder result = new();
+        for (int at = first; at <= last;)
+        {
+            (int count, string text) = _edits.GetValueOrDefault(at, (1, _text[Tokens[at].Start..Tokens[at].End]));
+            result.Append(at > first && Tokens[at - 1].End < Tokens[at].Start ? " " : "").Append(text);
+            at += count;
+        }
+
+        return result.ToString();
+    }
+
     /// <summary>Replaces a token together with the dotted names after it.</summary>
     public void ReplaceName(int index, string replacement) => Replace(index, CountParts(index), replacement);
 

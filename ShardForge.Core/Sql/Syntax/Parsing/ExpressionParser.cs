@@ -47,6 +47,7 @@ internal sealed class ExpressionParser(Grammar grammar)
     private Expression Parse(Precedence loosest, bool isRestricted)
     {
         int neighbours = _grammar.Height.Open(_tokens.Position);
+        int start = _tokens.Position;
         Expression left = ParsePrefix(isRestricted);
         // The precedence of the previous operator if it is non-associative, so that a = b = c is rejected.
         Precedence unchained = Precedence.None;
@@ -59,6 +60,7 @@ internal sealed class ExpressionParser(Grammar grammar)
                 throw _tokens.Unexpected();
             _grammar.Height.Raise(_tokens.Position);
             (left, unchained) = ParseOperator(left, precedence, isRestricted);
+            _grammar.Operations?.Add(new WrittenOperation(left, start, _tokens.Position));
         }
 
         _grammar.Height.Close(neighbours);

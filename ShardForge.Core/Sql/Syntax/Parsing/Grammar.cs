@@ -28,6 +28,9 @@ internal sealed class Grammar
     /// <summary>Whether the text is an expression stored in the catalog.</summary>
     public bool IsStored { get; init; }
 
+    /// <summary>If set, it receives each infix operation, inner ones first.</summary>
+    public List<WrittenOperation>? Operations { get; init; }
+
     public ObjectParser Objects => field ??= new ObjectParser(this);
 
     public RoutineParser Routines => field ??= new RoutineParser(this);

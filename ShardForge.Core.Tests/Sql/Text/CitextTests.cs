@@ -1,0 +1,62 @@
+using Npgsql;
+using ShardForge.Sql;
+using ShardForge.Tests.Sql.Definitions;
+using ShardForge.Tests.Sql.Execution;
+using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Tests.Sql.Wire;
+
+namespace ShardForge.Tests.Sql.Text;
+
+/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
+public sealed class CitextTests
+{
+    [Test]
+    public async Task Citext_and_its_extension_match_PostgreSQL()
+    {
+        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
+        {
+            using PostgresServer? postgres = PostgresServer.TryStart(tellsDetails: true);
+            if (postgres is null)
+                Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
+            GoldenCases.Check("Citext.txt", postgres!.Answer);
+            return;
+        }
+
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        GoldenCases.Check("Citext.txt", statement => DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
+    }
+
+    [Test]
+    public async Task Npgsql_finds_the_type_and_sends_it_in_binary_form()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.Cluster.RunAsync(
+            "create extension citext; create table t (name citext primary key, tags citext[]); insert into t values ('Ann', '{Red}')");
+        await using NpgsqlDataSource source = NpgsqlDataSource.Create(node.ConnectionString());
+        await using NpgsqlCommand query = source.CreateCommand("select name, tags from t where name = $1 and tags @> $2");
+        query.Parameters.Add(new NpgsqlParameter { Value = "ANN", DataTypeName = "citext" });
+        query.Parameters.Add(new NpgsqlParameter { Value = (string[])["red"], DataTypeName = "citext[]" });
+
+        await using NpgsqlDataReader reader = await query.ExecuteReaderAsync();
+
+        Assert.That(await reader.ReadAsync(), Is.True);
+        Assert.That(new[] { reader[0], reader[1] }, Is.EqualTo(new object[] { "Ann", (string[])["Red"] }));
+    }
+
+    [Test]
+    public async Task The_text_of_a_view_means_the_same_without_the_search_path()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync("""
+            create extension citext; create table t (a citext); insert into t values ('Ab');
+            create view v as select a = ('a' || 'B')::citext as one, a not like 'a!%' escape '!' as two, a in ('x', 'AB') as three,
+                a not in (select 'aB'::citext) as four, a = any ('{ab}') and a between 'aa' and 'ac' as five from t;
+            set search_path = ''
+            """);
+
+        string text = await connection.RunAsync("select pg_get_viewdef('public.v'::regclass)");
+
+        Assert.That(await connection.RunAsync(text), Is.EqualTo(await connection.RunAsync("table public.v")), text);
+    }
+}

@@ -1,0 +1,79 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.PgCatalog.Texts;
+
+/// <summary>Names the schema of each extension's operator in a view, if the search path lacks it. That is always so for pg_dump.</summary>
+/// <remarks>
+/// Otherwise a restored <c>email = 'a'</c> would compare as text. OPERATOR() has a precedence of its own, so the operands get parentheses:
+/// <c>((email) OPERATOR(public.=) ('a'))</c>. As in PostgreSQL, USING, NULLIF, CASE and IS DISTINCT FROM have no place for a schema.
+/// </remarks>
+internal static class OperatorText
+{
+    public static void Qualify(TokenEdits edits, string text, IEnumerable<UsedObject> objects, EvaluationContext context)
+    {
+        ILookup<int, UsedObject> hidden = objects.Where(used => used.IsOfExtension && !context.SearchPath.Contains(used.Schema))
+            .ToLookup(static used => used.Position);
+        foreach ((Expression operation, int start, int next) in hidden.Count == 0 ? [] : SqlParser.FindOperations(text))
+        {
+            if (hidden[operation.Position].FirstOrDefault() is not { } used || edits.Find(operation.Position) is not { } at)
+                continue;
+            (int first, int last) = (edits.Find(start)!.Value, (edits.Find(next) ?? edits.Tokens.Count - 1) - 1);
+            if (Rewrite(edits, operation, Identifiers.Quote(used.Schema), $"({edits.TextOf(first, at - 1)})", at, last) is { } rewritten)
+                edits.Replace(first, last - first + 1, $"({rewritten})");
+        }
+    }
+
+    private static string? Rewrite(TokenEdits edits, Expression operation, string schema, string left, int at, int last)
+    {
+        if (edits.Tokens[at].Is("operator"))
+            return null;
+        string not = edits.Tokens[at].Is("not") ? "NOT " : "";
+        int right = at + (not.Length > 0 ? 2 : 1);
+        switch (operation)
+        {
+            case BinaryOperation { Right: FunctionCall call } match when call.Position == match.Position:
+                // The parser has turned SIMILAR TO or ESCAPE into a call.
+                IEnumerable<string> arguments = Split(edits, right + (edits.Tokens[right].Is("to") ? 1 : 0), last, "escape");
+                return Apply(match.Operator.Symbol, $"pg_catalog.{call.Name.Name}({string.Join(", ", arguments)})");
+            case BinaryOperation binary:
+                return Apply(binary.Operator.Symbol, $"({edits.TextOf(right, last)})");
+            case ArrayComparison any:
+                return Apply(any.Operator.Symbol, edits.TextOf(right, last));
+            case QueryComparison any:
+                return Apply(any.Operator.Symbol, edits.TextOf(right, last));
+            case InQuery:
+                return $"{not}({Apply("=", $"ANY {edits.TextOf(right, last)}")})";
+            case InList:
+                return $"{not}({string.Join(" OR ", Split(edits, right + 1, last - 1, ",").Select(each => Apply("=", $"({each})")))})";
+            case BetweenExpression { IsSymmetric: false } when !edits.Tokens[right].Is("asymmetric")
+                && Split(edits, right, last, "and") is [var low, var high]:
+                return $"{not}({Apply(">=", $"({low})")} AND {Apply("<=", $"({high})")})";
+            default:
+                return null;
+        }
+
+        string Apply(string symbol, string operand) => $"{left} OPERATOR({schema}.{symbol}) {operand}";
+    }
+
+    /// <summary>Splits tokens at a separator that stands outside of all brackets.</summary>
+    private static List<string> Split(TokenEdits edits, int first, int last, string separator)
+    {
+        List<string> parts = [];
+        for (int at = first, depth = 0; at <= last; at++)
+        {
+            Token token = edits.Tokens[at];
+            depth += token.Is("(") || token.Is("[") || token.Is("case") ? 1 : token.Is(")") || token.Is("]") || token.Is("end") ? -1 : 0;
+            if (depth == 0 && token.Is(separator))
+            {
+                parts.Add(edits.TextOf(first, at - 1));
+                first = at + 1;
+            }
+        }
+
+        return [.. parts, edits.TextOf(first, last)];
+    }
+}
