@@ -233,6 +233,10 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     public IEnumerable<T> UsersOf<T>(long id, Func<long, T?> find)
         where T : class => Links.UsersOf(id).Select(find).OfType<T>();
 
+    /// <summary>Returns all extended statistics, each with its table.</summary>
+    public IEnumerable<(Table Table, ExtendedStatistics Statistics)> GetStatistics() => Links.With(CatalogMark.Statistics).Select(GetTable)
+        .SelectMany(static table => table.Statistics, static (table, statistics) => (table, statistics));
+
     public IEnumerable<Table> TablesIn(string schema) =>
         Links.In(schema).Select(FindTable).OfType<Table>().Where(each => each.Schema == schema);
 

@@ -19,6 +19,9 @@ internal enum CatalogMark
 
     /// <summary>A routine with the name of a built-in function. Stored expressions call it without a schema.</summary>
     BuiltInName,
+
+    /// <summary>A table with extended statistics.</summary>
+    Statistics,
 }
 
 /// <summary>The secondary indexes of a catalog version, from names and referenced objects to the ids of objects. Immutable.</summary>
@@ -137,6 +140,7 @@ internal sealed class CatalogLinks
     {
         List<long> keys = [.. NameKeys(table.Schema, table.Name), KeyOf(Kind.Part, table.Oid)];
         keys.AddRange(TypeKeys(table.Columns.Select(static column => column.DeclaredType.Oid)));
+        keys.AddRange(MarkIf(table.Statistics.Count > 0, CatalogMark.Statistics));
         foreach (Column column in table.Columns)
         {
             if ((column.Default ?? column.Generated) is { } text)

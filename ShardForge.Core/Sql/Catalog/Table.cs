@@ -51,6 +51,13 @@ internal sealed record Table
     /// <summary>Where the types and functions of index expressions are looked up. Set by the catalog that holds the table.</summary>
     public CatalogImage? Catalog { get; set; }
 
+    /// <summary>Whether the table was declared UNLOGGED. Its rows are logged and replicated all the same.</summary>
+    public bool IsUnlogged { get; init; }
+
+    public ReplicaIdentityKind ReplicaIdentity { get; init; } = ReplicaIdentityKind.Default;
+
+    public IReadOnlyList<ExtendedStatistics> Statistics { get; init; } = [];
+
     public TableIndex PrimaryKey => Indexes[0];
 
     /// <summary>Where the Rows stage keeps the table's key and row layout, which it reads as <c>Storage</c>.</summary>
@@ -128,6 +135,8 @@ internal sealed record Column
 
     /// <summary>Whether this is the generated key column of a table that has no declared primary key.</summary>
     public bool IsHidden { get; init; }
+
+    public ColumnSettings Settings { get; init; } = ColumnSettings.None;
 
     /// <summary><see cref="Missing"/> as a value.</summary>
     public SqlValue MissingValue => Missing is null ? SqlValue.Null : Type.Format.Parse(Missing, EvaluationContext.Default);

@@ -61,6 +61,8 @@ internal sealed record TableIndex
     /// </summary>
     public string? DataVersion { get; init; }
 
+    public IndexMarks Marks { get; init; }
+
     public bool IsPrimary => Id == PrimaryId;
 
     public bool IsDeferrable => Timing != ConstraintTiming.Immediate;

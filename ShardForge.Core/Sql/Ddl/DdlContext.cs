@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -105,6 +106,10 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
 
     public TransactionDdl Schema =>
         (TransactionDdl)(Store.Schema ??= new TransactionDdl(Evaluation.Server!.SessionAs<IDdlSession>(), Store));
+
+    /// <summary>Refuses a definition that nodes of older builds cannot read. <paramref name="what"/> is a noun in the plural.</summary>
+    public ValueTask RequireNewestLevelAsync(string what) =>
+        Store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, Cancellation, what);
 
     /// <summary>The name of the command, as shown in messages and in the progress view.</summary>
     public string Command { get; set; } = "ALTER TABLE";

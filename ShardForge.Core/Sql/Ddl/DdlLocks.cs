@@ -128,6 +128,8 @@ internal sealed class DdlLocks(DdlContext context)
         Grant { Kind: ObjectKind.Table or ObjectKind.Sequence } grant =>
             grant.Objects.Select(name => (Find(name), TableLockMode.AccessShare)),
         AlterSequence alter => [(Find(alter.Name), TableLockMode.ShareRowExclusive)],
+        CreateStatistics create => [(Find(create.Table), TableLockMode.ShareUpdateExclusive)],
+        ClusterTable { Table: { } name } => [(Find(name), TableLockMode.AccessExclusive)],
         Drop drop when IsRelation(drop.Kind) =>
             drop.Names.Select(name => (Find(name), drop.IsConcurrent ? TableLockMode.ShareUpdateExclusive : TableLockMode.AccessExclusive)),
         Truncate truncate => truncate.Tables.Select(table => (Find(table.Name), TableLockMode.AccessExclusive)),
@@ -142,7 +144,8 @@ internal sealed class DdlLocks(DdlContext context)
 
     private static TableLockMode ModeOf(AlterAction action) => action switch
     {
-        ValidateConstraint or SetColumnOption or SetOptions => TableLockMode.ShareUpdateExclusive,
+        ValidateConstraint or SetColumnOption or SetOptions or SetClusterIndex or SetColumnSetting { Setting.Name: "statistics" } =>
+            TableLockMode.ShareUpdateExclusive,
         AddConstraint { Constraint: ForeignKeyConstraint } => TableLockMode.ShareRowExclusive,
         _ => TableLockMode.AccessExclusive,
     };

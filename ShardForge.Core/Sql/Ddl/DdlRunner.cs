@@ -14,7 +14,7 @@ internal sealed class DdlRunner(DdlContext context)
 {
     public static bool CanRun(Statement statement) =>
         statement is CreateTable or CreateTableAs or CreateSchema or CreateSequence or CreateIndex or CreateView
-        or AlterSequence or Alter or Drop or Truncate or Reindex
+        or AlterSequence or Alter or Drop or Truncate or Reindex or ClusterTable or StatisticsStatement
         || SecurityRunner.CanRun(statement) || ObjectRunner.CanRun(statement);
 
     /// <returns>The command tag for the client.</returns>
@@ -48,6 +48,14 @@ internal sealed class DdlRunner(DdlContext context)
         {
             await ChangeAsync(ofView with { Kind = ObjectKind.View }).ConfigureAwait(false);
             return "ALTER TABLE";
+        }
+
+        if (statement is StatisticsStatement ofStatistics)
+            return await new StatisticsRunner(context).RunAsync(ofStatistics).ConfigureAwait(false);
+        if (statement is ClusterTable cluster)
+        {
+            new SettingAlterations(context).Run(cluster);
+            return "CLUSTER";
         }
 
         bool isMaterialized = statement is Alter { Kind: ObjectKind.MaterializedView };

@@ -46,7 +46,8 @@ internal static class ViewExpander
         QueryPlan planned = plan.BindInside(view, () => plan.Queries.Plan(query, outer: null));
 
         // A composite type expands to its current fields, so a newly added field may have shifted the view's columns.
-        return planned.Columns.Count <= view.Columns.Count || view.Columns.Zip(planned.Columns).All(pair => HasType(pair.Second, pair.First))
+        return planned.Columns.Count == view.Columns.Count || (planned.Columns.Count > view.Columns.Count
+            && view.Columns.Zip(planned.Columns).All(pair => HasType(pair.Second, pair.First)))
             ? planned
             : throw new SqlException(
                 SqlState.InvalidTableDefinition, $"view \"{view.Name}\" no longer has the columns that it was made with");

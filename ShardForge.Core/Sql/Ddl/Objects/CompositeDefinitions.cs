@@ -1,21 +1,77 @@
 using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Ddl.Objects;
 
-/// <summary>Runs CREATE TYPE … AS (…), ADD ATTRIBUTE and RENAME ATTRIBUTE. Fields are stored by position, so no row is rewritten.</summary>
+/// <summary>
+/// Runs CREATE TYPE … AS (…) and ALTER TYPE … ATTRIBUTE. Fields are stored by position, so only DROP ATTRIBUTE rewrites the tables that
+/// store values of the type.
+/// </summary>
 internal sealed class CompositeDefinitions(DdlContext context)
 {
     public void Create(UserType type, IReadOnlyList<ColumnDefinition> fields) => context.Change.Put(fields.Aggregate(type, Add));
 
-    public void Alter(UserType type, IReadOnlyList<AlterAction> actions)
+    public async ValueTask AlterAsync(UserType old, IReadOnlyList<AlterAction> actions)
     {
-        foreach (AlterAction action in actions)
-            type = action is AddColumn add ? Add(type, add.Column) : Rename(type, (RenameColumn)action);
-        new StoredTexts(context).RewriteValues(type, actions[0] as RenameColumn);
+        UserType type = old;
+        foreach (AlterAction action in actions.OrderBy(static action => action is DropColumn ? 0 : action is SetColumnType ? 1 : 2))
+        {
+            type = action switch
+            {
+                AddColumn add => Add(type, add.Column),
+                DropColumn drop => Drop(type, drop),
+                SetColumnType set => SetType(type, set),
+                _ => Rename(type, (RenameColumn)action),
+            };
+        }
+
+        DroppedFields dropped = new(old, [.. actions.OfType<DropColumn>().Select(static drop => drop.Column)]);
+        new StoredTexts(context).RewriteValues(type, actions[0] as RenameColumn, !actions.Any(static action => action is SetColumnType)
+            ? dropped.Convert
+            : dropped.IsEmpty ? null : throw SqlException.NotSupported("DROP ATTRIBUTE and ALTER ATTRIBUTE in one statement"));
         context.Change.Put(type);
+        foreach ((Table table, _) in dropped.IsEmpty ? [] : FindColumns(old).DistinctBy(static each => each.Table.Id))
+            await dropped.RewriteAsync(context, table, context.Catalog.Defined.Types.With(type)).ConfigureAwait(false);
+    }
+
+    private IEnumerable<(Table Table, Column Column)> FindColumns(UserType type) => context.Catalog.Tables
+        .SelectMany(table => table.Columns.Where(column => column.DeclaredType.Contains(type.Oid)), static (table, column) =>
+            (table, column));
+
+    private View? FindReader(UserType type, string name) => context.Catalog.Views.FirstOrDefault(
+        view => new StoredTexts(context).Bind(view).Names.Fields.Exists(each => each.Row.Oid == type.Oid && each.Name == name));
+
+    private static SqlException Missing(UserType type, string name) =>
+        new(SqlState.UndefinedColumn, $"column \"{name}\" of relation \"{type.Name}\" does not exist");
+
+    private UserType Drop(UserType type, DropColumn drop)
+    {
+        if (!type.Parts.Any(part => part.Name == drop.Column))
+            context.Skip(Missing(type, drop.Column), drop.IfExists);
+        string what = $"column {drop.Column} of composite type {type.Name}";
+        return FindReader(type, drop.Column) is not { } view
+            ? type with { Parts = [.. type.Parts.Where(part => part.Name != drop.Column)] }
+            : throw (drop.IsCascade ? SqlException.NotSupported("DROP ATTRIBUTE … CASCADE of a field that a view reads")
+                : Dependents.StillNeeded(what, Dependents.Describe([view], what, context)));
+    }
+
+    private UserType SetType(UserType type, SetColumnType set)
+    {
+        TypePart old = type.Parts.FirstOrDefault(part => part.Name == set.Column) ?? throw Missing(type, set.Column);
+        if (FindColumns(type).FirstOrDefault() is ({ } table, { } column))
+        {
+            throw new SqlException(
+                SqlState.FeatureNotSupported, $"cannot alter type \"{type.Name}\" because column \"{table.Name}.{column.Name}\" uses it");
+        }
+
+        if (FindReader(type, set.Column) is not null)
+            throw new SqlException(SqlState.FeatureNotSupported, "cannot alter type of a column used by a view or rule");
+        TypePart changed = Add(type with { Parts = [] }, new ColumnDefinition(set.Position, set.Column, set.Type, [])).Parts[0];
+        return type with { Parts = [.. type.Parts.Select(part => part == old ? changed : part)] };
     }
 
     private UserType Add(UserType type, ColumnDefinition field)

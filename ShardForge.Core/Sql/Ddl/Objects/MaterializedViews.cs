@@ -112,7 +112,9 @@ internal sealed class MaterializedViews(DdlContext context)
         IEnumerable<ObjectName> tables = statement switch
         {
             Truncate truncate when !context.Evaluation.SkipsPrivilegeChecks => truncate.Tables.Select(static table => table.Name),
-            Alter { Kind: ObjectKind.Table, Actions: not [RenameTo or RenameColumn or SetSchema or SetOptions] } alter => [alter.Name],
+            Alter { Kind: ObjectKind.Table, Actions: not [RenameTo or RenameColumn or SetSchema] } alter when !alter.Actions.All(
+                static action => action is SetOptions or SetColumnOption or SetColumnSetting or SetClusterIndex or SetReplicaIdentity) =>
+                [alter.Name],
             _ => [],
         };
         return tables.FirstOrDefault(name =>

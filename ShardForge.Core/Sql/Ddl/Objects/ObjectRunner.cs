@@ -166,7 +166,7 @@ internal sealed class ObjectRunner(DdlContext context)
                 await new DomainDefinitions(context).AlterAsync(domain, action).ConfigureAwait(false);
                 break;
             case (UserType { Kind: UserTypeKind.Composite } composite, _):
-                new CompositeDefinitions(context).Alter(composite, alter.Actions);
+                await new CompositeDefinitions(context).AlterAsync(composite, alter.Actions).ConfigureAwait(false);
                 await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);
                 return;
             default:

@@ -136,7 +136,8 @@ internal sealed class StoredTexts(DdlContext context)
     private string Move(string schema) => schema == _renamed.Old ? _renamed.New : schema;
 
     /// <summary>Rewrites the literals of a changed type, and the names of its attributes, to match its new definition.</summary>
-    public void RewriteValues(UserType changed, RenameColumn? attribute = null)
+    /// <remarks>Without <paramref name="convert"/>, the literals of a composite type stay as they are written.</remarks>
+    public void RewriteValues(UserType changed, RenameColumn? attribute = null, Func<SqlValue, SqlType, SqlValue>? convert = null)
     {
         UserTypes after = _catalog.Defined.Types.With(changed);
         Rewrite([.. TextUsers.All(_catalog)], Follow, Respell);
@@ -153,6 +154,9 @@ internal sealed class StoredTexts(DdlContext context)
         {
             if (!type.Contains(changed.Oid) || after.Find(type.Oid) is not { } next)
                 return value;
+            if (changed.Kind == UserTypeKind.Composite)
+                return convert is null
+                    ? value : next.Format.Format(convert(type.Format.Parse(value, _evaluation), next), EvaluationContext.Default);
             ArrayBufferWriter<byte> stored = new();
             StoredValue.Write(stored, type, type.Format.Parse(value, _evaluation));
             return next.Format.Format(StoredValue.Read(stored.WrittenSpan, next), EvaluationContext.Default);
@@ -255,6 +259,7 @@ internal sealed class StoredTexts(DdlContext context)
         Table changed = table with
         {
             Schema = Move(table.Schema),
+            Statistics = [.. table.Statistics.Select(each => each with { Schema = Move(each.Schema) })],
             Columns = [.. table.Columns.Select(column => column with
             {
                 Default = Change(column.Default, column.Type),

@@ -112,8 +112,8 @@ internal sealed class AlterRunner(DdlContext context)
                 return await new ColumnTypeChange(context, _change).RunAsync(table, steps.TypeChanges).ConfigureAwait(false);
             case DropExpression drop:
                 return DropGenerated(table, drop);
-            case SetPersistence or SetColumnOption:
-                return table;
+            case SetPersistence or SetColumnOption or SetColumnSetting or SetReplicaIdentity or SetClusterIndex:
+                return Replace(table, new SettingAlterations(context).Apply(table, action));
             case SetOptions set:
                 return Replace(table, table with { Options = StorageOptions.Change(table.Options, set) });
             case AddIdentity add:
@@ -301,6 +301,7 @@ internal sealed class AlterRunner(DdlContext context)
             Columns = [.. table.Columns.Where(column => column.Id != id)],
             Indexes = [.. changed.Indexes.Where(index => !gone.Contains(index))],
             Checks = [.. table.Checks.Where(check => !ExpressionColumns.Mentions(check.Condition, drop.Column))],
+            Statistics = [.. table.Statistics.Where(each => !each.DependsOn(table.Columns[ordinal]))],
         });
     }
 
@@ -330,6 +331,7 @@ internal sealed class AlterRunner(DdlContext context)
         Columns = [.. table.Columns.Select(column =>
             column.Generated is null ? column : column with { Generated = ExpressionColumns.Rename(column.Generated, old, name) })],
         Checks = [.. table.Checks.Select(check => check with { Condition = ExpressionColumns.Rename(check.Condition, old, name) })],
+        Statistics = [.. table.Statistics.Select(each => each.WithExpressions(text => ExpressionColumns.Rename(text, old, name)))],
     };
 
     private Table SetDefault(Table table, SetColumnDefault set)
@@ -354,6 +356,12 @@ internal sealed class AlterRunner(DdlContext context)
             throw new SqlException(SqlState.SyntaxError, $"column \"{column.Name}\" of relation \"{table.Name}\" is an identity column");
         if (set.IsNullable && table.PrimaryKey.Columns.Any(key => key.ColumnId == column.Id))
             throw new SqlException(SqlState.InvalidTableDefinition, $"column \"{column.Name}\" is in a primary key");
+        if (set.IsNullable && table.Indexes.Any(
+            index => index.Marks.HasFlag(IndexMarks.ReplicaIdentity) && index.Columns.Any(key => key.ColumnId == column.Id)))
+        {
+            throw new SqlException(SqlState.InvalidTableDefinition, $"column \"{column.Name}\" is in index used as replica identity");
+        }
+
         Table changed = With(table, ordinal, column with { IsNotNull = !set.IsNullable });
         return set.IsNullable || column.IsNotNull ? Replace(table, changed) : await RebuildAsync(table, changed).ConfigureAwait(false);
     }

@@ -40,7 +40,8 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
                 set.Using ?? new ColumnReference(set.Position, [column.Name]), new Scope(outer: null) { Tables = { names } });
             values[ordinal] = plan.Types.Convert(value, type, changed.Modifier, CastContext.Assignment, set.Position)
                 ?? throw CannotCast(column, type, changed.Modifier, set);
-            columns[ordinal] = ConvertDefault(column, changed);
+            columns[ordinal] =
+                ConvertDefault(column, changed) with { Settings = column.Settings with { Storage = null, Compression = null } };
             RequireNoUsers(table, column);
             BoundExpression source =
                 value is CastValue cast && (cast.Type, cast.Modifier) == (type, changed.Modifier) ? cast.Operand : value;
@@ -56,6 +57,8 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
             Columns = columns,
         };
         TableBuilder.Verify(context, after);
+        foreach (string text in after.Statistics.SelectMany(static each => each.Expressions))
+            _ = RowExpression.Bind(after, text, isCondition: false);
         Reference[] references = [.. values.Keys.SelectMany(ordinal => FindReferences(after, columns[ordinal].Id))
             .DistinctBy(static reference => (reference.Table.Id, reference.Key.Id))];
         if (keepsRows)

@@ -216,6 +216,15 @@ internal sealed class DropRunner(DdlContext context)
         DropAll($"schema {name.Name}", name.Name, drop.IsCascade);
         foreach (Sequence sequence in sequences)
             context.Change.Delete(sequence);
+        foreach ((Table table, ExtendedStatistics statistics) in context.Catalog.GetStatistics())
+        {
+            if (statistics.Schema != name.Name)
+                continue;
+            if (!drop.IsCascade)
+                throw Dependents.StillNeeded($"schema {name.Name}", [$"statistics object {statistics.Name} depends on schema {name.Name}"]);
+            StatisticsRunner.Replace(context, table, statistics, replacement: null);
+        }
+
         context.Change.DeleteSchema(name.Name);
         return true;
     }

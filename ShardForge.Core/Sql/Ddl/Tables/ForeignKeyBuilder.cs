@@ -20,6 +20,8 @@ internal sealed class ForeignKeyBuilder(DdlContext context)
         SizeLimits.CheckForeignKeyColumns(names.Count);
         int[] columns = [.. names.Select(name => Find(table, name, constraint.Position))];
         Table target = FindTarget(table, constraint);
+        if (target.IsUnlogged && !table.IsUnlogged)
+            throw new SqlException(SqlState.InvalidTableDefinition, "constraints on permanent tables may reference only permanent tables");
         int[] targetColumns = FindTargetColumns(target, constraint);
         string name = constraint.Name ?? context.ChooseName(table.Schema, [table.Name, .. names, "fkey"], NamesOf(table));
         if (NamesOf(table).Contains(name))

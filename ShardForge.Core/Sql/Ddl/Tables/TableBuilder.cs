@@ -20,6 +20,7 @@ internal sealed class TableBuilder
     private readonly List<TableIndex> _indexes = [];
     private readonly List<TableCheckConstraint> _checks = [];
     private readonly List<(Func<Table, CommentKey> FindTarget, string Text)> _comments = [];
+    private readonly List<ExtendedStatistics> _statistics = [];
     private readonly long _id;
     private int _nextPartId = TableIndex.PrimaryId + 1;
 
@@ -67,9 +68,12 @@ internal sealed class TableBuilder
             Checks = _checks,
             NextPartId = _nextPartId,
             Options = StorageOptions.Read(create.Options),
+            IsUnlogged = create.Persistence == TablePersistence.Unlogged,
             Catalog = _context.Catalog,
         };
         table = StorageOptions.Place(AddForeignKeys(table, create), _context.Change.GetCurrent);
+        foreach (ExtendedStatistics copied in _statistics)
+            table = table with { Statistics = [.. table.Statistics, StatisticsRunner.WithDefaultName(_context, table, copied)] };
         Verify(_context, table);
         return table;
     }
@@ -149,6 +153,11 @@ internal sealed class TableBuilder
                 Type = column.DeclaredType,
                 Modifier = column.Modifier,
                 IsNotNull = column.IsNotNull,
+                Settings = ColumnSettings.None with
+                {
+                    Storage = like.Including.Contains("storage") ? column.Settings.Storage : null,
+                    Compression = like.Including.Contains("compression") ? column.Settings.Compression : null,
+                },
                 Default = like.Including.Contains("defaults") ? column.Default : null,
                 Generated = like.Including.Contains("generated") ? column.Generated : null,
                 Identity = isIdentity ? column.Identity : IdentityKind.None,
@@ -159,6 +168,8 @@ internal sealed class TableBuilder
 
         if (source is null)
             return;
+        _statistics.AddRange((like.Including.Contains("statistics") ? source.Statistics : []).Select(each => new ExtendedStatistics(
+            _context.Change.TakeId(), _schema, "", each.Kinds, [.. each.Columns.Select(id => ids[id])], each.Expressions)));
         foreach (TableCheckConstraint check in like.Including.Contains("constraints") ? source.Checks : [])
         {
             AddCheck(check.Name, check.Condition, like.Position);
@@ -179,6 +190,7 @@ internal sealed class TableBuilder
                 Id = index.IsPrimary ? TableIndex.PrimaryId : _nextPartId++,
                 Name = _context.ChooseName(_schema, parts, _indexes.Select(static other => other.Name)),
                 Oid = 0,
+                Marks = IndexMarks.None,
                 Columns = [.. index.Columns.Select(column => column with { ColumnId = ids.GetValueOrDefault(column.ColumnId) })],
                 Included = [.. index.Included.Select(id => ids[id])],
                 StorageId = 0,
@@ -250,6 +262,7 @@ internal sealed class TableBuilder
             IsNotNull = serial is not null,
             SequenceId = serial is null ? null : AddSequence(id, definition.Name, type, []),
         };
+        column = definition.Settings.Aggregate(column, SettingAlterations.With);
         foreach (Constraint constraint in definition.Constraints)
         {
             switch (constraint)

@@ -59,6 +59,7 @@ internal static class TableFromQuery
             Columns = [.. columns, hidden],
             Indexes = [key],
             NextPartId = hiddenId + 1,
+            IsUnlogged = create.Persistence == TablePersistence.Unlogged,
         });
         context.Change.Finish();
         return create.WithData

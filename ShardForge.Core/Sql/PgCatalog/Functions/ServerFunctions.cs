@@ -22,6 +22,7 @@ internal static class ServerFunctions
         PrivilegeFunctions.AddTo(catalog);
         SizeFunctions.AddTo(catalog);
         CommentRelations.AddTo(catalog);
+        ExtendedStatisticsRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);
         WaitingFunctions.AddTo(catalog);
         NullFunctions.AddTo(catalog);

@@ -51,5 +51,7 @@ internal static class CommentRelations
 
     private static SqlValue Find(CommentKey? key, ServerView server) =>
         Text(key is not null && server.Catalog.Defined.FindComment(key) is { } text
-            && key.NumberIn(server.Catalog) is not null ? text : key == s_public.Key ? s_public.Value : null);
+            && key.NumberIn(server.Catalog) is not null ? text : key?.Class == "pg_statistic_ext"
+                ? ExtendedStatisticsRelations.FindComment(key.Oid, server)
+        : key == s_public.Key ? s_public.Value : null);
 }

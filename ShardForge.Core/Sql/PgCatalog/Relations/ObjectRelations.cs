@@ -44,13 +44,14 @@ internal static class ObjectRelations
             ["relfilenode"] = static relation => Number(relation.Kind == 'v' ? 0 : relation.Oid),
             ["relhasindex"] = static relation => Flag(relation is { Kind: 'r', Table.Indexes.Count: > 0 }),
             ["reltype"] = static relation => Number(CatalogTypes.RowOidOf(relation)),
-            ["relpersistence"] = static relation => Letter(SchemaNames.IsTemporary(relation.Schema.Name) ? 't' : 'p'),
+            ["relpersistence"] = static relation =>
+                Letter(SchemaNames.IsTemporary(relation.Schema.Name) ? 't' : relation.Table?.IsUnlogged == true ? 'u' : 'p'),
             ["relkind"] = static relation => Letter(relation.Kind),
             ["relnatts"] = static relation => Number(relation.Columns.Count),
             ["relchecks"] = static relation => Number(relation.Kind == 'r' ? relation.Table?.Checks.Count ?? 0 : 0),
             ["relhastriggers"] = static relation => Flag(relation.HasReferences),
             ["relispopulated"] = static relation => Flag(relation.View?.IsPopulated != false),
-            ["relreplident"] = static relation => Letter(relation.Kind == 'r' && relation.Table is not null ? 'd' : 'n'),
+            ["relreplident"] = static relation => Letter(relation is { Index: null, Table: { } table } ? (char)table.ReplicaIdentity : 'n'),
         }.With("reltuples", StatisticsRelations.CountRows).With("relpages", StatisticsRelations.CountPages),
         ["pg_attribute"] = new SystemRows<ColumnEntry>(
             static server => server.Objects.Relations.SelectMany(static relation => relation.Columns))
@@ -66,7 +67,10 @@ internal static class ObjectRelations
             ["attndims"] = static column => Number(column.Type.IsArray ? 1 : 0),
             ["attbyval"] = static column => Flag(BaseType.Of(column.Type).IsByValue),
             ["attalign"] = static column => Letter(BaseType.Of(column.Type).Alignment),
-            ["attstorage"] = static column => Letter(BaseType.Of(column.Type).Storage),
+            ["attstorage"] = static column => Letter(column.Column?.Settings.Storage?[0] ?? BaseType.Of(column.Type).Storage),
+            ["attcompression"] = static column => Text(column.Column?.Settings.Compression ?? ""),
+            ["attoptions"] = static column =>
+                column.Column?.Settings.Options is [_, ..] options ? Cell.Array(SqlTypes.Text, options.Select(Text)) : SqlValue.Null,
             ["attnotnull"] = static column => Flag(column.IsNotNull),
             ["atthasdef"] = static column => Flag(column.Expression is not null),
             ["attgenerated"] = static column => Text(column.Column?.Generated is null ? "" : "s"),
@@ -77,7 +81,7 @@ internal static class ObjectRelations
                 _ => "",
             }),
             ["attislocal"] = static _ => Flag(true),
-            ["attstattarget"] = static _ => Number(-1),
+            ["attstattarget"] = static column => Number(column.Column?.Settings.StatisticsTarget ?? -1),
             ["attcollation"] = static column => Number(BaseType.Of(column.Type).Collation),
         }.With("attacl", static (column, context) =>
             AccessList.ToValue(
@@ -108,6 +112,8 @@ internal static class ObjectRelations
             ["indisprimary"] = static index => Flag(index.Index!.IsPrimary),
             ["indimmediate"] = static index => Flag(!index.Index!.IsDeferrable),
             ["indisvalid"] = static index => Flag(index.Owner!.Table?.Storage.IsOutdated(index.Index!) != true),
+            ["indisclustered"] = static index => Flag(index.Index!.Marks.HasFlag(IndexMarks.Clustered)),
+            ["indisreplident"] = static index => Flag(index.Index!.Marks.HasFlag(IndexMarks.ReplicaIdentity)),
             ["indisready"] = static _ => Flag(true),
             ["indislive"] = static _ => Flag(true),
             ["indkey"] = static index => Vector(SqlTypes.Int2,

@@ -180,7 +180,10 @@ internal sealed class CatalogBuilder
             Name = row[2].Text,
             NextPartId = (int)Math.Max(row[3].Integer, indexes.Max(static index => index[1].Integer) + 1),
             Epoch = row[4].IsNull ? null : row[4].Uuid,
-            Oid = row[5].Integer,
+            IsUnlogged = row[8].Boolean,
+        ReplicaIdentity = row[9].IsNull ? ReplicaIdentityKind.Default : (ReplicaIdentityKind)row[9].Integer,
+        Statistics = SettingCells.ToStatistics(row[10]),
+        Oid = row[5].Integer,
             Columns = [.. columns],
             Indexes = [.. indexes.Select(ToIndex)],
             Checks = [.. checks.Select(static check => new TableCheckConstraint((int)check[1].Integer, check[2].Text, check[3].Text)
@@ -205,6 +208,7 @@ internal sealed class CatalogBuilder
         Missing = row[10].IsNull ? null : row[10].Text,
         SequenceId = row[11].IsNull ? null : row[11].Integer,
         Generated = row[12].IsNull ? null : row[12].Text,
+        Settings = SettingCells.ToSettings(row[13]),
     };
 
     private static TableIndex ToIndex(SqlValue[] row)
@@ -232,6 +236,7 @@ internal sealed class CatalogBuilder
             IsHash = row[15].Boolean,
             Options = [.. row[16].Array.Elements.Select(static option => option.Text)],
             DataVersion = row[17].IsNull ? null : row[17].Text,
+            Marks = (IndexMarks)row[18].Integer,
         };
     }
 

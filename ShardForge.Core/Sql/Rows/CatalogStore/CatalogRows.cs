@@ -41,7 +41,8 @@ internal static class CatalogRows
         SqlValue id = SqlValue.From(table.Id);
         yield return Row(SystemTables.Tables, id, Text(table.Schema), Text(table.Name), SqlValue.From((long)table.NextPartId),
             table.Epoch is { } epoch ? SqlValue.From(epoch) : SqlValue.Null, SqlValue.From(table.Oid),
-            SqlValue.From(table.StorageId), Texts(table.Options));
+            SqlValue.From(table.StorageId), Texts(table.Options),
+            SqlValue.From(table.IsUnlogged), SqlValue.From((long)table.ReplicaIdentity), SettingCells.Of(table.Statistics));
         for (int i = 0; i < table.Columns.Count; i++)
         {
             Column column = table.Columns[i];
@@ -51,7 +52,8 @@ internal static class CatalogRows
                 SqlValue.From((long)column.Modifier), SqlValue.From(column.IsNotNull), SqlValue.From(column.IsHidden),
                     SqlValue.From((long)column.Identity),
                 Text(column.Default), Text(column.Missing), column.SequenceId is { } sequence ? SqlValue.From(sequence) : SqlValue.Null,
-                Text(column.Generated));
+                Text(column.Generated),
+                SettingCells.Of(column.Settings));
         }
 
         foreach (TableIndex index in table.Indexes)
@@ -78,7 +80,8 @@ internal static class CatalogRows
         SqlValue.From(index.Oid), SqlValue.From(index.StorageId), Texts(index.Columns.Select(static column => column.Expression)),
         Texts(index.Columns.Select(static column => column.OperatorClass)), Numbers(index.Included), Text(index.Condition),
         Numbers(index.PlacedBy), SqlValue.From((long)index.Timing), SqlValue.From(index.IsNullsNotDistinct),
-        SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion));
+        SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion),
+        SqlValue.From((long)index.Marks));
 
     private static SqlValue Numbers(IReadOnlyList<int> numbers) =>
         SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. numbers.Select(static number => SqlValue.From((long)number))]));

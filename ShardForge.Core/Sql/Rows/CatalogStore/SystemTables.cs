@@ -39,13 +39,14 @@ internal static class SystemTables
 
     public static readonly Table Tables = Define(
         3, "tables", 1, ("id", SqlTypes.Int8), ("schema", SqlTypes.Text), ("name", SqlTypes.Text), ("next_part_id", SqlTypes.Int4),
-        ("epoch", SqlTypes.Uuid), ("oid", SqlTypes.Int8), ("storage", SqlTypes.Int8), ("options", SqlTypes.Text.Array));
+        ("epoch", SqlTypes.Uuid), ("oid", SqlTypes.Int8), ("storage", SqlTypes.Int8), ("options", SqlTypes.Text.Array),
+        ("is_unlogged", SqlTypes.Boolean), ("replica_identity", SqlTypes.Int2), ("statistics", SettingCells.StatisticsType));
 
     public static readonly Table Columns = Define(
         4, "columns", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("position", SqlTypes.Int4), ("name", SqlTypes.Text),
         ("type", SqlTypes.Oid), ("modifier", SqlTypes.Int4), ("is_not_null", SqlTypes.Boolean), ("is_hidden", SqlTypes.Boolean),
         ("identity", SqlTypes.Int2), ("default", SqlTypes.Text), ("missing", SqlTypes.Text), ("sequence", SqlTypes.Int8),
-        ("generated", SqlTypes.Text));
+        ("generated", SqlTypes.Text), ("settings", SettingCells.SettingsType));
 
     public static readonly Table Indexes = Define(
         5, "indexes", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("is_unique", SqlTypes.Boolean),
@@ -53,7 +54,7 @@ internal static class SystemTables
         ("expressions", SqlTypes.Text.Array), ("classes", SqlTypes.Text.Array), ("included", SqlTypes.Int4.Array),
         ("condition", SqlTypes.Text), ("placed_by", SqlTypes.Int4.Array), ("timing", SqlTypes.Int2),
         ("is_nulls_not_distinct", SqlTypes.Boolean), ("is_hash", SqlTypes.Boolean), ("options", SqlTypes.Text.Array),
-        ("data_version", SqlTypes.Text));
+        ("data_version", SqlTypes.Text), ("marks", SqlTypes.Int4));
 
     public static readonly Table Constraints = Define(
         6, "constraints", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("condition", SqlTypes.Text),

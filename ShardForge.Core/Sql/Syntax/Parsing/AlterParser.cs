@@ -108,7 +108,7 @@ internal sealed class AlterParser(Grammar grammar)
     private AlterAction ParseTableAction()
     {
         int position = _tokens.Position;
-        if (ParseCommonAction() is { } common)
+        if ((ParseCommonAction() ?? _grammar.TableSettings.TryParseAction(position)) is { } common)
             return common;
         if (_tokens.Accept("add"))
             return ParseAdd(position);
@@ -203,7 +203,7 @@ internal sealed class AlterParser(Grammar grammar)
         {
             _tokens.Take();
             Token option = _tokens.Take();
-            return new SetColumnOption(position, column, [new OptionItem(option.Position, option.Text, _grammar.Options.ParseValue())]);
+            return new SetColumnSetting(position, column, new OptionItem(option.Position, option.Text, _grammar.Options.ParseValue()));
         }
 
         if (_tokens.Is("set", "(") || _tokens.Is("reset", "("))

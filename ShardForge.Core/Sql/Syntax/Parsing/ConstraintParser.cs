@@ -14,8 +14,7 @@ internal sealed class ConstraintParser(Grammar grammar)
     public ColumnDefinition ParseColumn(int position, string name)
     {
         TypeReference type = _grammar.Types.Parse();
-        if (_tokens.Is("compression") || _tokens.Is("storage"))
-            throw SqlException.NotSupported(_tokens.Current.Text.ToUpperInvariant(), _tokens.Position);
+        List<OptionItem> settings = _grammar.TableSettings.ParseColumnSettings();
 
         ObjectName? collation = null;
         List<Constraint> constraints = [];
@@ -26,7 +25,7 @@ internal sealed class ConstraintParser(Grammar grammar)
             else if (ParseColumnConstraint() is { } constraint)
                 constraints.Add(ParseAttributes(constraint, ofTable: false));
             else
-                return new ColumnDefinition(position, name, type, constraints) { Collation = collation };
+                return new ColumnDefinition(position, name, type, constraints) { Collation = collation, Settings = settings };
         }
     }
 

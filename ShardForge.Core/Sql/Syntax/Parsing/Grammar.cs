@@ -35,6 +35,8 @@ internal sealed class Grammar
 
     public RoutineParser Routines => field ??= new RoutineParser(this);
 
+    public TableSettingParser TableSettings => field ??= new TableSettingParser(this);
+
     public GrantParser Grants => field ??= new GrantParser(this);
 
     public TreeHeight Height { get; } = new(SqlParser.NestingMax);

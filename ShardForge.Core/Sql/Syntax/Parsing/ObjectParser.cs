@@ -48,9 +48,24 @@ internal sealed class ObjectParser(Grammar grammar)
         int position = _tokens.Position;
         AlterAction action = _tokens.Accept("add", "attribute") ? new AddColumn(position, ParseField(), IfNotExists: false)
             : _tokens.Accept("rename", "attribute") ? new RenameColumn(position, _tokens.Name(), ParseNewName())
-            : throw SqlException.NotSupported("DROP ATTRIBUTE or ALTER ATTRIBUTE", position);
-        grammar.Options.AcceptCascade();
-        return action;
+            : _tokens.Accept("drop", "attribute") ? ParseDropField(position)
+            : _tokens.Accept("alter", "attribute") ? ParseFieldType(position) : throw _tokens.Unexpected();
+        bool isCascade = grammar.Options.AcceptCascade();
+        return action is DropColumn drop ? drop with { IsCascade = isCascade } : action;
+    }
+
+    private DropColumn ParseDropField(int position)
+    {
+        bool ifExists = grammar.Options.AcceptIfExists();
+        return new DropColumn(position, _tokens.Name(), ifExists, IsCascade: false);
+    }
+
+    private SetColumnType ParseFieldType(int position)
+    {
+        string name = _tokens.Name();
+        _tokens.Accept("set", "data");
+        _tokens.Expect("type");
+        return new SetColumnType(position, name, grammar.Types.Parse(), Collation: null, Using: null);
     }
 
     private AlterAction ParseDomainAction(int position)

@@ -64,6 +64,9 @@ internal sealed class StatementParser(Grammar grammar)
         {
             "select" or "values" or "table" or "with" or "insert" or "update" or "delete" or "merge" => ParsePreparable(),
             "truncate" => _grammar.Changes.ParseTruncate(),
+            "cluster" => _grammar.TableSettings.ParseCluster(),
+            "create" or "alter" or "drop" when _tokens.Peek().Is("statistics") => _grammar.TableSettings.ParseStatistics(),
+            "comment" when _tokens.Peek(2).Is("statistics") => _grammar.TableSettings.ParseStatistics(),
             "copy" => _grammar.Changes.ParseCopy(),
             "create" => _grammar.Definitions.ParseCreate(),
             "reindex" => _grammar.Alterations.ParseReindex(),
@@ -96,7 +99,7 @@ internal sealed class StatementParser(Grammar grammar)
             "explain" => ParseExplain(),
             "analyze" or "analyse" or "vacuum" => ParseAnalyze(),
             "do" => ParseDo(),
-            "checkpoint" or "cluster" or "import" or "load" or "security" =>
+            "checkpoint" or "import" or "load" or "security" =>
                 throw SqlException.NotSupported(first.Text.ToUpperInvariant(), first.Position),
             _ => throw _tokens.Unexpected(),
         };

@@ -39,9 +39,10 @@ internal sealed record DropIdentity(int Position, string Column, bool IfExists) 
 /// <summary>DROP EXPRESSION, which turns a generated column into an ordinary column.</summary>
 internal sealed record DropExpression(int Position, string Column, bool IfExists) : AlterAction(Position);
 
-/// <summary>
-/// SET STATISTICS, SET STORAGE or SET (options) of a column. These are hints that matter only to PostgreSQL's own storage.
-/// </summary>
+/// <summary>SET STATISTICS, SET STORAGE or SET COMPRESSION of a column.</summary>
+internal sealed record SetColumnSetting(int Position, string Column, OptionItem Setting) : AlterAction(Position);
+
+/// <summary>SET (…) or RESET (…) of a column. An option without a value is reset.</summary>
 internal sealed record SetColumnOption(int Position, string Column, IReadOnlyList<OptionItem> Options) : AlterAction(Position);
 
 internal sealed record AddConstraint(int Position, Constraint Constraint) : AlterAction(Position);

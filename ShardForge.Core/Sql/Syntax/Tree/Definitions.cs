@@ -78,6 +78,9 @@ internal sealed record ColumnDefinition(int Position, string Name, TypeReference
     : SyntaxNode(Position)
 {
     public ObjectName? Collation { get; init; }
+
+    /// <summary>The STORAGE and COMPRESSION clauses.</summary>
+    public IReadOnlyList<OptionItem> Settings { get; init; } = [];
 }
 
 /// <summary>A column constraint or a table constraint. A column constraint has an empty column list.</summary>
