@@ -298,6 +298,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         in PlacedRange range, Epoch epoch, Timestamp readAt, bool reverse, out RangeReader? reader, bool passesCacheBy = false) =>
         _scanReads.TryOpen(range, epoch, readAt, reverse, passesCacheBy, out reader);
 
+    /// <inheritdoc cref="ScanReads.FindWritesIn"/>
+    public Task? FindWritesIn(KeyRange range, Timestamp readAt) => _scanReads.FindWritesIn(range, readAt);
+
     /// <summary>See <see cref="ShardReplicaOptions.HurryDecision"/>.</summary>
     public void HurryDecision(byte[] primary)
     {

@@ -19,6 +19,8 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
     // A batch is grouped by shard in windows of this many keys.
     private const int WindowKeys = 256, Taken = -1;
 
+    private static readonly TimeSpan s_writeWait = TimeSpan.FromMilliseconds(25);
+
     /// <summary>Returns this node's replica of a shard if it is the serving leader, and null otherwise.</summary>
     public ShardReplica? FindLeader(ShardId shard) => findReplica(shard) is { IsServing: true } replica ? replica : null;
 
@@ -132,6 +134,19 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
             foreach (RangeReader reader in readers)
                 reader.Dispose();
         }
+    }
+
+    /// <summary>Waits briefly for the commits in a range at this node's leaders, which is cheaper than a request to every shard.</summary>
+    /// <returns>Whether there were any and they have ended, so that a scan which has failed is worth another try.</returns>
+    public async ValueTask<bool> TryAwaitWritesAsync(PlacedRange range, Timestamp readAt, CancellationToken cancellationToken)
+    {
+        Task[] writes = maps.Current is not { } map ? [] : [.. map.FindAll(range.SlotsBy(map.PartitionRule))
+            .Select(route => findReplica(route.Shard)?.FindWritesIn(range.Keys, readAt)).OfType<Task>()];
+        if (writes.Length == 0)
+            return false;
+        Task all = Task.WhenAll(writes);
+        await all.WaitAsync(s_writeWait, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return all.IsCompletedSuccessfully;
     }
 
     /// <summary>Reads many short ranges of a table or index with one cursor for each shard. They are sorted by their starts.</summary>

@@ -112,9 +112,14 @@ internal sealed class SnapshotReads(TransactionContext context)
             : await AskAsync(keys, places, values, readAt, cancellationToken).ConfigureAwait(false);
     }
 
-    private ValueTask<bool> PassBarrierAsync(PlacedRange range, Timestamp readAt, CancellationToken cancellationToken) =>
-        context.Router is { Barriers: { } barriers, Maps.Current: { } map }
-            ? barriers.PassAsync(map.FindAll(range.SlotsBy(map.PartitionRule)), readAt, shardsMin: 1, cancellationToken) : default;
+    // Waits for what keeps a scan from this node's replicas: a barrier for its followers, and commits in progress at its leaders.
+    private async ValueTask<bool> PrepareScanAsync(PlacedRange range, Timestamp readAt, CancellationToken cancellationToken)
+    {
+        bool hasPassed = context.Router is { Barriers: { } barriers, Maps.Current: { } map } && await barriers
+            .PassAsync(map.FindAll(range.SlotsBy(map.PartitionRule)), readAt, shardsMin: 1, cancellationToken).ConfigureAwait(false);
+        return (context.Local is { } local && await local.TryAwaitWritesAsync(range, readAt, cancellationToken).ConfigureAwait(false))
+            || hasPassed;
+    }
 
     private async ValueTask<byte[]?[]> AskAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, CancellationToken cancellationToken)
@@ -202,7 +207,7 @@ internal sealed class SnapshotReads(TransactionContext context)
             wanted = (int)Math.Min(left, Math.Min(wanted, PageEntriesMax));
             EntryPage page = new(wanted, bypassesCache: cachedBytesLeft < 0);
             if (!TryScan(range, readAt, reverse, page, out bool hasMore)
-                && !(await PassBarrierAsync(range, readAt, cancellationToken).ConfigureAwait(false)
+                && !(await PrepareScanAsync(range, readAt, cancellationToken).ConfigureAwait(false)
                     && TryScan(range, readAt, reverse, page = new EntryPage(wanted, page.PassesCacheBy), out hasMore)))
             {
                 break;

@@ -43,7 +43,7 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
             {
                 foreach (SqlValue[] row in rows)
                 {
-                    if (seen.Add(KeyOf(row)) || await WasPassedAsync(row, run).ConfigureAwait(false))
+                    if (source is TableScanNode || seen.Add(KeyOf(row)) || await WasPassedAsync(row, run).ConfigureAwait(false))
                         yield return [row];
                 }
             }

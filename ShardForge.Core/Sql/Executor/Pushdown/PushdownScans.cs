@@ -1,7 +1,9 @@
+using System.Buffers;
 using ShardForge.Replication.Reads;
 using ShardForge.Routing;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Monitoring;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Pushdown;
@@ -29,6 +31,18 @@ internal static class PushdownScans
         IAsyncEnumerable<IScanResult>? rest = null;
         long count = 0;
         ScanOptions options = mayCompute ? s_first : s_all;
+        if (ahead is null && FirstPage.TryRead(program, store, range) is { } first)
+        {
+            await run.YieldIfDue(first.Page.Count);
+            run.Work += count = first.Page.Count;
+            run.Tally?.Of(scanned).RowsRead += count;
+            foreach (List<SqlValue[]> rows in first.Page.Finish())
+                yield return rows;
+            if (first.Rest is not { } unread)
+                yield break;
+            (range, options) = (range with { Keys = unread }, mayCompute ? new ScanOptions { Limit = FirstRows - (int)count } : s_all);
+        }
+
         await foreach ((byte[] key, byte[] value) in
             (ahead?.TryScan(store, range, options) ?? store.ScanAsync(range, options, run.Cancellation)).ConfigureAwait(false))
         {
@@ -78,6 +92,39 @@ internal static class PushdownScans
             run.Tally?.Of(scanned).RowsRead += page.Count + page.RemoteCount - (waiting.Count - before);
             while (waiting.TryPeek(out _, out byte[]? key) && (page.Rest is not { } rest || key.AsSpan().SequenceCompareTo(rest.Span) < 0))
                 yield return new(key, waiting.Dequeue());
+        }
+    }
+
+    /// <summary>The start of a range, read from this node's replicas straight into the program, without a copy of each entry.</summary>
+    private sealed class FirstPage(PushdownProgram.Page page) : IScanResult
+    {
+        private readonly ArrayBufferWriter<byte> _lastKey = new(initialCapacity: 32);
+
+        public PushdownProgram.Page Page => page;
+
+        /// <summary>The keys that may have more entries, or null if the range has ended.</summary>
+        public KeyRange? Rest { get; private set; }
+
+        // The caller reads the last of the first rows itself, and decides there whether to push the rest down.
+        public bool IsFull => page.IsFull || page.Count == FirstRows - 1;
+
+        /// <returns>Null if the read would have to wait, or the transaction sees other rows than the replicas have.</returns>
+        public static FirstPage? TryRead(PushdownProgram program, IRowStore store, PlacedRange range)
+        {
+            if (store is not StoreView view || range.Keys.IsEmpty || !view.CanBeReadDirectly(range.Keys))
+                return null;
+            FirstPage first = new(new PushdownProgram.Page(program));
+            if (!view.Reads.TryScan(range, view.ReadAt, reverse: false, first, out bool hasMore))
+                return null;
+            first.Rest = hasMore ? MergedScan.RangeAfter(range.Keys, first._lastKey.WrittenSpan.ToArray(), reverse: false) : null;
+            return first;
+        }
+
+        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+        {
+            page.Add(key, value);
+            _lastKey.ResetWrittenCount();
+            _lastKey.Write(key);
         }
     }
 }

@@ -16,7 +16,7 @@ namespace ShardForge.Sql.Rows.Transactions;
 internal class StoreView(TransactionStore? owner) : IRowStore
 {
     private Dictionary<byte[], byte[]?>? _written;
-    private bool _ignoresFreed;
+    private bool _ignoresFreed, _meetsOwnRows;
 
     public TransactionStore Owner => owner ?? (TransactionStore)this;
 
@@ -45,21 +45,28 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     /// <summary>
     /// Whether the statement itself, through this frozen view, made the last write of a row. Returns false if a function that the statement
-    /// called has changed the row since.
+    /// called has changed the row since, or if the statement cannot come to a row twice, because it has each target only once.
     /// </summary>
     public bool HasWritten(byte[] rowKey) => _written is not null && _written.TryGetValue(rowKey, out byte[]? value)
         && (!Owner.Transaction.Writes.TryGet(rowKey, out byte[]? last) || last.AsSpan().SequenceEqual(value));
 
     public void NoteWritten(byte[] rowKey, byte[]? value)
     {
-        if (IsFrozen)
+        if (_meetsOwnRows)
             (_written ??= new(ByteOrder.Instance))[rowKey] = value;
     }
 
     public IRowStore Freeze() => Copy(Own);
 
     /// <summary>Returns the view in which a plan runs, which is frozen if the plan reads while it writes.</summary>
-    public IRowStore ViewFor(IStatementAccess plan) => plan.ReadsWhileWriting ? Freeze() : this;
+    public IRowStore ViewFor(IStatementAccess plan)
+    {
+        if (!plan.ReadsWhileWriting)
+            return this;
+        StoreView view = Copy(Own);
+        view._meetsOwnRows = plan.Targets.Count > 1 && plan.Targets.Distinct().Count() < plan.Targets.Count;
+        return view;
+    }
 
     /// <summary>Returns the same snapshot unfrozen, so that it includes all past and future writes of the transaction.</summary>
     public StoreView Thaw() => IsFrozen ? Copy(frozen: null) : this;

@@ -23,8 +23,8 @@ namespace ShardForge.Sql.Session.FastPath;
 /// </remarks>
 internal sealed class KeyQuery
 {
-    // A range that had too many rows or was being written will probably fail again, so the next calls do not try the short scan.
-    private const int CallsSkippedAfterFailure = 32;
+    // A range that had too many rows or was being written may fail again, so each failure in a row doubles the calls that do not try.
+    private const int CallsSkippedMax = 32;
 
     private readonly StatementPlan _plan;
     private readonly TableScanNode _scan;
@@ -32,7 +32,7 @@ internal sealed class KeyQuery
     private readonly SqlType[] _givenTypes;
     private readonly string _settings;
     private readonly bool _isOneRow, _mayReadClock;
-    private int _callsToSkip;       // Races are harmless, because an approximate count is enough.
+    private int _callsToSkip, _lastSkip;        // Races are harmless, because an approximate count is enough.
     private ulong _seenWritten;     // The commit timestamp of a row that an earlier call read, so it precedes the current call.
 
     public KeyQuery(StatementPlan plan, SqlType[] givenTypes, string settings)
@@ -133,12 +133,12 @@ internal sealed class KeyQuery
             return null;
         if (_range.TryRead(context.Reads, now, run, seed, out int rowsRead) is { } rows)
         {
-            session.FastPathRowsRead = rowsRead;
+            (session.FastPathRowsRead, _lastSkip) = (rowsRead, 0);
             context.Instruments.Count(FastPaths.ShortScan);
             return rows;
         }
 
-        _callsToSkip = CallsSkippedAfterFailure;
+        (_callsToSkip, _lastSkip) = (_lastSkip, Math.Clamp(2 * _lastSkip, 1, CallsSkippedMax));
         return null;
     }
 
