@@ -44,7 +44,10 @@ public sealed class ScriptTests
         Assert.That(await node.ReadAsync("select string_agg(a, '|' order by a), count(*) from one"),
             Is.EqualTo("|-- x|/* y|\\.|a;b|it's\t7\n"));
         ToolRun again = await ToolRun.CallAsync(dump, ["sql", "--data", node.Data, .. options]);
-        Assert.That(again.Code, Is.EqualTo(ExitCode.Failed));
+        bool isSingle = options.Contains("--single-transaction", StringComparer.Ordinal);
+        Assert.That(again.Code, Is.EqualTo(isSingle ? ExitCode.Failed : ExitCode.Done), again.Error);
+        ToolRun shop = await ToolRun.CallAsync("sql", "select count(*) from one", "--database", "shop", "--data", node.Data);
+        Assert.That(shop.Output + shop.Error, Does.Contain(isSingle ? "does not exist" : "7"));
         Assert.That(await node.ReadAsync("select count(*) from one"), Is.EqualTo("7\n"), "it does not go into a database that is in use");
     }
 
@@ -69,7 +72,7 @@ public sealed class ScriptTests
     [TestCase("begin;\ninsert into t values ('a');\ncommit;\nselect 1/0;", true, "", "Nothing was changed.")]
     [TestCase("insert into t values ('a');\nrollback;\ninsert into t values ('b');", true, "", "Nothing was run.")]
     [TestCase("copy t from stdin;\na\nb\tc\n\\.\n", false, "", "COPY t, line 2")]
-    [TestCase("\\connect test\ninsert into t values ('a');", false, "", "has one database")]
+    [TestCase("\\connect test\ninsert into t values ('a');", false, "", "database \"test\" does not exist")]
     [TestCase("do $$ begin raise notice 'about to'; perform 1/0; end $$;", false, "", "NOTICE: about to\nshardforge: 22012")]
     [TestCase("create table c (n text references t deferrable initially deferred);\ninsert into c values ('x');", true, "", "23503")]
     public async Task The_report_after_a_failure_is_accurate(string script, bool isSingle, string rows, string message)

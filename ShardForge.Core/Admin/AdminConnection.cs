@@ -284,6 +284,9 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             At = options.At,
             AtTimestamp = options.AtTimestamp?.Value,
             Tables = options.Tables,
+            Command = (options.Database ?? options.TargetDatabase) is null ? request.Command : AdminCommand.RestoreDatabase,
+            Database = options.Database,
+            TargetDatabase = options.TargetDatabase,
             Start = options.Range.Start.ToArray(),
             End = options.Range.HasEnd ? options.Range.End.ToArray() : null,
             Passphrase = options.Encryption?.PassphraseToSend,
@@ -344,6 +347,29 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
     /// <inheritdoc/>
     public async Task<IAdminSqlSession> OpenSqlAsync(CancellationToken cancellationToken = default) =>
         new RemoteSqlSession(await RentAsync(cancellationToken).ConfigureAwait(false));
+
+    /// <inheritdoc/>
+    public async Task<IAdminSqlSession> OpenSqlInDatabaseAsync(string database, CancellationToken cancellationToken = default)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(database);
+        AdminStream stream = await RentAsync(cancellationToken).ConfigureAwait(false);
+        try
+        {
+            await stream.SendAsync(new() { Command = AdminCommand.OpenDatabase, Database = database }, cancellationToken).ConfigureAwait(false);
+            await stream.ReceiveAsync(cancellationToken).ConfigureAwait(false);
+            return new RemoteSqlSession(stream);
+        }
+        catch
+        {
+            await stream.DisposeAsync().ConfigureAwait(false);
+            throw;
+        }
+    }
+
+    /// <inheritdoc/>
+    public Task<IReadOnlyList<TableOverview>> GetTablesInDatabaseAsync(string database, CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.TablesInDatabase, Database = database }, AdminJson.Default.IReadOnlyListTableOverview,
+            cancellationToken);
 
     /// <inheritdoc/>
     public Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default) =>

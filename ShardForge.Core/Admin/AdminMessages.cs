@@ -58,6 +58,10 @@ internal sealed record AdminRequest
 
     public IReadOnlyList<string>? Tables { get; init; }
 
+    public string? Database { get; init; }
+
+    public string? TargetDatabase { get; init; }
+
     public bool Full { get; init; }
 
     /// <summary>Whether a backup or restore sends progress frames before its answer.</summary>
@@ -125,6 +129,11 @@ internal enum AdminCommand
     Check,
     Backups,
     BackupNow,
+
+    // These are commands of their own, because an older node would ignore the database and use the default one.
+    OpenDatabase,
+    TablesInDatabase,
+    RestoreDatabase,
 }
 
 /// <summary>The result of a backup or restore.</summary>

@@ -140,7 +140,8 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
             AdminCommand.BackupNow =>
                 Answer(await admin.BackupNowAsync(request.Full, request.DryRun, cancellationToken).ConfigureAwait(false), json.AdminAction),
             AdminCommand.Backup => Answer(await BackUpAsync(request, cancellationToken).ConfigureAwait(false), json.AdminBackup),
-            AdminCommand.Restore => Answer(await RestoreAsync(request, cancellationToken).ConfigureAwait(false), json.AdminBackup),
+            AdminCommand.Restore or AdminCommand.RestoreDatabase =>
+                Answer(await RestoreAsync(request, cancellationToken).ConfigureAwait(false), json.AdminBackup),
             AdminCommand.DropHold => await DropHoldAsync(request, cancellationToken).ConfigureAwait(false),
             AdminCommand.Settings => Answer(await admin.GetSettingsAsync(cancellationToken).ConfigureAwait(false),
                 json.IReadOnlyListSettingValue),
@@ -177,6 +178,10 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
             AdminCommand.Events => Answer(await admin.GetEventsAsync(request.Limit ?? throw Missing("limit"), cancellationToken)
                 .ConfigureAwait(false), json.ClusterListingClusterEvent),
             AdminCommand.RecordAction => await RecordActionAsync(request, cancellationToken).ConfigureAwait(false),
+            AdminCommand.OpenDatabase => await OpenDatabaseAsync(Needed(request.Database, "database"), cancellationToken).ConfigureAwait(false),
+            AdminCommand.TablesInDatabase => Answer(
+                await admin.GetTablesInDatabaseAsync(Needed(request.Database, "database"), cancellationToken).ConfigureAwait(false),
+                json.IReadOnlyListTableOverview),
             AdminCommand.Tables =>
                 Answer(await admin.GetTablesAsync(cancellationToken).ConfigureAwait(false), json.IReadOnlyListTableOverview),
             _ => throw new InvalidOperationException($"The command {request.Command} is not known to this node. Nothing was done."),
@@ -212,6 +217,14 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
                 cancellationToken).ConfigureAwait(false);
         }
 
+        return Answer(new SqlPart(), AdminJson.Default.SqlPart);
+    }
+
+    private async Task<AdminFrame> OpenDatabaseAsync(string database, CancellationToken cancellationToken)
+    {
+        if (_sql is not null)
+            throw new InvalidOperationException("The connection has a SQL session already. Nothing was done.");
+        _sql = await admin.OpenSqlInDatabaseAsync(database, cancellationToken).ConfigureAwait(false);
         return Answer(new SqlPart(), AdminJson.Default.SqlPart);
     }
 
@@ -254,6 +267,8 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
             AtTimestamp = request.AtTimestamp is { } timestamp ? new Timestamp(timestamp) : null,
             Range = RangeOf(request),
             Tables = request.Tables ?? [],
+            Database = request.Database,
+            TargetDatabase = request.TargetDatabase,
             Progress = request.TellsProgress ? progress : null,
             Encryption = EncryptionOf(request),
         };

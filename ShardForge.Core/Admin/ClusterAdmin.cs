@@ -169,16 +169,28 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
     }
 
     public Task<IAdminSqlSession> OpenSqlAsync(CancellationToken cancellationToken = default) =>
-        Task.FromResult<IAdminSqlSession>(new LocalSqlSession(host.Sql));
+        LocalSqlSession.OpenAsync(host.Sql, database: null, role: null, isReadOnly: false, cancellationToken);
+
+    public Task<IAdminSqlSession> OpenSqlInDatabaseAsync(string database, CancellationToken cancellationToken = default)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(database);
+        return LocalSqlSession.OpenAsync(host.Sql, database, role: null, isReadOnly: false, cancellationToken);
+    }
 
     public async Task<IAdminSqlSession> OpenSqlAsRoleAsync(string role, bool readOnly, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(role);
-        return await LocalSqlSession.OpenAsync(host.Sql, role, readOnly, cancellationToken).ConfigureAwait(false);
+        return await LocalSqlSession.OpenAsync(host.Sql, database: null, role, readOnly, cancellationToken).ConfigureAwait(false);
     }
 
     public Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default) =>
-        TableOverview.ReadAllAsync(host.Sql, cancellationToken);
+        TableOverview.ReadAllAsync(host.Sql, database: null, cancellationToken);
+
+    public Task<IReadOnlyList<TableOverview>> GetTablesInDatabaseAsync(string database, CancellationToken cancellationToken = default)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(database);
+        return TableOverview.ReadAllAsync(host.Sql, database, cancellationToken);
+    }
 
     public Task<ClusterListing<StatementOverview>> GetStatementsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
         ActivityAdmin.GetStatementsAsync(host.Sql, limit, cancellationToken);

@@ -26,7 +26,9 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
 
     private static readonly TransactionOptions s_reading = new() { Timeout = TransactionOptions.PatientTimeoutMax, IsPatient = true };
 
-    private readonly string _name = $"{Identifiers.Quote(table.Schema)}.{Identifiers.Quote(table.Name)}";
+    private readonly string _name = (catalog.Database.IsDefault ? "" : $"{Identifiers.Quote(catalog.Databases.Find(catalog.Database)!.Name)}.")
+        + $"{Identifiers.Quote(table.Schema)}.{Identifiers.Quote(table.Name)}";
+
     private readonly Dictionary<(string Name, string Description), ConsistencyProblem> _problems = [];
     private readonly List<string> _skipped = [];
     private readonly List<TableIndex> _indexes = [];
@@ -39,7 +41,7 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
 
     private TableStorage Storage => table.Storage;
 
-    /// <summary>Checks all tables except temporary ones.</summary>
+    /// <summary>Checks the tables of all databases, except temporary ones.</summary>
     public static async Task<ConsistencyReport> RunAsync(SqlEngine engine, BackgroundJob job, CancellationToken cancellationToken)
     {
         ClientTransaction reading = await engine.Client.BeginTransactionAsync(s_reading, cancellationToken).ConfigureAwait(false);
@@ -51,12 +53,13 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
             List<ConsistencyProblem> problems = [];
             List<string> skipped = [];
             ConsistencyReport report = new() { At = reading.Start.Time, Problems = problems, Skipped = skipped };
-            Table[] tables = [.. catalog.Tables.Where(static table => !table.IsSystemTable && !SchemaNames.IsTemporary(table.Schema))
-                .OrderBy(static table => table.Schema, StringComparer.Ordinal).ThenBy(static table => table.Name, StringComparer.Ordinal)];
+            Table[] tables = [.. engine.Catalogs.AllOf(catalog).SelectMany(static each => each.Tables
+                .Where(static table => !table.IsSystemTable && !SchemaNames.IsTemporary(table.Schema))
+                .OrderBy(static table => table.Schema, StringComparer.Ordinal).ThenBy(static table => table.Name, StringComparer.Ordinal))];
             job.ShowProgress("tables", () => (report.Tables, tables.Length));
             foreach (Table table in tables)
             {
-                ConsistencyCheck check = new(catalog, table, snapshot, cancellationToken);
+                ConsistencyCheck check = new(table.Catalog!, table, snapshot, cancellationToken);
                 await check.CheckTableAsync().ConfigureAwait(false);
                 problems.AddRange(check._problems.Values);
                 skipped.AddRange(check._skipped);

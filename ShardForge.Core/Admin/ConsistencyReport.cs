@@ -28,7 +28,7 @@ public sealed record ConsistencyReport
 /// <summary>One kind of problem with an index or a constraint.</summary>
 public sealed record ConsistencyProblem
 {
-    /// <summary>The table, with its schema.</summary>
+    /// <summary>The table, with its schema, and with its database unless that is the default one.</summary>
     public required string Table { get; init; }
 
     /// <summary>The name of the index or constraint, or of the column for NOT NULL.</summary>

@@ -214,6 +214,13 @@ public interface IClusterAdmin
     /// <param name="cancellationToken">Cancels the wait.</param>
     Task<IAdminSqlSession> OpenSqlAsync(CancellationToken cancellationToken = default);
 
+    /// <summary>Opens an interactive SQL session in another database than the default one.</summary>
+    /// <param name="database">The database's name.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    /// <exception cref="Sql.ShardForgeSqlException">There is no such database (3D000).</exception>
+    Task<IAdminSqlSession> OpenSqlInDatabaseAsync(string database, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("This implementation knows only the default database.");
+
     /// <summary>
     /// Opens a SQL session with the privileges of a role, as if that role had logged in. Only the node's own process can do this.
     /// </summary>
@@ -225,9 +232,16 @@ public interface IClusterAdmin
     Task<IAdminSqlSession> OpenSqlAsRoleAsync(string role, bool readOnly, CancellationToken cancellationToken = default) =>
         throw new NotSupportedException("Only the node's own process can open a SQL session for a role.");
 
-    /// <summary>Lists the SQL tables with their estimated sizes, sorted by schema and name.</summary>
+    /// <summary>Lists the SQL tables of the default database with their estimated sizes, sorted by schema and name.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
     Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default);
+
+    /// <summary>Lists the SQL tables of a database with their estimated sizes, sorted by schema and name.</summary>
+    /// <param name="database">The database's name.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    /// <exception cref="Sql.ShardForgeSqlException">There is no such database (3D000).</exception>
+    Task<IReadOnlyList<TableOverview>> GetTablesInDatabaseAsync(string database, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("This implementation knows only the default database.");
 
     /// <summary>Lists the SQL statements that have taken the most time over all nodes, the most expensive first.</summary>
     /// <param name="limit">The maximum number of statements, at least 1.</param>

@@ -7,6 +7,7 @@ using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Copying;
+using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -14,25 +15,29 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Admin;
 
 /// <summary>An admin SQL session that runs in the node's process.</summary>
-internal sealed class LocalSqlSession(SqlEngine engine) : IAdminSqlSession
+internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
 {
     private const int PartRowsMax = 1_000, PartCharactersMax = 256 * 1024, NoticesMax = 10_000;
 
-    private readonly SqlSession _session = new(engine);
+    private readonly SqlSession _session = session;
     private List<string> _notices = [];
 
     private bool IsInTransaction => _session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false };
 
-    /// <summary>Opens a session as if a role had logged in, so that it cannot return to the administrator's privileges.</summary>
-    public static async Task<LocalSqlSession> OpenAsync(SqlEngine engine, string role, bool isReadOnly, CancellationToken cancellationToken)
+    /// <summary>Opens a session. With a role it is as if that role had logged in, so it cannot return to the administrator.</summary>
+    public static async Task<IAdminSqlSession> OpenAsync(
+        SqlEngine engine, string? database, string? role, bool isReadOnly, CancellationToken cancellationToken)
     {
-        Role login = (await engine.Roles.ReadAsync(cancellationToken).ConfigureAwait(false)).Find(role)
-            ?? throw new ShardForgeSqlException(new SqlException(SqlState.InvalidAuthorization, $"role \"{role}\" does not exist"));
-        LocalSqlSession opened = new(engine);
-        opened._session.IsObserver = isReadOnly;
-        opened._session.Settings.LogIn(login, new PostgresListenerOptions().ConnectionsMax);
-        opened._session.Settings.UseAsDefaults();
-        return opened;
+        try
+        {
+            SqlSession opened = await DatabaseLogin.OpenAsync(engine, database, role, cancellationToken).ConfigureAwait(false);
+            opened.IsObserver = isReadOnly;
+            return new LocalSqlSession(opened);
+        }
+        catch (SqlException error)
+        {
+            throw new ShardForgeSqlException(error);
+        }
     }
 
     public async IAsyncEnumerable<SqlPart> RunAsync(string text, [EnumeratorCancellation] CancellationToken cancellationToken = default)

@@ -6,6 +6,7 @@ using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Admin;
 
@@ -17,17 +18,22 @@ internal sealed class SqlLocks
 
     private readonly WaitForGraph? _graph;
     private readonly Dictionary<long, Table> _byStorage = [];
-    private readonly Dictionary<long, string> _names = [];
+    private readonly Dictionary<(DatabaseId, long), string> _names = [];
 
-    private SqlLocks(WaitForGraph? graph, CatalogImage catalog)
+    private SqlLocks(WaitForGraph? graph, IEnumerable<CatalogImage> catalogs)
     {
         _graph = graph;
-        foreach (Table table in catalog.Tables)
-            (_byStorage[table.StorageId], _names[table.Id]) = (table, $"{table.Schema}.{table.Name}");
-        foreach (View view in catalog.Views)
-            _names[view.Id] = $"{view.Schema}.{view.Name}";
-        foreach (Sequence sequence in catalog.Sequences)
-            _names[sequence.Id] = $"{sequence.Schema}.{sequence.Name}";
+        foreach (CatalogImage catalog in catalogs)
+        {
+            DatabaseId id = catalog.Database;
+            string database = id.IsDefault ? "" : $"{catalog.Databases.Find(id)!.Name}.";
+            foreach (Table table in catalog.Tables)
+                (_byStorage[table.StorageId], _names[(id, table.Id)]) = (table, $"{database}{table.Schema}.{table.Name}");
+            foreach (View view in catalog.Views)
+                _names[(id, view.Id)] = $"{database}{view.Schema}.{view.Name}";
+            foreach (Sequence sequence in catalog.Sequences)
+                _names[(id, sequence.Id)] = $"{database}{sequence.Schema}.{sequence.Name}";
+        }
     }
 
     /// <summary>
@@ -39,7 +45,7 @@ internal sealed class SqlLocks
         limit.CancelAfter(s_readLimit);
         Task<WaitForGraph?> graph = TryAsync(engine.Locks.CollectAsync(limit.Token));
         CatalogImage? catalog = await TryAsync(engine.Catalogs.ReadLatestAsync(engine.Client, limit.Token).AsTask()).ConfigureAwait(false);
-        SqlLocks found = new(await graph.ConfigureAwait(false), catalog ?? CatalogImage.Empty);
+        SqlLocks found = new(await graph.ConfigureAwait(false), catalog is null ? [] : engine.Catalogs.AllOf(catalog));
         cancellationToken.ThrowIfCancellationRequested();
         return found;
 
@@ -102,7 +108,8 @@ internal sealed class SqlLocks
     {
         Kind = table.Kind == LockTargetKind.Relation ? LockKind.Table : LockKind.Catalog,
         Mode = $"{table.Mode}Lock",
-        Table = table.Kind is LockTargetKind.Relation or LockTargetKind.Definition ? _names.GetValueOrDefault(table.Id) : null,
+        Table = table.Kind is LockTargetKind.Relation or LockTargetKind.Definition
+            ? _names.GetValueOrDefault((table.Database, table.Id)) : null,
     };
 
     private static LockOverview Describe(LockOverview owner, AdvisoryLockEntry entry) => owner with
@@ -124,7 +131,7 @@ internal sealed class SqlLocks
             Kind = LockKind.Row,
             Key = row.Key,
             Shard = shardOf(row.Key),
-            Table = table is null ? null : _names[table.Id],
+            Table = table is null ? null : _names[(table.Catalog!.Database, table.Id)],
             Index = table?.Indexes.FirstOrDefault(index => !index.IsPrimary && index.StorageId == indexId)?.Name,
             Mode = RowLockLevel.Decode(row.Level).Mode switch
             {

@@ -34,8 +34,9 @@ public sealed record TableOverview
     /// <summary>The estimated number of rows, or null if a shard did not answer.</summary>
     public long? Rows { get; init; }
 
-    /// <summary>Reads all tables from the committed catalog.</summary>
-    internal static async Task<IReadOnlyList<TableOverview>> ReadAllAsync(SqlEngine engine, CancellationToken cancellationToken)
+    /// <summary>Reads all tables of a database, or of the default one, from the committed catalog.</summary>
+    internal static async Task<IReadOnlyList<TableOverview>> ReadAllAsync(
+        SqlEngine engine, string? database, CancellationToken cancellationToken)
     {
         ClientTransaction reading = await engine.Client.BeginTransactionAsync(new TransactionOptions(), cancellationToken)
             .ConfigureAwait(false);
@@ -43,6 +44,12 @@ public sealed record TableOverview
         {
             CatalogImage catalog = await engine.Catalogs.ReadAsync(new TransactionStore(reading, engine.Client), cancellationToken)
                 .ConfigureAwait(false);
+            if (database is not null)
+            {
+                catalog = engine.Catalogs.Of(catalog, catalog.Databases.Find(database, engine.ClusterName)?.Id
+                    ?? throw new Sql.ShardForgeSqlException(DatabaseImage.Missing(database)));
+            }
+
             RelationSizes? sizes = catalog.Tables.Count == 0
                 ? null : await engine.Monitor.Cluster.GetSizesAsync(cancellationToken).ConfigureAwait(false);
             Definition[] all = (Definition[])catalog.GetDerived(typeof(Definition), static (_, image) => Define(image), catalog);

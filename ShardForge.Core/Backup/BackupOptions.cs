@@ -60,11 +60,26 @@ public sealed record RestoreOptions
     /// </summary>
     public IReadOnlyList<string> Tables { get; init => field = value ?? []; } = [];
 
+    /// <summary>
+    /// The SQL database of the backup to restore, or null. The cluster may be in use, but must not have a database of that name. With
+    /// <see cref="Tables"/>, those come from this database and go into the existing one. It cannot be combined with <see cref="Range"/>.
+    /// </summary>
+    public string? Database { get; init; }
+
+    /// <summary>
+    /// The database in the cluster to create, or to restore <see cref="Tables"/> into. The default is <see cref="Database"/>. If only
+    /// this is set, the backup's default database is restored.
+    /// </summary>
+    public string? TargetDatabase { get; init; }
+
     /// <summary>The passphrase or key of an encrypted backup.</summary>
     public BackupEncryption? Encryption { get; init; }
 
     /// <summary>Receives progress reports about twice a second.</summary>
     public IProgress<BackupProgress>? Progress { get; init; }
+
+    /// <summary>Whether only tables or a database are restored, and so no keys and no roles.</summary>
+    internal bool IsPartOfSql => Tables.Count > 0 || (Database ?? TargetDatabase) is not null;
 
     internal static void Check(RestoreOptions options)
     {
@@ -72,6 +87,8 @@ public sealed record RestoreOptions
             throw new ArgumentException("RestoreOptions.At and AtTimestamp are both given. Nothing was restored.", nameof(options));
         if (options.Tables.Count > 0 && options.Range != KeyRange.All)
             throw new ArgumentException("RestoreOptions.Tables and Range are both given. Nothing was restored.", nameof(options));
+        if (options.IsPartOfSql && options.Range != KeyRange.All)
+            throw new ArgumentException("RestoreOptions.Database and Range are both given. Nothing was restored.", nameof(options));
     }
 }
 

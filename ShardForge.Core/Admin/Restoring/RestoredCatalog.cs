@@ -1,5 +1,7 @@
 using System.Buffers;
+using ShardForge.Backup;
 using ShardForge.Backup.Restore;
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -15,7 +17,8 @@ using ShardForge.Transactions;
 namespace ShardForge.Admin.Restoring;
 
 /// <summary>
-/// Restores the SQL catalog of a backup into a cluster, either whole or for selected tables through <see cref="TableImport"/>.
+/// Restores the SQL catalog of a backup into a cluster, whole, one database (<see cref="DatabaseImport"/>), or selected tables
+/// (<see cref="TableImport"/>).
 /// </summary>
 /// <remarks>
 /// Every restored table and sequence gets a storage id that is new in this cluster. Nodes cache sequence values and statistics by those
@@ -27,13 +30,15 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
 
     private SortedDictionary<byte[], byte[]> _rows = [];
     private CatalogImage _source = CatalogImage.Empty;
-    private Table[]? _chosen;       // null when the whole catalog is restored
+    private CatalogImage[] _databases = [];
+    private string? _target;        // the database to create or to import tables into
+    private Table[]? _chosen;       // null when whole databases are restored
 
     public KeyRange Definitions { get; } = SystemTables.RangeOf(SystemTables.Version.Id, Oids.FirstUserId - 1).Keys;
 
     public IReadOnlyList<string> Warnings { get; private set; } = [];
 
-    private IReadOnlyCollection<Table> Tables => _chosen ?? _source.Tables;
+    private IEnumerable<Table> Tables => _chosen ?? _databases.SelectMany(static each => each.Tables);
 
     public bool IsDefinition(ReadOnlySpan<byte> key)
     {
@@ -47,11 +52,22 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
     }
 
     public async Task LoadAsync(
-        SortedDictionary<byte[], byte[]> definitions, IReadOnlyList<string> tables, CancellationToken cancellationToken)
+        SortedDictionary<byte[], byte[]> definitions, RestoreOptions options, CancellationToken cancellationToken)
     {
         _rows = definitions;
-        _source = await new CatalogReader().ReadAsync(new BackupCatalogRowStore(definitions), cancellationToken).ConfigureAwait(false);
-        _chosen = tables.Count == 0 ? null : [.. tables.Select(Find).DistinctBy(static table => table.Id)];
+        CatalogReader catalogs = new();
+        _source = await catalogs.ReadAsync(new BackupCatalogRowStore(definitions), cancellationToken).ConfigureAwait(false);
+        if (options.Database is { } name)
+        {
+            _source = catalogs.Of(_source, _source.Databases.Find(name, engine.ClusterName)?.Id ?? throw new ConfigurationException(
+                "Database", $"There was no database {name} at that moment. The default one is also called postgres. Nothing was restored."));
+        }
+
+        _databases = options.IsPartOfSql ? [_source] : [.. catalogs.AllOf(_source)];
+        _target = options.TargetDatabase ?? options.Database;
+        _chosen = options.Tables.Count == 0 ? null : [.. options.Tables.Select(Find).DistinctBy(static table => table.Id)];
+        if (_chosen is null && (_target is not null || _source.Contents.Rows.HasAny(DatabaseTables.Everything.Keys)))
+            await engine.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database").ConfigureAwait(false);
     }
 
     public async Task<IReadOnlyList<PrefixMove>> PlaceAsync(CancellationToken cancellationToken)
@@ -102,11 +118,22 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
     {
         TransactionStore store = new(transaction, engine.Client);
         CatalogImage target = await engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
+        if (_chosen is not null && _target is not null)
+        {
+            target = engine.Catalogs.Of(target, target.Databases.Find(_target, engine.ClusterName)?.Id
+                ?? throw new InvalidOperationException($"The cluster has no database {_target}. Create it first. No table was restored."));
+            store = new TransactionStore(transaction, engine.Client) { Database = target.Database };
+            if (!target.Database.IsDefault)
+                await engine.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database").ConfigureAwait(false);
+        }
+
         TableDependencies? needs = _chosen is null ? null : new TableDependencies(_source, tables);
         List<Sequence> sequences = [];
-        foreach (Sequence sequence in needs?.SequencesMissingIn(target) ?? _source.Sequences)
+        foreach (Sequence sequence in needs?.SequencesMissingIn(target) ?? _databases.SelectMany(static each => each.Sequences))
             sequences.Add(await moveState(sequence, cancellationToken).ConfigureAwait(false));
-        if (needs is null)
+        if (needs is null && _target is not null)
+            await new DatabaseImport(engine, _source, target, store).RunAsync(_target, RowsOf(tables, sequences), cancellationToken).ConfigureAwait(false);
+        else if (needs is null)
             await ReplaceAllAsync(store, target, tables, sequences, cancellationToken).ConfigureAwait(false);
         else
             Warnings = new TableImport(_source, target, store).Run(tables, sequences, needs);
@@ -128,8 +155,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         IEnumerable<StoredEntry> rows =
         [
             .. _rows.Where(static row => !s_states.Keys.Contains(row.Key)).Select(static row => new StoredEntry(row.Key, row.Value)),
-            .. tables.SelectMany(CatalogRows.Of),
-            .. sequences.Select(CatalogRows.Of),
+            .. RowsOf(tables, sequences).Select(static each => each.Row with { Key = DatabaseTables.Place(each.Database, each.Row.Key) }),
 
             // A new table's id is its first storage id: it must be above those of this cluster's dropped tables, too.
             CatalogRows.OfVersion(store.NextRowId(), Math.Max(_source.NextId, target.NextId)),
@@ -138,12 +164,18 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
             store.Put(row.Key, row.Value);
     }
 
+    private static IEnumerable<(DatabaseId Database, StoredEntry Row)> RowsOf(Table[] tables, List<Sequence> sequences) =>
+        tables.SelectMany(CatalogRows.Of, static (table, row) => (table.Catalog!.Database, row))
+            .Concat(sequences.Select(static sequence => (sequence.Database, CatalogRows.Of(sequence))));
+
     private static void RequireEmpty(CatalogImage target)
     {
         string? found = NamedObject.AllOf(target)
             .LastOrDefault(static item => item is not { Schema: null, Name: CatalogImage.PublicSchema })?.ToString()
             ?? target.Security.Roles.Where(static role => SecurityImage.Empty.Find(role.Name) is null)
-                .Select(static role => $"role {role.Name}").FirstOrDefault();
+                .Select(static role => $"role {role.Name}").FirstOrDefault()
+            ?? target.Databases.All.Where(each => !each.Id.IsBuiltIn || DatabaseTables.HasRows(target, each.Id, SystemTables.Tables))
+                .Select(static each => $"database {each.Name}").FirstOrDefault();
         if (found is not null)
         {
             throw new InvalidOperationException(

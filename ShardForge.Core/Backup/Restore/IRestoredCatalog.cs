@@ -20,10 +20,10 @@ internal interface IRestoredCatalog
 
     /// <summary>Loads the backup's catalog. Must be called before <see cref="PlaceAsync"/> and <see cref="PublishAsync"/>.</summary>
     /// <param name="definitions">The catalog rows as of the restored timestamp.</param>
-    /// <param name="tables">The value of <see cref="RestoreOptions.Tables"/>.</param>
+    /// <param name="options">Names the tables or the database to restore.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
-    /// <exception cref="ConfigurationException">The backup has no such table.</exception>
-    Task LoadAsync(SortedDictionary<byte[], byte[]> definitions, IReadOnlyList<string> tables, CancellationToken cancellationToken);
+    /// <exception cref="ConfigurationException">The backup has no such table or database.</exception>
+    Task LoadAsync(SortedDictionary<byte[], byte[]> definitions, RestoreOptions options, CancellationToken cancellationToken);
 
     /// <summary>Allocates new key prefixes for the restored rows.</summary>
     /// <exception cref="InvalidOperationException">An existing object in the cluster conflicts with the restore.</exception>

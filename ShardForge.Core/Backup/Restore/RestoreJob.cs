@@ -20,7 +20,7 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
 
     private bool HasSql => options.Range == KeyRange.All;
 
-    private KeyRange? UserKeys => options.Tables.Count == 0 ? options.Range : null;
+    private KeyRange? UserKeys => options.IsPartOfSql ? null : options.Range;
 
     public Task<RestoreInfo> RunAsync(CancellationToken cancellationToken)
     {
@@ -142,7 +142,7 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
             }
         }
 
-        await sql.LoadAsync(definitions, options.Tables, cancellationToken).ConfigureAwait(false);
+        await sql.LoadAsync(definitions, options, cancellationToken).ConfigureAwait(false);
     }
 
     private async Task<RestoreNote> BeginAsync(RestorePlan plan, RestoreNote? other, CancellationToken cancellationToken)

@@ -28,6 +28,8 @@ internal sealed class RestoreRecord(StoreClient client, string name)
         KeyRange range = options.Range;
         string scope = options.Tables.Count > 0 ? "tables\0" + string.Join('\0', options.Tables.Order(StringComparer.Ordinal))
             : $"{Convert.ToHexString(range.Start.Span)}-{(range.HasEnd ? Convert.ToHexString(range.End.Span) : "end")}";
+        if ((options.TargetDatabase ?? options.Database) is { } target)
+            scope += $"\0\0{options.Database}\0{target}";
         return $"{NamePrefix}{XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(scope)):x16}";
     }
 

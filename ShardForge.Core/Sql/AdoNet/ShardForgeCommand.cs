@@ -120,7 +120,7 @@ public sealed class ShardForgeCommand : DbCommand
         if (cancellationToken.IsCancellationRequested)
             return await Task.FromCanceled<int>(cancellationToken).ConfigureAwait(false);
         if (_ownsConnection)
-            connection = connection.Source.OpenConnection();
+            connection = await connection.Source.OpenConnectionAsync(cancellationToken).ConfigureAwait(false);
         RequireNoReader(connection);
         try
         {
@@ -200,13 +200,22 @@ public sealed class ShardForgeCommand : DbCommand
         ShardForgeConnection connection = RequireConnection();
         if (cancellationToken.IsCancellationRequested)
             return ValueTask.FromCanceled<ShardForgeDataReader>(cancellationToken);
-        if (_ownsConnection)
-        {
-            // Each execution gets its own connection, so a data source's command can run again while an earlier reader is open.
-            connection = connection.Source.OpenConnection();
-            behavior |= CommandBehavior.CloseConnection;
-        }
 
+        // Each execution gets its own connection, so a data source's command can run again while an earlier reader is open.
+        return _ownsConnection ? OpenAndExecuteAsync(connection.Source, behavior, cancellationToken)
+            : ExecuteAsync(connection, behavior, cancellationToken);
+    }
+
+    private async ValueTask<ShardForgeDataReader> OpenAndExecuteAsync(
+        ShardForgeDataSource source, CommandBehavior behavior, CancellationToken cancellationToken)
+    {
+        ShardForgeConnection connection = await source.OpenConnectionAsync(cancellationToken).ConfigureAwait(false);
+        return await ExecuteAsync(connection, behavior | CommandBehavior.CloseConnection, cancellationToken).ConfigureAwait(false);
+    }
+
+    private ValueTask<ShardForgeDataReader> ExecuteAsync(
+        ShardForgeConnection connection, CommandBehavior behavior, CancellationToken cancellationToken)
+    {
         if (!behavior.HasFlag(CommandBehavior.SchemaOnly) && FindPrepared(connection) is { } text
             && FastPathRunner.TryRunNow(connection.Session, text, Parameters, connection.LookupRowBuffer) is var (columns, rows))
         {

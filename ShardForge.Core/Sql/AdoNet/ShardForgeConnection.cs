@@ -27,7 +27,7 @@ public sealed partial class ShardForgeConnection : DbConnection
     private static readonly StateChangeEventArgs s_opened = new(ConnectionState.Closed, ConnectionState.Open);
     private static readonly StateChangeEventArgs s_closed = new(ConnectionState.Open, ConnectionState.Closed);
 
-    private readonly ShardForgeDataSource _source;
+    private ShardForgeDataSource _source;
     private SqlSession? _session;
 
     internal ShardForgeConnection(ShardForgeDataSource source) => _source = source;
@@ -49,8 +49,8 @@ public sealed partial class ShardForgeConnection : DbConnection
     /// <summary>The factory that creates commands, parameters and more connections for the same database.</summary>
     protected override DbProviderFactory DbProviderFactory => _source.Factory;
 
-    /// <summary>The name of the database, which is the cluster's name.</summary>
-    public override string Database => _source.Engine.DatabaseName;
+    /// <summary>The name of the database. That of the default database is the cluster's name.</summary>
+    public override string Database => _source.Database;
 
     /// <summary>Always empty, because the database runs in this process.</summary>
     public override string DataSource => "";
@@ -82,13 +82,37 @@ public sealed partial class ShardForgeConnection : DbConnection
     /// </summary>
     internal List<SqlValue[]> LookupRowBuffer => field ??= new(1);
 
-    /// <inheritdoc/>
+    /// <summary>Starts a session, with the settings of <c>ALTER DATABASE … SET</c>.</summary>
+    /// <exception cref="ShardForgeSqlException">The database does not exist (<c>3D000</c>), or accepts no connections.</exception>
     public override void Open()
+    {
+        if (!TryOpenNow())
+            Synchronous.Run(() => OpenAsync(CancellationToken.None));
+    }
+
+    /// <inheritdoc cref="Open"/>
+    public override async Task OpenAsync(CancellationToken cancellationToken)
+    {
+        cancellationToken.ThrowIfCancellationRequested();
+        if (!TryOpenNow())
+            Begin(await _source.OpenSessionAsync(cancellationToken).ConfigureAwait(false));
+    }
+
+    /// <returns>False if the connection is still closed, because the catalog has to be read first.</returns>
+    internal bool TryOpenNow()
     {
         if (State == ConnectionState.Open)
             throw new InvalidOperationException("The connection is open already.");
+        if (_source.TryOpenSessionNow() is not { } session)
+            return false;
+        Begin(session);
+        return true;
+    }
+
+    private void Begin(SqlSession session)
+    {
         Close();
-        _session = new SqlSession(_source.Engine);
+        _session = session;
         ConnectNotices();
         OnStateChange(s_opened);
     }
@@ -106,9 +130,21 @@ public sealed partial class ShardForgeConnection : DbConnection
         OnStateChange(s_closed);
     }
 
-    /// <summary>Always throws <see cref="NotSupportedException"/>, because a cluster has one database.</summary>
+    /// <summary>Ends the session and starts a new one in another database. An open transaction is rolled back.</summary>
+    /// <exception cref="InvalidOperationException">The connection is not open.</exception>
+    /// <exception cref="ShardForgeSqlException">The database does not exist (<c>3D000</c>). The old session is kept.</exception>
     public override void ChangeDatabase(string databaseName) =>
-        throw new NotSupportedException("A cluster has one database.");
+        Synchronous.Run(() => ChangeDatabaseAsync(databaseName, CancellationToken.None));
+
+    /// <inheritdoc cref="ChangeDatabase"/>
+    public override async Task ChangeDatabaseAsync(string databaseName, CancellationToken cancellationToken = default)
+    {
+        _ = Session;
+        ShardForgeDataSource source = _source.ForDatabase(databaseName);
+        SqlSession session = await source.OpenSessionAsync(cancellationToken).ConfigureAwait(false);
+        _source = source;
+        Begin(session);
+    }
 
     /// <summary>
     /// Begins a transaction. <see cref="System.Data.IsolationLevel.Unspecified"/> selects the session's default level, normally READ

@@ -1,5 +1,8 @@
 using System.Data.Common;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Databases;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql;
 
@@ -15,7 +18,13 @@ public sealed class ShardForgeDataSource : DbDataSource
 {
     private readonly SqlEngine _engine;
 
-    internal ShardForgeDataSource(SqlEngine engine) => _engine = engine;
+    // Null for the default database.
+    private readonly string? _database;
+
+    internal ShardForgeDataSource(SqlEngine engine, string? database = null) => (_engine, _database) = (engine, database);
+
+    /// <summary>The name of the database that connections open. That of the default database is the cluster's name.</summary>
+    public string Database => _database ?? _engine.ClusterName;
 
     internal SqlEngine Engine => _engine;
 
@@ -25,6 +34,43 @@ public sealed class ShardForgeDataSource : DbDataSource
 
     /// <summary>Always empty, because the database runs in this process.</summary>
     public override string ConnectionString => "";
+
+    /// <summary>Returns a data source for another database of the cluster. Share and reuse it, because it caches statements.</summary>
+    /// <param name="name">The name as in <c>pg_database</c>. It is looked up whenever a connection opens.</param>
+    /// <example><code>
+    /// await cluster.Sql.CreateCommand("create database shop").ExecuteNonQueryAsync();
+    /// await using ShardForgeConnection connection = await cluster.Sql.ForDatabase("shop").OpenConnectionAsync();
+    /// </code></example>
+    public ShardForgeDataSource ForDatabase(string name)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(name);
+        return new ShardForgeDataSource(_engine, name);
+    }
+
+    /// <inheritdoc cref="DatabaseLogin.TryOpenNow"/>
+    internal SqlSession? TryOpenSessionNow()
+    {
+        try
+        {
+            return DatabaseLogin.TryOpenNow(_engine, _database);
+        }
+        catch (SqlException error)
+        {
+            throw new ShardForgeSqlException(error);
+        }
+    }
+
+    internal async Task<SqlSession> OpenSessionAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await DatabaseLogin.OpenAsync(_engine, _database, user: null, cancellationToken).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is not OperationCanceledException && ErrorTranslation.Translate(error) is { } translated)
+        {
+            throw new ShardForgeSqlException(translated);
+        }
+    }
 
     /// <summary>Creates a connection that is not open yet.</summary>
     public new ShardForgeConnection CreateConnection() => new(this);
@@ -41,7 +87,14 @@ public sealed class ShardForgeDataSource : DbDataSource
     public new ValueTask<ShardForgeConnection> OpenConnectionAsync(CancellationToken cancellationToken = default)
     {
         cancellationToken.ThrowIfCancellationRequested();
-        return new(OpenConnection());
+        ShardForgeConnection connection = CreateConnection();
+        return connection.TryOpenNow() ? new(connection) : WaitAsync(connection, cancellationToken);
+
+        static async ValueTask<ShardForgeConnection> WaitAsync(ShardForgeConnection opening, CancellationToken cancellation)
+        {
+            await opening.OpenAsync(cancellation).ConfigureAwait(false);
+            return opening;
+        }
     }
 
     /// <summary>Creates a command that opens its own connection for each execution.</summary>

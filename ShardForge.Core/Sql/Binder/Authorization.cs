@@ -133,7 +133,7 @@ internal static class Authorization
     }
 
     public static void CheckDatabase(EvaluationContext evaluation, Privileges wanted) =>
-        Check(evaluation, NamedObject.Database(evaluation.DatabaseName), wanted);
+        Check(evaluation, NamedObject.Database(evaluation.Server?.Catalog.Database ?? default, evaluation.DatabaseName), wanted);
 
     public static void CheckSchema(EvaluationContext evaluation, string schema, Privileges wanted)
     {

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -173,8 +174,13 @@ internal abstract class BindContext
     /// Returns the schemas to search for a name. A view's definition has qualified names, so the reader's search path does not apply inside
     /// it.
     /// </summary>
-    public IReadOnlyList<string> SchemasOf(ObjectName name) =>
-        name.Schema is { } schema ? [Evaluation.ResolveSchema(schema)] : View is null ? Evaluation.SearchPath : [];
+    public IReadOnlyList<string> SchemasOf(ObjectName name)
+    {
+        // A stored text may name the database as it was called then, or the template from which it was copied.
+        if (View is null)
+            Evaluation.RequireOwnDatabase(name);
+        return name.Schema is { } schema ? [Evaluation.ResolveSchema(schema)] : View is null ? Evaluation.SearchPath : [];
+    }
 
     /// <summary>
     /// Finds the routines with a name. A temporary function must be schema-qualified, so that it cannot shadow another function.

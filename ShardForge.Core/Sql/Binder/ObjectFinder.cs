@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 
@@ -21,10 +22,12 @@ internal sealed class ObjectFinder(BindContext plan)
     /// <exception cref="SqlException">42809: the name refers to an object of another kind.</exception>
     public NamedObject? Find(ObjectKind kind, ObjectName name)
     {
+        plan.Evaluation.RequireOwnDatabase(name);
         NamedObject? found = kind switch
         {
             ObjectKind.Schema => plan.Catalog.Objects.FindSchema(name.Name) is { } schema ? NamedObject.Of(schema) : null,
-            ObjectKind.Database => name.Name == plan.Evaluation.DatabaseName ? NamedObject.Database(name.Name) : null,
+            ObjectKind.Database => plan.Evaluation.Server!.FindDatabase(name.Name) is { } database
+                ? NamedObject.Database(database.Id, name.Name) : null,
             ObjectKind.Role => plan.Catalog.Security.Find(name.Name) is { } role ? new NamedObject(kind, role.Oid, null, role.Name) : null,
             ObjectKind.Extension when InstalledExtensions.PlPgSql is var builtIn && name.Name == builtIn.Name =>
                 new NamedObject(kind, builtIn.Oid, builtIn.Schema, builtIn.Name),

@@ -13,6 +13,12 @@ internal sealed record CatalogContents
     /// <summary>The contents of a new database. The public schema has the stored OID 0.</summary>
     public static CatalogContents Empty { get; } = new();
 
+    /// <summary>The database that these contents describe.</summary>
+    public DatabaseId Database { get; init; }
+
+    /// <summary>The cluster's databases. Only the contents of the default database have them.</summary>
+    public DatabaseImage Databases { get; init; } = DatabaseImage.Empty;
+
     /// <summary>The stored rows from which everything else was built.</summary>
     public SortedMap Rows { get; init; } = SortedMap.Empty;
 
@@ -58,6 +64,7 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     private readonly ConcurrentDictionary<object, object> _derived = new();
     private readonly ConcurrentDictionary<long, object> _derivedOfTables = new();
     private Tuple<Guid, CatalogImage>? _withLaterPrivileges;
+    private ConcurrentDictionary<DatabaseId, CatalogImage>? _ofDatabases;
     private CatalogTypes? _types;
     private CatalogObjects? _objects;
     private Table[]? _allTables;
@@ -79,6 +86,20 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     public long NextId { get; } = nextId;
 
     public CatalogContents Contents => CatalogDependencies.NoteAll(_contents);
+
+    public DatabaseId Database => _contents.Database;
+
+    /// <summary>The same version of the default database's catalog, whose rows include those of all other databases.</summary>
+    public CatalogImage Cluster { get => field ?? this; init; }
+
+    public DatabaseImage Databases => CatalogDependencies.NoteAll(Cluster._contents.Databases);
+
+    /// <summary>The catalogs of other databases that have been built from this version of the <see cref="Cluster"/>.</summary>
+    public ConcurrentDictionary<DatabaseId, CatalogImage> OfDatabases =>
+        _ofDatabases ?? LazyInitializer.EnsureInitialized(ref _ofDatabases, static () => new(concurrencyLevel: 1, capacity: 4));
+
+    /// <summary>Whether this is a version as it was stored or written, and not one that was adapted to an older snapshot.</summary>
+    public bool IsPlain => Snapshot is null && UnreadableIndexes is null;
 
     public CatalogLinks Links => Contents.Links;
 
@@ -115,14 +136,14 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
         if (_withLaterPrivileges is { } known && known.Item1 == later.Version)
             return known.Item2;
         SecurityImage security = later.Security.WithObjectsOf(Security, OidsOf(this).Except(OidsOf(later)));
-        CatalogImage merged = new(Version, NextId, _contents with { Security = security }) { Snapshot = this };
+        CatalogImage merged = new(Version, NextId, _contents with { Security = security }) { Snapshot = this, Cluster = Cluster };
         _withLaterPrivileges = new(later.Version, merged);
         return merged;
 
         static IEnumerable<uint> OidsOf(CatalogImage catalog) => NamedObject.AllOf(catalog).Select(static item => item.Oid);
     }
 
-    public CatalogImage Without(IReadOnlySet<TableIndex> unreadable) => new(Version, NextId, _contents) { UnreadableIndexes = unreadable };
+    public CatalogImage Without(IReadOnlySet<TableIndex> unreadable) => new(Version, NextId, _contents) { UnreadableIndexes = unreadable, Cluster = Cluster };
 
     // ---- by id
 
@@ -267,6 +288,8 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
         Clear(_references);
         Clear(_derived);
         Clear(_derivedOfTables);
+        foreach (CatalogImage other in Interlocked.Exchange(ref _ofDatabases, null)?.Values ?? [])
+            other.ReleaseCaches();
 
         // Clearing allocates, even if there is nothing to clear.
         static void Clear<TKey, TValue>(ConcurrentDictionary<TKey, TValue> cache)
@@ -280,8 +303,7 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     // ---- comparing versions
 
     /// <summary>Whether both are plain versions with the same roles and extensions, on which every plan is taken to depend.</summary>
-    public bool HasBasisOf(CatalogImage other) => this is { Snapshot: null, UnreadableIndexes: null }
-        && other is { Snapshot: null, UnreadableIndexes: null } && Security.HasRolesOf(other.Security)
+    public bool HasBasisOf(CatalogImage other) => IsPlain && other.IsPlain && Database == other.Database && Security.HasRolesOf(other.Security)
         && ReferenceEquals(Defined.Extensions, other.Defined.Extensions);
 
     /// <summary>Whether a lookup has the same result in another version. Versions share the instances of unchanged definitions.</summary>

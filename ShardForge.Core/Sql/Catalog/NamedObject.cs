@@ -30,7 +30,7 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
     public static string WordOf(ObjectKind kind) =>
         kind == ObjectKind.MaterializedView ? "materialized view" : kind.ToString().ToLowerInvariant();
 
-    public static NamedObject Database(string name) => new(ObjectKind.Database, Oids.Database, Schema: null, name);
+    public static NamedObject Database(DatabaseId id, string name) => new(ObjectKind.Database, id.Oid, Schema: null, name);
 
     public static NamedObject Of(SchemaEntry schema) => new(ObjectKind.Schema, schema.Oid, Schema: null, schema.Name);
 

@@ -173,6 +173,9 @@ internal sealed record Sequence
 
     public required string Name { get; init; }
 
+    /// <summary>The database in whose catalog the sequence was found. A copy of a template has sequences with the same ids.</summary>
+    public DatabaseId Database { get; init; }
+
     public long Start { get; init; } = 1;
 
     public long Increment { get; init; } = 1;

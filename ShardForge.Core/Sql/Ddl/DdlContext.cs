@@ -140,6 +140,7 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
     /// <summary>Resolves the schema in which a new object is created, and checks the CREATE privilege on it.</summary>
     public string SchemaOf(ObjectName name)
     {
+        Evaluation.RequireOwnDatabase(name);
         string schema = Evaluation.ResolveSchema(name.Schema ?? Evaluation.CurrentSchema
             ?? throw new SqlException(SqlState.UndefinedSchema, "no schema has been selected to create in", name.Position));
         Authorization.CheckSchema(Evaluation, schema, Privileges.Create);

@@ -242,8 +242,8 @@ internal sealed class DdlLocks(DdlContext context)
             && !Tables.IsOwn(table))
         {
             context.Change.SharedTable = table.Id;
-            context.Store.Transaction.Rows
-                .ValidateFrom(CatalogRows.Of(table.Id, table.PrimaryKey).Key, context.Store.CatalogAt, evenUnwritten: true);
+            context.Store.Transaction.Rows.ValidateFrom(
+                context.Store.Place(CatalogRows.Of(table.Id, table.PrimaryKey).Key), context.Store.CatalogAt, evenUnwritten: true);
         }
 
         int id = table.NextPartId;

@@ -1,3 +1,5 @@
+using System.IO.Hashing;
+using System.Text;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Locks;
@@ -71,6 +73,8 @@ internal sealed class ObjectLocks(DdlContext context)
             await TakeSchemaAsync(schema, TableLockMode.AccessShare).ConfigureAwait(false);
         foreach (uint role in context.Change.UsedRoles.Where(oid => oid >= Oids.FirstUserOid && !context.Schema.HasOlderNodes))
             await TakeAsync(new TableLock(role, TableLockMode.AccessShare, LockTargetKind.Role)).ConfigureAwait(false);
+        foreach (string database in context.Schema.HasOlderNodes ? [] : context.Change.UsedDatabases)
+            await TakeDatabaseAsync(database, TableLockMode.AccessShare).ConfigureAwait(false);
         HashSet<uint> seen = [];
         for (Queue<uint> open = new(context.Change.UsedObjects); open.TryDequeue(out uint used);)
         {
@@ -85,6 +89,10 @@ internal sealed class ObjectLocks(DdlContext context)
                 open.Enqueue(part.Type);
         }
     }
+
+    /// <summary>Locks the name of a database, whether or not there is such a database.</summary>
+    public ValueTask TakeDatabaseAsync(string name, TableLockMode mode) =>
+        TakeAsync(new TableLock((long)(XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(name)) >> 1), mode, LockTargetKind.Database));
 
     private async ValueTask TakeAsync(SchemaObject defined, TableLockMode mode)
     {

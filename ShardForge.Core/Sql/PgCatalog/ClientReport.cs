@@ -1,4 +1,5 @@
 using System.Text.Json.Serialization;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.PgCatalog;
 
@@ -11,6 +12,8 @@ internal sealed record ClientReport(int ProcessId, string User, string Database,
 
     /// <summary>The role that logged in. A node of an older version reports only its name.</summary>
     public uint? UserOid { get; init; }
+
+    public DatabaseId DatabaseId { get; init; }
 
     public string? Address { get; init; }
 

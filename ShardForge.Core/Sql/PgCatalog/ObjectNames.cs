@@ -62,7 +62,8 @@ internal readonly struct ObjectNames(CatalogObjects objects)
         [var name] => new ObjectName(0, null, name),
         var parts when parts is null || !isQualified => throw new SqlException(SqlState.InvalidName, "invalid name syntax"),
         [var schema, var name] => new ObjectName(0, schema, name),
-        [var database, var schema, var name] => database == context.DatabaseName ? new ObjectName(0, schema, name)
+        [var database, var schema, var name] => context.Server?.FindDatabase(database)?.Id == context.Server?.Catalog.Database
+            ? new ObjectName(0, schema, name)
             : throw new SqlException(SqlState.FeatureNotSupported, $"cross-database references are not implemented: \"{text}\""),
         _ => throw new SqlException(SqlState.SyntaxError, $"improper qualified name (too many dotted names): {text}"),
     };

@@ -9,6 +9,7 @@ using ShardForge.Sql.PgWire.Messages;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.PgWire;
@@ -61,10 +62,10 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
             using ClientChannel channel = new(socket);
             try
             {
-                if (await LogInAsync(channel).ConfigureAwait(false) is not (StartupRequest request, Role role))
+                if (await LogInAsync(channel).ConfigureAwait(false) is not (StartupRequest request, DatabaseLogin login))
                     return;
                 loggedIn();
-                await ServeAsync(channel, request, role).ConfigureAwait(false);
+                await ServeAsync(channel, request, login).ConfigureAwait(false);
             }
             catch (Exception error) when (error is SqlException or ShardForgeException)
             {
@@ -92,7 +93,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
     }
 
     /// <returns>The startup message and the authenticated role, or null if the client disconnected or only sent a CancelRequest.</returns>
-    private async Task<(StartupRequest, Role)?> LogInAsync(ClientChannel channel)
+    private async Task<(StartupRequest, DatabaseLogin)?> LogInAsync(ClientChannel channel)
     {
         using CancellationTokenSource clock = new(context.Options.LoginTimeout, context.TimeProvider);
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, Closing);
@@ -112,12 +113,14 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         return (request, await context.Login.AuthenticateAsync(request, channel, either.Token).ConfigureAwait(false));
     }
 
-    private async Task ServeAsync(ClientChannel channel, StartupRequest request, Role role)
+    private async Task ServeAsync(ClientChannel channel, StartupRequest request, DatabaseLogin login)
     {
+        Role role = login.Role;
         ClusterClients clients = context.Engine.Clients;
-        using SqlSession session = new(context.Engine) { ProcessId = clients.TakeProcessId() };
-        session.Client = new ConnectedClient(session, request.Database, socket.RemoteEndPoint as IPEndPoint, Signal);
+        using SqlSession session = new(login.Engine) { ProcessId = clients.TakeProcessId() };
+        session.Client = new ConnectedClient(session, socket.RemoteEndPoint as IPEndPoint, Signal);
         session.Settings.LogIn(role, context.Options.ConnectionsMax);
+        StoredSettings.Apply(session, login.Catalog);
         foreach ((string name, string value) in request.Settings)
             await SettingAccess.SetAsync(session, name, [value], isLocal: false, Closing).ConfigureAwait(false);
         session.Settings.UseAsDefaults();
@@ -131,6 +134,13 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
                 && (await clients.RunAsync(new ClientRequest(User: role.Name, UserOid: role.Oid), Closing).ConfigureAwait(false)).Count
                     > role.ConnectionLimit)
                 throw new SqlException(SqlState.TooManyConnections, $"too many connections for role \"{role.Name}\"");
+            if (!role.IsSuperuser && login.Database.ConnectionLimit is >= 0 and int limit
+                && (await clients.RunAsync(new ClientRequest(), Closing).ConfigureAwait(false))
+                    .Count(client => client.DatabaseId == login.Database.Id) > limit)
+            {
+                throw new SqlException(SqlState.TooManyConnections, $"too many connections for database \"{session.DatabaseName}\"");
+            }
+
             await new ClientSession(this, channel, session, context).RunAsync().ConfigureAwait(false);
         }
         finally

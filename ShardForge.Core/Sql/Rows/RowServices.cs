@@ -4,6 +4,7 @@ using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Sequences;
+using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Times;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Reads;
@@ -18,9 +19,15 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
     /// <summary>When the engine started, in microseconds since 2000-01-01 UTC.</summary>
     public long StartedAt { get; } = Timestamps.ToMicroseconds(client.Context.TimeProvider.GetUtcNow());
 
-    public string DatabaseName { get; } = databaseName;
+    /// <summary>The name of the cluster, and so of the default database.</summary>
+    public string ClusterName { get; } = databaseName;
 
-    public CatalogReader Catalogs { get; } = new();
+    public DatabaseId Database { get; private set; }
+
+    /// <summary>The name under which the database was opened.</summary>
+    public string DatabaseName { get; private set; } = databaseName;
+
+    public CatalogReader Catalogs { get; private set; } = new();
 
     public ClusterSequences Sequences { get; } = new(client, broadcast);
 
@@ -38,4 +45,12 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
     public SqlMonitor Monitor { get; } = new(client, broadcast);
 
     public NodeLeases Leases { get; } = new(client, broadcast.NodeId);
+
+    /// <summary>Returns the same services, with the name and the catalog of another database.</summary>
+    protected RowServices CopyFor(DatabaseId database, string name)
+    {
+        RowServices copy = (RowServices)MemberwiseClone();
+        (copy.Database, copy.DatabaseName, copy.Catalogs) = (database, name, new CatalogReader(Catalogs.Versions, database));
+        return copy;
+    }
 }

@@ -124,7 +124,7 @@ internal readonly struct CommitChecks(TransactionStore store)
                 Retire(table);
 
             // CREATE INDEX has left the table's own row, with its next id, until now, because others may have added indexes too (R43).
-            if (Transaction.Rows.Find(CatalogRows.Of(table.Id, table.PrimaryKey).Key).IsValidatedUnwritten
+            if (Transaction.Rows.Find(store.Place(CatalogRows.Of(table.Id, table.PrimaryKey).Key)).IsValidatedUnwritten
                 && catalog.FindTable(table.Id) is { } indexed)
             {
                 StoredEntry row = CatalogRows.Of(indexed).First();
@@ -133,7 +133,7 @@ internal readonly struct CommitChecks(TransactionStore store)
         }
 
         if (store.HasChangedCatalog)
-            await store.Uncommitted!.PublishAsync(store.Session.Engine.Catalogs, cancellationToken).ConfigureAwait(false);
+            await store.Uncommitted!.PublishAsync(store.Session.Engine.Catalogs.Versions, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Fails the later commits of transactions that have lost their lock on a parent table, and used its old storage.</summary>

@@ -1,4 +1,6 @@
+using System.Runtime.CompilerServices;
 using Microsoft.Extensions.Logging;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Planner.Statistics;
@@ -9,6 +11,7 @@ using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Session.Upkeep;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -17,13 +20,18 @@ namespace ShardForge.Sql.Session;
 /// <remarks><code>
 /// SqlSession ─► StatementCache (parsed) ─► CatalogReader (catalog) ─► StatementCache (planned)
 ///            ─► StatementRun ─► TransactionStore ─► StoreClient
-/// </code></remarks>
+/// </code>
+/// A session in another database than the default one has a shallow copy of its node's engine (<c>For</c>). State that changes must
+/// therefore be in an object of its own, which the copies share.
+/// </remarks>
 internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPeers peers, PeerBroadcast broadcast)
     : RowServices(client, databaseName, broadcast)
 {
-    // Each node counts from a random offset, so that process ids are unlikely to collide between nodes.
     private readonly PeerBroadcast _broadcast = broadcast;
-    private int _lastProcessId = (int)(client.Context.NextRandom() * ClusterClients.FirstProcessId);
+
+    // Each node counts from a random offset, so that process ids are unlikely to collide between nodes.
+    private readonly StrongBox<int> _lastProcessId = new((int)(client.Context.NextRandom() * ClusterClients.FirstProcessId));
+    private StatementCache _statements = null!;
 
     public WorkSpace? WorkSpace { get; init; }
 
@@ -32,9 +40,9 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public SchemaChangeService SchemaChanges { get; } = new(client, broadcast);
 
-    public TemporarySchemas TemporarySchemas => field ?? LazyInitializer.EnsureInitialized(ref field, () => new TemporarySchemas(this));
+    public TemporarySchemas TemporarySchemas => new(this);
 
-    public required StatementCache Statements { get; init; }
+    public required StatementCache Statements { get => _statements; init => _statements = value; }
 
     public StatisticsCache Statistics { get; } = new();
 
@@ -42,12 +50,25 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public NotificationFeed Notifications { get; } = new(client);
 
-    public ClusterClients Clients { get; } = new(client, peers, databaseName);
+    public ClusterClients Clients { get; } = new(client, peers);
 
     public LoginRoles Roles => new(this);
 
     /// <summary>The shape under which <c>DbTransaction.Commit</c> is measured, like the statement.</summary>
     public StatementShape CommitShape => field ??= new(SqlParser.Parse("COMMIT")[0], parameterNames: null);
+
+    /// <summary>Returns the engine for the sessions of a database, which has the name that they have used for it.</summary>
+    public SqlEngine For(DatabaseId database, string name)
+    {
+        if (database == Database && name == DatabaseName)
+            return this;
+        SqlEngine engine = (SqlEngine)CopyFor(database, name);
+        engine._statements = _statements.For(database);
+        return engine;
+    }
+
+    /// <summary>Returns the engine for a database in the list of a catalog.</summary>
+    public SqlEngine For(DatabaseEntry database) => For(database.Id, database.Name.Length == 0 ? ClusterName : database.Name);
 
     /// <summary>Ends the leases of dead nodes, until this node stops.</summary>
     public Task SweepLeasesAsync() => Client.Context.Tasks.Watch(LeaseSweep.TaskName, new LeaseSweep(this, _broadcast).RunAsync());
@@ -57,5 +78,5 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
         SchemaChanges.RunAsync(logger), Client.Context.Tasks.Watch(OutdatedIndexes.TaskName, new OutdatedIndexes(this, logger).RunAsync()),
         Client.Events.RunAsync());
 
-    public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId) & (ClusterClients.FirstProcessId - 1);
+    public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId.Value) & (ClusterClients.FirstProcessId - 1);
 }

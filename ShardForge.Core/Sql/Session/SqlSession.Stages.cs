@@ -13,6 +13,7 @@ using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -91,5 +92,5 @@ internal sealed partial class SqlSession
         Engine.ListTasks(cancellationToken);
 
     ValueTask<bool> IPgCatalogSession.IsDatabaseDroppedAsync(StatementRun run) =>
-        DatabaseRunner.IsDroppedAsync(run.Store, run.Cancellation);
+        DefaultDatabase.IsDroppedAsync(run.Store, run.Cancellation);
 }

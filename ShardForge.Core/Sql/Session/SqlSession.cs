@@ -16,6 +16,7 @@ using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Copying;
 using ShardForge.Sql.Session.Cursors;
+using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Session.FastPath;
 using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Session.Notifications;
@@ -67,12 +68,14 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     public ConnectedClient? Client { get; set; }
 
     /// <summary>What other sessions see of this one if it has no <see cref="Client"/>.</summary>
-    public InProcessActivity Activity => _activity ??= new InProcessActivity(ProcessId);
+    public InProcessActivity Activity => _activity ??= new InProcessActivity(ProcessId, Engine.Database, DatabaseName);
 
     public UsageTally Tally => field ??= new UsageTally(Engine.Monitor.Usage);
 
     /// <summary>The name of the database, as the client gave it at startup.</summary>
-    public string DatabaseName => Client?.Database ?? Engine.DatabaseName;
+    public string DatabaseName => Engine.DatabaseName;
+
+    public string ClusterName => Engine.ClusterName;
 
     /// <summary>The source or destination for COPY, or null if COPY is not available.</summary>
     public ICopyChannel? CopyChannel { get; set; }
@@ -84,7 +87,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// <summary>Whether a LISTEN, UNLISTEN or NOTIFY is waiting for the commit.</summary>
     public bool HasChannelWork => _channels is { HasWork: true };
 
-    public SessionSettings Settings { get; } = new();
+    public SessionSettings Settings { get; } = new(engine.Database);
 
     public SessionTransaction Transaction => field ??= new SessionTransaction(Engine.Client, this);
 
@@ -389,7 +392,11 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         }
 
         if (DatabaseRunner.CanRun(statement))
-            return await new DatabaseRunner(this, store, evaluation, cancellationToken).RunAsync(statement).ConfigureAwait(false);
+        {
+            return await new DatabaseRunner(this, new DdlContext(store, catalog, evaluation, cancellationToken))
+                .RunAsync(script.Text.Statements[index]).ConfigureAwait(false);
+        }
+
         if (DdlRunner.CanRun(statement))
         {
             bool onlyDrops = statement is Drop or Truncate or DropOwned && store.Transaction.Writes.Count <= store.DropWriteCount;
@@ -527,6 +534,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// <summary>Runs the work that was deferred to the commit, and registers what the commit must validate.</summary>
     public async ValueTask PrepareCommitAsync(TransactionStore store, CancellationToken cancellationToken)
     {
+        if (_activity is { IsTerminated: true })
+            throw Lease.Terminate("terminating connection due to administrator command");
         if (store.Deferred.Count > 0)
         {
             store.Tables!.BeginStatement();

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Tables;
@@ -112,20 +113,29 @@ internal sealed class StatementCache(long bytesMax)
     private readonly Lock _gate = new();
     private readonly Dictionary<TextKey, LinkedListNode<(TextKey Key, PreparedText Text)>> _texts = [];
     private readonly LinkedList<(TextKey Key, PreparedText Text)> _lastUsed = new();
-    private long _bytes;
+    private readonly StrongBox<long> _bytes = new();
+    private DatabaseId _database;
 
     /// <summary>The estimated memory of the cached texts.</summary>
-    public long Bytes => Volatile.Read(ref _bytes);
+    public long Bytes => Volatile.Read(ref _bytes.Value);
+
+    /// <summary>Returns the same cache for another database. Its texts are kept apart, so that they keep their own plans.</summary>
+    public StatementCache For(DatabaseId database)
+    {
+        StatementCache copy = (StatementCache)MemberwiseClone();
+        copy._database = database;
+        return copy;
+    }
 
     /// <summary>
     /// The cache key. <paramref name="ParameterNames"/> joins the names in parameter order, and is empty for positional parameters.
     /// </summary>
-    private readonly record struct TextKey(string Text, string ParameterNames);
+    private readonly record struct TextKey(string Text, string ParameterNames, DatabaseId Database);
 
     /// <exception cref="SqlException">The text has a syntax error.</exception>
     public PreparedText Get(string text, IReadOnlyList<string>? parameterNames, CancellationToken cancellationToken = default)
     {
-        TextKey key = new(text, parameterNames is null ? "" : string.Join('\n', parameterNames));
+        TextKey key = new(text, parameterNames is null ? "" : string.Join('\n', parameterNames), _database);
         lock (_gate)
         {
             if (text.Length <= TextLengthMax && _texts.TryGetValue(key, out LinkedListNode<(TextKey Key, PreparedText Text)>? found))
@@ -154,12 +164,12 @@ internal sealed class StatementCache(long bytesMax)
             if (_texts.TryAdd(key, null!))
             {
                 _texts[key] = _lastUsed.AddFirst((key, prepared));
-                _bytes += SizeOf(key);
+                _bytes.Value += SizeOf(key);
             }
 
-            while (_texts.Count > TextsMax || _bytes > bytesMax)
+            while (_texts.Count > TextsMax || _bytes.Value > bytesMax)
             {
-                _bytes -= SizeOf(_lastUsed.Last!.Value.Key);
+                _bytes.Value -= SizeOf(_lastUsed.Last!.Value.Key);
                 _texts.Remove(_lastUsed.Last.Value.Key);
                 _lastUsed.RemoveLast();
             }

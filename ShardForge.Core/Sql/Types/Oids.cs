@@ -9,7 +9,7 @@ internal static class Oids
     /// <summary>The OID of <see cref="FirstUserId"/>. As in PostgreSQL, lower OIDs belong to built-in objects.</summary>
     public const uint FirstUserOid = 16_384;
 
-    /// <summary>The OID of the cluster's only database.</summary>
+    /// <summary>The OID of the default database.</summary>
     public const uint Database = 5;
 
     public static uint Of(long id) => (uint)(FirstUserOid + id - FirstUserId);

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Text.Json.Serialization.Metadata;
 using ShardForge.Admin;
+using ShardForge.Cli.Sql;
 
 namespace ShardForge.Cli.Commands;
 
@@ -57,12 +58,18 @@ internal static class ActivityCommands
         };
     }
 
-    public static Command Tables(ToolHost host) => host.RunOnNode(
-        new("tables", "Lists the SQL tables with their estimated sizes, the largest first.", "shardforge tables --data /var/lib/orders"),
-        static async (session, admin, token) =>
+    public static Command Tables(ToolHost host)
+    {
+        Option<string?> database = DatabaseChoice.CreateOption();
+        ToolCommand command = new(
+            "tables", "Lists the SQL tables with their estimated sizes, the largest first.", "shardforge tables --data /var/lib/orders")
         {
-            TableOverview[] tables =
-                [.. (await admin.GetTablesAsync(token)).OrderByDescending(static each => each.Bytes + each.IndexBytes)];
+            database,
+        };
+        return host.RunOnNode(command, async (session, admin, token) =>
+        {
+            TableOverview[] tables = [.. (await DatabaseChoice.GetTablesAsync(admin, session.Get(database), token))
+                .OrderByDescending(static each => each.Bytes + each.IndexBytes)];
             ClusterListing<TableOverview> listing = new()
             {
                 Items = tables,
@@ -72,6 +79,7 @@ internal static class ActivityCommands
                 ["schema", "table", "rows", "size", "indexes"], each =>
                 [each.Schema, each.Name, Cell.Of(each.Rows), session.Output.Size(each.Bytes), session.Output.Size(each.IndexBytes)]);
         });
+    }
 
     public static Command Events(ToolHost host)
     {

@@ -31,17 +31,25 @@ internal static class BackupCommands
             Description = "Only these SQL tables, which the cluster must not have.",
             AllowMultipleArgumentsPerToken = true,
         };
+        Option<string?> database = new("--database")
+        {
+            Description = "Only this SQL database, which the cluster must not have. With --tables, the database of those.",
+            HelpName = "name",
+        };
+        Option<string?> into = new("--into") { Description = "The name that the database has in the cluster.", HelpName = "name" };
         ToolCommand restore = new("restore", "Restores a backup chain into an empty cluster or key range.",
             "shardforge restore /mnt/backup --chain nightly --data /var/lib/orders",
             "shardforge restore /mnt/backup --chain nightly --tables orders order_lines --data /var/lib/orders",
             "shardforge restore /mnt/backup --chain nightly --at 2026-05-04T10:00:00Z --prefix order/ --data /var/lib/orders")
         {
-            store, chain, at, prefix, tables,
+            store, chain, at, prefix, tables, database, into,
         };
         return host.RunOnNode(restore, async (session, admin, token) =>
         {
             if (session.Get(prefix) is not null && session.Get(tables) is { Length: > 0 })
                 throw new UsageException("Give --prefix or --tables, and not both.");
+            if (session.Get(prefix) is not null && (session.Get(database) ?? session.Get(into)) is not null)
+                throw new UsageException("Give --prefix or --database, and not both.");
             using ProgressLine? progress = ProgressLine.Open(session.Console);
             RestoreOptions options = new()
             {
@@ -49,6 +57,8 @@ internal static class BackupCommands
                 Chain = session.Get(chain)!,
                 At = session.Get(at),
                 Tables = session.Get(tables) ?? [],
+                Database = session.Get(database),
+                TargetDatabase = session.Get(into),
                 Range = session.Get(prefix) is { } start ? KeyRange.Prefix(KeyText.Parse(start)) : KeyRange.All,
                 Encryption = FindEncryption(),
             };

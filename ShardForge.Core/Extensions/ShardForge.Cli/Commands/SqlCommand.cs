@@ -32,13 +32,13 @@ internal static class SqlCommand
             HelpName = "file",
         };
         Option<bool> single = new("--single-transaction", "-1") { Description = "Run the whole --file as one transaction." };
-        Option<string?> encoding = TextEncoding.CreateOption();
+        Option<string?> encoding = TextEncoding.CreateOption(), database = DatabaseChoice.CreateOption();
         ToolCommand command = new("sql", "Runs SQL.",
             "shardforge sql \"select * from users where id = 42\" --data /var/lib/orders",
             "shardforge sql --file schema.sql --single-transaction --data /var/lib/orders",
             "shardforge sql --data /var/lib/orders")
         {
-            statement, file, single, encoding,
+            statement, file, single, encoding, database,
         };
         return host.Run(command, async (session, token) =>
         {
@@ -48,16 +48,17 @@ internal static class SqlCommand
             if (session.Get(single) && path is null)
                 throw new UsageException("--single-transaction is for --file. The statements of one text are one transaction anyway.");
             if (path is not null)
-                return await RunFileAsync(session, path, session.Get(encoding), session.Get(single), token);
+                return await RunFileAsync(session, path, session.Get(database), session.Get(encoding), session.Get(single), token);
             if (session.Get(encoding) is not null && text is null)
                 throw new UsageException("--encoding is for --file; '--file -' reads standard input.");
             await using SqlTarget target = await SqlTarget.OpenAsync(session, token);
-            return text is null ? await RunShellAsync(session, target, token)
-                : await RunTextAsync(session, target.Admin, text, session.Get(encoding), token);
+            return text is null ? await RunShellAsync(session, target, session.Get(database), token)
+                : await RunTextAsync(session, target.Admin, session.Get(database), text, session.Get(encoding), token);
         });
     }
 
-    private static async Task<int> RunFileAsync(Session session, string path, string? encoding, bool isSingle, CancellationToken token)
+    private static async Task<int> RunFileAsync(
+        Session session, string path, string? database, string? encoding, bool isSingle, CancellationToken token)
     {
         try
         {
@@ -65,7 +66,7 @@ internal static class SqlCommand
             ScriptFile script = new(session, text, isSingle);
             await script.CheckAsync(token);
             await using SqlTarget target = await SqlTarget.OpenAsync(session, token);
-            return await script.RunAsync(target.Admin, token);
+            return await script.RunAsync(target.Admin, database, token);
         }
         catch (InvalidDataException error)
         {
@@ -82,13 +83,13 @@ internal static class SqlCommand
     }
 
     private static async Task<int> RunTextAsync(
-        Session session, IClusterAdmin admin, string text, string? encoding, CancellationToken cancellationToken)
+        Session session, IClusterAdmin admin, string? database, string text, string? encoding, CancellationToken cancellationToken)
     {
         List<ScriptItem> statements = StatementSplitter.ItemsOf(text);
         using InputText? data = statements is [{ ReadsStdin: true }] ? await OpenAsync(session, "-", encoding, cancellationToken) : null;
         if (data is not null && ScriptSession.FindFault(statements[0]) is { } fault)
             throw new InvalidDataException(fault);
-        await using IAdminSqlSession sql = await admin.OpenSqlAsync(cancellationToken);
+        await using IAdminSqlSession sql = await DatabaseChoice.OpenAsync(admin, database, cancellationToken);
 
         // The JSON output is one document: the single statement's result, or a list of results.
         ResultWriter writer = new(session) { IsInList = session.Output.IsJson && statements.Count > 1 };
@@ -120,7 +121,7 @@ internal static class SqlCommand
             yield return chunk.AsMemory(0, bytes);
     }
 
-    private static async Task<int> RunShellAsync(Session session, SqlTarget target, CancellationToken cancellationToken)
+    private static async Task<int> RunShellAsync(Session session, SqlTarget target, string? database, CancellationToken cancellationToken)
     {
         SqlShell? shell = null;
         bool isEdited = session.Console is { IsTerminal: true, CanAsk: true } && EditedLines.IsSupported;
@@ -128,13 +129,13 @@ internal static class SqlCommand
             session.Console.Input, new UTF8Encoding(encoderShouldEmitUTF8Identifier: true, throwOnInvalidBytes: true), leaveOpen: true);
         ILineSource lines = isEdited ? new EditedLines(() => (shell?.Names ?? []).Concat(s_words), StatementHistory.OfUser())
             : new PlainLines(input);
-        string database = (await target.Admin.GetStatusAsync(cancellationToken)).Cluster;
-        await using (shell = new SqlShell(session, target.Admin, lines, database))
+        string cluster = (await target.Admin.GetStatusAsync(cancellationToken)).Cluster;
+        await using (shell = new SqlShell(session, target.Admin, lines, cluster, database))
         {
             if (isEdited)
             {
                 await shell.ReadNamesAsync(cancellationToken);
-                await session.TellAsync($"Cluster {database}. Type \\? for help, \\q to quit.");
+                await session.TellAsync($"Cluster {cluster}. Type \\? for help, \\q to quit.");
             }
 
             return await shell.RunAsync(cancellationToken);

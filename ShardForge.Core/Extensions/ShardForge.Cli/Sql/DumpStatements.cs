@@ -21,9 +21,11 @@ internal sealed partial class DumpStatements(IClusterAdmin admin, Encoding encod
     /// <summary>Returns the reason for skipping a statement, or null if it should run.</summary>
     /// <param name="statement">The statement.</param>
     /// <param name="isDump">Whether pg_dump wrote the script.</param>
+    /// <param name="isInDefault">Whether the session is in the default database.</param>
     /// <param name="sql">The script's session.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
-    public async Task<string?> FindReasonAsync(ScriptItem statement, bool isDump, IAdminSqlSession sql, CancellationToken cancellationToken)
+    public async Task<string?> FindReasonAsync(
+        ScriptItem statement, bool isDump, bool isInDefault, IAdminSqlSession sql, CancellationToken cancellationToken)
     {
         if (statement.Head is ["SET", "CLIENT_ENCODING", ..] && TextEncoding.FindDeclared(statement.Text) is not null and not UTF8Encoding)
             return $"SET client_encoding is left out: the script is read as {encoding.WebName} and sent as UTF-8.";
@@ -31,32 +33,39 @@ internal sealed partial class DumpStatements(IClusterAdmin admin, Encoding encod
             return null;
         if (AboutDatabase().Match(statement.Text) is { Success: true } about)
         {
-            // A new database is empty, so the cluster's only database can stand in for it only if it is empty too.
+            // A dump with --create goes into the default database of a cluster that is still empty.
             string name = Unquote(about.Groups["name"].Value);
-            if (_database is null && statement.Head[0] is "CREATE" or "DROP" && (await admin.GetTablesAsync(cancellationToken)).Count == 0)
+            if (_database is null && isInDefault && statement.Head[0] is "CREATE" or "DROP"
+                && (await admin.GetTablesAsync(cancellationToken)).Count == 0
+                && !await HasRowsAsync(sql, "select 1 from pg_catalog.pg_database where oid >= 16384", cancellationToken))
+            {
                 _database = name;
-            return name != _database ? null : $"Statements about the database {name} are left out: the dump goes into the cluster's own.";
+            }
+
+            if (name == _database)
+                return $"Statements about the database {name} are left out: the dump goes into the cluster's own.";
         }
 
         // Ownership is skipped only if the owner is postgres, which the administrator replaces. Skipping it for another owner would make
         // that owner's SECURITY DEFINER functions run as the administrator.
         if (!OwnerIsPostgres().IsMatch(statement.Text))
             return null;
-        _hasPostgresRole ??= (await sql.RunAsync("select 1 from pg_catalog.pg_roles where rolname = 'postgres'", cancellationToken)
-            .ToListAsync(cancellationToken)).Exists(static part => part.Rows.Count > 0);
+        _hasPostgresRole ??= await HasRowsAsync(sql, "select 1 from pg_catalog.pg_roles where rolname = 'postgres'", cancellationToken);
         return _hasPostgresRole.Value ? null : "OWNER TO postgres is left out: there is no such role, so the administrator is the owner.";
     }
 
-    /// <summary>Checks that <c>\connect</c> names the cluster's database, and no other user or server.</summary>
-    /// <exception cref="InvalidDataException">The command names another database, user or server.</exception>
-    public async Task CheckConnectAsync(ScriptItem command, CancellationToken cancellationToken)
+    /// <summary>Returns the database that <c>\connect</c> names, or null for the default one.</summary>
+    /// <exception cref="InvalidDataException">The command names another user or server.</exception>
+    public async Task<string?> FindDatabaseAsync(ScriptItem command, string? current, CancellationToken cancellationToken)
     {
-        Match connect = Connect().Match(command.Text);
+        if (Connect().Match(command.Text) is not { Success: true } connect)
+            throw new InvalidDataException($"Line {command.Line}: {SqlCell.Show(command.Text)} cannot be done. Name only a database.");
         string name = Unquote(connect.Groups["name"].Value), cluster = (await admin.GetStatusAsync(cancellationToken)).Cluster;
-        if (!connect.Success || (name is not ("" or "-" or "postgres") && name != cluster && name != _database))
-            throw new InvalidDataException($"Line {command.Line}: {SqlCell.Show(command.Text)} cannot be done. The cluster has one "
-                + $"database, {cluster}. Remove the line if the script is meant for it.");
+        return name is "" or "-" ? current : name == "postgres" || name == cluster || name == _database ? null : name;
     }
+
+    private static async Task<bool> HasRowsAsync(IAdminSqlSession sql, string query, CancellationToken cancellationToken) =>
+        (await sql.RunAsync(query, cancellationToken).ToListAsync(cancellationToken)).Exists(static part => part.Rows.Count > 0);
 
     private static string Unquote(string name) => name is ['"', .. string bare, '"'] ? bare.Replace("\"\"", "\"") : name;
 

@@ -40,9 +40,9 @@ internal sealed class ScriptFile(Session session, InputText text, bool isSingle)
             await session.TellAsync($"The script has no statements.");
     }
 
-    public async Task<int> RunAsync(IClusterAdmin admin, CancellationToken cancellationToken)
+    public async Task<int> RunAsync(IClusterAdmin admin, string? database, CancellationToken cancellationToken)
     {
-        await using ScriptSession script = new(session, admin, _writer, text.Encoding);
+        await using ScriptSession script = new(session, admin, _writer, text.Encoding) { Database = database };
         try
         {
             await RunAsync(script, cancellationToken);

@@ -13,6 +13,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
           \dt        tables            \d NAME   columns and indexes of a table
           \x         a row as a block  \timing   how long statements take
           \echo TEXT prints the text   \q        leave
+        \c NAME    another database
         """;
 
     private readonly DumpStatements _dump = new(admin, encoding);
@@ -31,6 +32,9 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
         return isKnown ? null : $"Line {item.Line}: the command {SqlCell.Show(item.Text)} is not supported; psql may have it.";
     }
 
+    /// <summary>The database of the session, or null for the default one.</summary>
+    public string? Database { get; set; }
+
     /// <summary>Whether the script has run <c>\set ON_ERROR_STOP on</c>.</summary>
     public bool StopsAtError { get; private set; }
 
@@ -38,8 +42,8 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
     /// <returns>False if the statement was skipped, which has been reported to the user.</returns>
     public async Task<bool> RunStatementAsync(ScriptItem statement, ScriptReader reader, CancellationToken cancellationToken)
     {
-        _sql ??= await admin.OpenSqlAsync(cancellationToken);
-        if (await _dump.FindReasonAsync(statement, reader.IsDump, _sql, cancellationToken) is { } reason)
+        _sql ??= await DatabaseChoice.OpenAsync(admin, Database, cancellationToken);
+        if (await _dump.FindReasonAsync(statement, reader.IsDump, Database is null, _sql, cancellationToken) is { } reason)
         {
             await TellOnceAsync(statement, reason);
             return false;
@@ -64,7 +68,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
     /// <summary>Runs an internal statement, and prints only its notices.</summary>
     public async Task RunQuietlyAsync(string statement, CancellationToken cancellationToken)
     {
-        _sql ??= await admin.OpenSqlAsync(cancellationToken);
+        _sql ??= await DatabaseChoice.OpenAsync(admin, Database, cancellationToken);
         await writer.WriteAsync(
             _sql.RunAsync(statement, cancellationToken).Select(static part => new SqlPart { Notices = part.Notices }), cancellationToken);
     }
@@ -87,7 +91,8 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
                 await session.TellAsync($"Times are {(_showsTime ? "shown" : "not shown")}.");
                 break;
             case "\\dt" or "\\d":
-                await TableListing.WriteAsync(session, await admin.GetTablesAsync(cancellationToken), words.ElementAtOrDefault(1));
+                await TableListing.WriteAsync(
+                    session, await DatabaseChoice.GetTablesAsync(admin, Database, cancellationToken), words.ElementAtOrDefault(1));
                 break;
             case "\\echo":
                 string text = command.Text[words[0].Length..].Trim();
@@ -101,12 +106,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
                 await TellOnceAsync(command, "\\restrict is not needed: no command of a script can start a program or open a file here.");
                 break;
             case "\\c" or "\\connect":
-                await _dump.CheckConnectAsync(command, cancellationToken);
-                if (_isSingle)
-                    break;
-                if (writer.IsInTransaction)
-                    throw new InvalidDataException($"Line {command.Line}: \\connect cannot be done inside a transaction.");
-                await DisposeAsync();
+                await ConnectAsync(command, cancellationToken);
                 break;
             default:
                 await session.TellAsync($"{Help}");
@@ -114,6 +114,18 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
         }
 
         return true;
+    }
+
+    private async Task ConnectAsync(ScriptItem command, CancellationToken cancellationToken)
+    {
+        string? database = await _dump.FindDatabaseAsync(command, Database, cancellationToken);
+        if (_isSingle && database == Database)
+            return;
+        if (_isSingle || writer.IsInTransaction)
+            throw new InvalidDataException($"Line {command.Line}: \\connect cannot be done inside a transaction.");
+        IAdminSqlSession next = await DatabaseChoice.OpenAsync(admin, database, cancellationToken);
+        await DisposeAsync();
+        (_sql, Database) = (next, database);
     }
 
     /// <summary>Prints a message only once, for the first line that causes it.</summary>

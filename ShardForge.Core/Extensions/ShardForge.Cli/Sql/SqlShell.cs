@@ -10,18 +10,18 @@ internal sealed class SqlShell : IAsyncDisposable
     private readonly Session _session;
     private readonly IClusterAdmin _admin;
     private readonly ILineSource _lines;
-    private readonly string _database;
+    private readonly string _cluster;
     private readonly ResultWriter _writer;
     private readonly ScriptReader _reader;
     private readonly ScriptSession _script;
     private bool _hasFailed;
 
-    public SqlShell(Session session, IClusterAdmin admin, ILineSource lines, string database)
+    public SqlShell(Session session, IClusterAdmin admin, ILineSource lines, string cluster, string? database = null)
     {
-        (_session, _admin, _lines, _database) = (session, admin, lines, database);
+        (_session, _admin, _lines, _cluster) = (session, admin, lines, cluster);
         _writer = new ResultWriter(session);
         _reader = new ScriptReader(lines);
-        _script = new ScriptSession(session, admin, _writer, Encoding.UTF8);
+        _script = new ScriptSession(session, admin, _writer, Encoding.UTF8) { Database = database };
     }
 
     /// <summary>The table and column names for tab completion, as last read from the cluster.</summary>
@@ -48,7 +48,7 @@ internal sealed class SqlShell : IAsyncDisposable
 
     public async Task ReadNamesAsync(CancellationToken cancellationToken)
     {
-        IReadOnlyList<TableOverview> tables = await _admin.GetTablesAsync(cancellationToken);
+        IReadOnlyList<TableOverview> tables = await DatabaseChoice.GetTablesAsync(_admin, _script.Database, cancellationToken);
         Names = [.. tables.Select(static table => table.Name)
             .Concat(tables.SelectMany(static table => table.Columns.Select(static column => column.Name)))
             .Distinct(StringComparer.Ordinal)];
@@ -56,7 +56,7 @@ internal sealed class SqlShell : IAsyncDisposable
 
     public ValueTask DisposeAsync() => _script.DisposeAsync();
 
-    private string Prompt(bool isOpen) => _database + (isOpen ? "->" : _writer.IsInTransaction ? "*>" : "=>");
+    private string Prompt(bool isOpen) => SqlCell.Show(_script.Database ?? _cluster) + (isOpen ? "->" : _writer.IsInTransaction ? "*>" : "=>");
 
     /// <returns>False if the shell ends.</returns>
     private async Task<bool> RunAsync(ScriptItem item, CancellationToken cancellationToken)
@@ -71,7 +71,8 @@ internal sealed class SqlShell : IAsyncDisposable
                 return await RunStatementAsync(item, cancellationToken) || _lines.IsInteractive;
             return _lines.IsInteractive || !_script.StopsAtError;
         }
-        catch (Exception error) when (error is ShardForgeException || (error is InvalidDataException && _lines.IsInteractive))
+        catch (Exception error) when (
+            error is ShardForgeException or ShardForgeSqlException || (error is InvalidDataException && _lines.IsInteractive))
         {
             // An interactive user can try again later, but a script stops, because its next line may depend on this one.
             await FailAsync(error.Message);

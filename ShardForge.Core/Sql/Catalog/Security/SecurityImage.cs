@@ -25,7 +25,7 @@ internal sealed record SecurityImage
 
     public IReadOnlyList<Membership> Members => Graph.Members;
 
-    private RoleGraph Graph { get; init; } = new([], []);
+    private RoleGraph Graph { get; init; } = new([], [], Role.Administrator.Oid);
 
     private ImmutableDictionary<uint, uint> Owners { get; init; } = ImmutableDictionary<uint, uint>.Empty;
 
@@ -132,6 +132,8 @@ internal sealed record SecurityImage
         HashSet<uint> seen = [role];
         for (int i = 0; i < found.Count; i++)
         {
+            if (found[i] == Graph.DatabaseOwner && seen.Add(Role.DatabaseOwner.Oid))
+                found.Add(Role.DatabaseOwner.Oid);
             foreach (Membership membership in Members)
             {
                 if (membership.Member == found[i] && membership.Has(through) && seen.Add(membership.Role))
@@ -146,7 +148,11 @@ internal sealed record SecurityImage
 
     // ---- the next version, in which null stands for the default
 
-    public SecurityImage WithRoles(IEnumerable<Role> roles, IEnumerable<Membership> members) => this with { Graph = new(roles, members) };
+    public SecurityImage WithRoles(IEnumerable<Role> roles, IEnumerable<Membership> members) =>
+        this with { Graph = new(roles, members, Graph.DatabaseOwner) };
+
+    /// <summary>Returns a copy in which a role is the implicit member of <c>pg_database_owner</c>.</summary>
+    public SecurityImage WithDatabaseOwner(uint role) => role == Graph.DatabaseOwner ? this : this with { Graph = new(Roles, Members, role) };
 
     /// <summary>Returns a copy with other memberships, for a statement that makes several grants.</summary>
     public SecurityImage WithMembers(IEnumerable<Membership> members) => WithRoles(Roles, members);
@@ -173,8 +179,9 @@ internal sealed record SecurityImage
     /// <summary>The roles and their memberships, which versions share until one of them changes.</summary>
     private sealed class RoleGraph
     {
-        public RoleGraph(IEnumerable<Role> roles, IEnumerable<Membership> members)
+        public RoleGraph(IEnumerable<Role> roles, IEnumerable<Membership> members, uint databaseOwner)
         {
+            DatabaseOwner = databaseOwner;
             ByName = Role.BuiltIn.ToDictionary(static role => role.Name, StringComparer.Ordinal);
             foreach (Role role in roles)
                 ByName[role.Name] = role;
@@ -187,6 +194,8 @@ internal sealed record SecurityImage
         public Dictionary<uint, Role> ByOid { get; }
 
         public Membership[] Members { get; }
+
+        public uint DatabaseOwner { get; }
 
         public ConcurrentDictionary<uint, HashSet<uint>> Identities { get; } = new();
     }

@@ -10,6 +10,9 @@ internal interface ICatalogSession
 
     string DatabaseName { get; }
 
+    /// <summary>The name of the cluster, and so of the default database.</summary>
+    string ClusterName { get; }
+
     SessionSettings Settings { get; }
 
     SessionNotices Notices { get; }

@@ -1,4 +1,6 @@
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Catalog.Sessions;
@@ -10,6 +12,18 @@ internal static class ServerContexts
     {
         /// <summary>The catalog and the session of the statement, or null outside a statement.</summary>
         public ServerView? Server => (ServerView?)context.Host;
+
+        /// <summary>Checks the database in a name such as <c>shop.public.orders</c>, if one was written.</summary>
+        /// <exception cref="SqlException">0A000: it is not the session's database.</exception>
+        public void RequireOwnDatabase(ObjectName name)
+        {
+            if (name.Catalog is { } database && database != context.DatabaseName && context.Server is { } server
+                && server.FindDatabase(database)?.Id != server.Catalog.Database)
+            {
+                throw new SqlException(
+                    SqlState.FeatureNotSupported, $"cross-database references are not implemented: \"{name}\"", name.Position);
+            }
+        }
 
         /// <summary>Returns a context with another role's privileges. Names are still resolved with the user's search path.</summary>
         public EvaluationContext As(Role role) => context with { Host = context.Server?.As(role) };

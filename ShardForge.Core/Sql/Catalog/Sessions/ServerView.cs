@@ -32,6 +32,8 @@ internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) 
         _ => Catalog.Security.Find(name) ?? throw AccessErrors.MissingRole(name),
     };
 
+    public DatabaseEntry? FindDatabase(string name) => Catalog.Databases.Find(name, Session.ClusterName);
+
     public CatalogObjects Objects
     {
         get => field ?? Catalog.Objects;

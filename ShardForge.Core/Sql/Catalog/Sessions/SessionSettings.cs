@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Catalog.Sessions;
 /// A session's configuration parameters, for SET and SHOW. The names are PostgreSQL's. Parameters that have no effect here are accepted
 /// too, because drivers send them.
 /// </summary>
-internal sealed class SessionSettings
+internal sealed class SessionSettings(DatabaseId database = default)
 {
     private static readonly ImmutableSortedDictionary<string, string> s_defaults = new Dictionary<string, string>(TuningSettings.All)
     {
@@ -264,7 +264,8 @@ internal sealed class SessionSettings
 
     private SettingsView ForSession(SettingsView view) => view with
     {
-        Key = FormattableString.Invariant($"{view.Key}|{Identity.CurrentUser.Oid}|{Identity.SessionUser.Oid}|{TemporarySchema}"),
+        Key = FormattableString.Invariant(
+            $"{view.Key}|{Identity.CurrentUser.Oid}|{Identity.SessionUser.Oid}|{TemporarySchema}|{database.Number}"),
         TemporarySchema = TemporarySchema,
         Identity = Identity,
     };

@@ -1,5 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -16,11 +18,13 @@ internal enum RebuildPhase
 }
 
 /// <summary>A row of <c>pg_stat_progress_create_index</c>. The session that runs the DDL writes it, and any session reads it.</summary>
-internal sealed class RebuildProgress(ICatalogSession session, Table table, string command)
+internal sealed class RebuildProgress(IRowsSession session, Table table, string command)
 {
     public int ProcessId { get; } = session.ProcessId;
 
     public string DatabaseName { get; } = session.DatabaseName;
+
+    public DatabaseId Database { get; } = session.Engine.Database;
 
     public Table Table { get; } = table;
 

@@ -26,6 +26,13 @@ internal sealed class StorageIds(StoreClient client)
     public async ValueTask<long> TakeForTableAsync(CancellationToken cancellationToken) =>
         -await TakeAsync(cancellationToken).ConfigureAwait(false);
 
+    /// <summary>Allocates the ids of many tables and sequence states, in at most one transaction.</summary>
+    public async ValueTask<Queue<long>> TakeForTablesAsync(int count, CancellationToken cancellationToken)
+    {
+        long first = count == 0 ? 0 : await DrawAsync(counter: 0, lowest: 1, count, cancellationToken).ConfigureAwait(false);
+        return new Queue<long>(Enumerable.Range(0, count).Select(i => -(first + i)));
+    }
+
     public async ValueTask<long> TakeForIndexAsync(CancellationToken cancellationToken) =>
         FirstIndexId + await TakeAsync(cancellationToken).ConfigureAwait(false);
 

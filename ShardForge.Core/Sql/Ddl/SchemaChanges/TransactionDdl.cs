@@ -49,6 +49,8 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
     /// <exception cref="StatementOutdatedException">The catalog has changed since the statement's snapshot.</exception>
     public async ValueTask BeginAsync(CatalogImage catalog, CancellationToken cancellationToken)
     {
+        if (!store.Database.IsDefault)
+            await store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database").ConfigureAwait(false);
         Lowered.Clear();
         Checked.Clear();
         await PrepareIdsAsync(catalog, cancellationToken).ConfigureAwait(false);

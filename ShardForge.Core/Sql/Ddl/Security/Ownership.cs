@@ -50,6 +50,8 @@ internal sealed class Ownership(DdlContext context)
         Authorization.CheckPrivilegesOf(_server, owner, "reassign objects");
         foreach (NamedObject owned in OwnedBy(roles))
             Give(owned.Oid, owner.Oid);
+        foreach (DatabaseEntry database in context.Catalog.Databases.All.Where(each => roles.Contains(_security.OwnerOf(each.Id.Oid))))
+            Give(database.Id.Oid, owner.Oid);
     }
 
     public async ValueTask DropAsync(DropOwned drop)

@@ -1,4 +1,5 @@
 using ShardForge.Metadata;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -220,10 +221,13 @@ internal sealed class SecurityRunner(DdlContext context)
 
         foreach (Role role in dropped)
         {
-            if (role.Oid < Oids.FirstUserOid || _security.IsNeeded(role.Oid) || _grants.IsGrantor(role))
+            if (role.Oid < Oids.FirstUserOid || _grants.IsGrantor(role)
+                || context.Schema.Session.Engine.Catalogs.AllOf(context.Catalog).Any(each => each.Security.IsNeeded(role.Oid)))
                 throw new SqlException(
                     SqlState.DependentObjectsStillExist, $"role \"{role.Name}\" cannot be dropped because some objects depend on it");
-            context.Change.Forget(role.Oid);
+            context.Store.WriteDerived(ObjectTables.RowOf(new CommentKey("pg_authid", role.Oid), text: null).Key, value: null);
+            foreach (SettingScope scope in context.Catalog.Databases.Settings.Keys.Where(each => each.Role == role.Oid))
+                context.Store.Put(DatabaseTables.RowOf(scope, []).Key, null);
             Delete(role);
         }
 

@@ -52,7 +52,7 @@ internal sealed class TableScanNode : PlanNode
         _range = range;
         _filter = [.. filter];
         bool isSequential = range is { Index.IsPrimary: true, Conditions.Count: 0, Low: null, High: null };
-        Scanned = new UsageKey(table.Id, isSequential ? UsageKey.WholeTable : range.Index.Id);
+        Scanned = UsageKey.Of(table, isSequential ? UsageKey.WholeTable : range.Index.Id);
     }
 
     /// <summary>The index or table whose usage statistics count this scan.</summary>

@@ -62,20 +62,27 @@ internal static class MonitoringFunctions
 
     private static Func<RelationSizes, long>? OfDatabase(ServerView server, SqlValue database, bool isByName)
     {
-        if (isByName && database.Text != server.Session.DatabaseName && database.Text != server.OwnSession.Engine.DatabaseName)
-            throw new SqlException(SqlState.UndefinedDatabase, $"database \"{database.Text}\" does not exist");
-        return isByName || database.Integer is Oids.Database or ServerRelations.OtherNameOid ? sizes => Total(server, sizes) : null;
+        if (DatabaseRelations.Find(server, database, isOid: !isByName) is not { } found)
+            return null;
+        if (!server.Catalog.Security.May(server.User, NamedObject.Database(found.Id, found.Name), Privileges.Connect)
+            && !ClientPrivileges.IsIn(server, "pg_read_all_stats"))
+        {
+            throw AccessErrors.Denied($"permission denied for database {found.Name}");
+        }
+
+        return sizes => Total(server.OwnSession.Engine.Catalogs.Of(server.Catalog, found.Id), sizes);
     }
 
     private static Func<RelationSizes, long>? OfTablespace(ServerView server, SqlValue space, bool isByName) =>
         (isByName ? space.Text : null, isByName ? 0 : space.Integer) switch
         {
-            ("pg_default", _) or (_, ServerRelations.DefaultTablespace) => sizes => Total(server, sizes),
+            ("pg_default", _) or (_, ServerRelations.DefaultTablespace) =>
+                sizes => server.OwnSession.Engine.Catalogs.AllOf(server.Catalog).Sum(each => Total(each, sizes)),
             ("pg_global", _) or (_, ServerRelations.GlobalTablespace) => static _ => 0,
             (null, _) => null,
             _ => throw new SqlException(SqlState.UndefinedObject, $"tablespace \"{space.Text}\" does not exist"),
         };
 
-    private static long Total(ServerView server, RelationSizes sizes) =>
-        server.Catalog.Tables.Sum(table => sizes.RowsOf(table).Bytes + sizes.IndexBytesOf(table));
+    private static long Total(CatalogImage catalog, RelationSizes sizes) =>
+        catalog.Tables.Sum(table => sizes.RowsOf(table).Bytes + sizes.IndexBytesOf(table));
 }

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.PgCatalog.Relations;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -90,7 +91,7 @@ internal static class PrivilegeFunctions
     {
         return kind switch
         {
-            "database" => NamedObject.Database(context.DatabaseName),
+            "database" => DatabaseRelations.Find(server, value, isOid) is { } found ? NamedObject.Database(found.Id, found.Name) : null,
             "function" => new NamedObject(ObjectKind.Function, Get(NamedKind.Procedure), null, ""),
             "type" => new NamedObject(ObjectKind.Type, Get(NamedKind.Type) & ~UserTypes.ArrayBit, null, ""),
             "schema" => server.Objects.Schemas.Where(each => each.Oid == Get(NamedKind.Schema)).Select(NamedObject.Of).FirstOrDefault(),

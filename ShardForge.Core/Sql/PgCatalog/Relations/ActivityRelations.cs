@@ -134,14 +134,14 @@ internal static class ActivityRelations
             .With("idx_tup_read", static (index, context) => Number(UsageOf(index, context).RowsRead))
             .With("idx_tup_fetch", static (index, context) => Number(UsageOf(index, context).RowsRead));
 
-    private static RelationUsage UsageOf(RelationEntry relation, EvaluationContext context) => context.Server!.Loaded.Usage!
-        .GetValueOrDefault(new UsageKey((relation.Owner ?? relation).Table?.Id ?? 0, relation.Index?.Id ?? UsageKey.WholeTable), s_unused);
+    private static RelationUsage UsageOf(RelationEntry relation, EvaluationContext context) => relation.Table is not { } table ? s_unused
+        : context.Server!.Loaded.Usage!.GetValueOrDefault(UsageKey.Of(table, relation.Index?.Id ?? UsageKey.WholeTable), s_unused);
 
     private static RelationUsage UsageOfIndexes(RelationEntry relation, EvaluationContext context)
     {
         RelationUsage sum = new();
         foreach (TableIndex index in relation.Table?.Indexes ?? [])
-            sum.Add(context.Server!.Loaded.Usage!.GetValueOrDefault(new UsageKey(relation.Table!.Id, index.Id), s_unused));
+            sum.Add(context.Server!.Loaded.Usage!.GetValueOrDefault(UsageKey.Of(relation.Table!, index.Id), s_unused));
         return sum;
     }
 

@@ -16,6 +16,8 @@ internal static class LockRelations
 {
     internal sealed record LockRow(string Type, int ProcessId, string Mode, bool IsGranted)
     {
+        public DatabaseId Database { get; init; }
+
         public uint? Relation { get; init; }
 
         public uint? Transaction { get; init; }
@@ -31,7 +33,7 @@ internal static class LockRelations
     {
         Load = LoadAsync,
         ["locktype"] = static row => Text(row.Type),
-        ["database"] = static row => row.Transaction is null ? Number(Oids.Database) : SqlValue.Null,
+        ["database"] = static row => row.Transaction is null ? Number(row.Database.Oid) : SqlValue.Null,
         ["relation"] = static row => Optional(row.Relation),
         ["page"] = static _ => SqlValue.Null,
         ["tuple"] = static _ => SqlValue.Null,
@@ -98,27 +100,31 @@ internal static class LockRelations
     private static LockRow RowOf(TableLock table, int processId, bool isGranted) => table.Kind == LockTargetKind.Relation
         ? new("relation", processId, $"{table.Mode}Lock", isGranted)
         {
+            Database = table.Database,
             Relation = Oids.Of(table.Id),
             IsFastPath = isGranted && table.Mode.IsWeak(),
         }
         : new("object", processId, $"{table.Mode}Lock", isGranted)
         {
+            Database = table.Database,
             Object = (ClassOf(table), table.Kind == LockTargetKind.Definition ? Oids.Of(table.Id) : unchecked((uint)table.Id), 0),
         };
 
-    // The oids of pg_namespace, pg_type, pg_proc, pg_authid and pg_class.
+    // The oids of pg_namespace, pg_type, pg_proc, pg_authid, pg_database and pg_class.
     private static uint ClassOf(TableLock target) => target.Kind switch
     {
         LockTargetKind.Schema => 2615,
         LockTargetKind.Type => 1247,
         LockTargetKind.Routine => 1255,
         LockTargetKind.Role => 1260,
+        LockTargetKind.Database => 1262,
         _ => 1259,
     };
 
     private static LockRow RowOf(AdvisoryLockEntry entry, WaitForGraph graph) =>
         new("advisory", entry.ProcessId, entry.IsShared ? "ShareLock" : "ExclusiveLock", entry.IsGranted)
         {
+            Database = entry.Key.Database,
             Object = (unchecked((uint)(entry.Key.Value >> 32)), unchecked((uint)entry.Key.Value), entry.Key.IsPair ? 2 : 1),
             WaitingSince = entry.IsGranted ? null : graph.Find(entry.ProcessId)?.Wait?.Since,
         };

@@ -12,10 +12,6 @@ internal static class ServerRelations
     /// <summary>PostgreSQL's encoding number for UTF-8.</summary>
     public const int Utf8 = 6;
 
-    // The one database is listed under two names if the session connected with another name than the configured one. This is the oid of the
-    // row for the name that the session did not use.
-    public const uint OtherNameOid = 4;
-
     public const uint DefaultTablespace = 1_663, GlobalTablespace = 1_664;
 
     private sealed record Tablespace(uint Oid, string Name);
@@ -26,21 +22,8 @@ internal static class ServerRelations
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
-        ["pg_database"] = new SystemRows<string>(static server => server.Loaded.IsDatabaseDropped == true
-            ? [server.Session.DatabaseName] : new[] { server.OwnSession.Engine.DatabaseName, server.Session.DatabaseName }.Distinct())
-        {
-            Load = static async (server, run) =>
-                server.Loaded.IsDatabaseDropped ??= await server.OwnSession.IsDatabaseDroppedAsync(run).ConfigureAwait(false),
-            ["datname"] = static name => Text(name),
-            ["datdba"] = static _ => Number(Role.Administrator.Oid),
-            ["encoding"] = static _ => Number(Utf8),
-            ["datlocprovider"] = static _ => Letter('c'),
-            ["datallowconn"] = static _ => Flag(true),
-            ["datconnlimit"] = static _ => Number(-1),
-            ["dattablespace"] = static _ => Number(DefaultTablespace),
-            ["datcollate"] = static _ => Text("C"),
-            ["datctype"] = static _ => Text("C.UTF-8"),
-        }.With("oid", static (name, context) => Number(name == context.DatabaseName ? Oids.Database : OtherNameOid)),
+        ["pg_database"] = DatabaseRelations.Databases,
+        ["pg_db_role_setting"] = DatabaseRelations.Settings,
         ["pg_tablespace"] = new SystemRows<Tablespace>(static _ => s_tablespaces)
         {
             IsCached = true,
@@ -64,9 +47,9 @@ internal static class ServerRelations
             ["inherit_option"] = static membership => Flag(membership.Has(MembershipOptions.Inherit)),
             ["set_option"] = static membership => Flag(membership.Has(MembershipOptions.Set)),
         },
-        ["pg_roles"] = Roles(static _ => "********"),
-        ["pg_user"] = Users(),
-        ["pg_shadow"] = Users(),
+        ["pg_roles"] = Roles(static _ => "********").With("rolconfig", DatabaseRelations.SettingsOf),
+        ["pg_user"] = Users().With("useconfig", DatabaseRelations.SettingsOf),
+        ["pg_shadow"] = Users().With("useconfig", DatabaseRelations.SettingsOf),
         ["pg_settings"] = new SystemRows<Setting>(static server => server.Session.Settings.Values.Select(
             static pair => new Setting(SessionSettings.ProperName(pair.Key), pair.Value, SessionSettings.DefaultOf(pair.Key))))
         {

@@ -15,7 +15,7 @@ internal static class SessionRelations
             static server => server.OwnSession.SchemaChanges.Progress.Values)
         {
             ["pid"] = static change => Number(change.ProcessId),
-            ["datid"] = static _ => Number(Oids.Database),
+            ["datid"] = static change => Number(change.Database.Oid),
             ["datname"] = static change => Text(change.DatabaseName),
             ["relid"] = static change => Number(Oids.Of(change.Table.Oid)),
             ["index_relid"] = static _ => Number(0),
@@ -28,7 +28,7 @@ internal static class SessionRelations
             static server => server.Loaded.Clients!.Select(client => ClientPrivileges.Restrict(server, client)))
         {
             Load = LoadClientsAsync,
-            ["datid"] = static _ => Number(Oids.Database),
+            ["datid"] = static client => Number(client.DatabaseId.Oid),
             ["pid"] = static client => Number(client.ProcessId),
             ["application_name"] = static client => Text(client.Application),
             ["client_addr"] = static client => Text(client.Address),

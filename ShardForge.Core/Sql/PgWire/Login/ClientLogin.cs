@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.PgWire.Messages;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Times;
 
@@ -23,26 +24,23 @@ internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine eng
 
     private TimeProvider TimeProvider => engine.Client.Context.TimeProvider;
 
-    /// <returns>The authenticated role.</returns>
+    /// <returns>The authenticated role and its database.</returns>
     /// <exception cref="SqlException">The login was rejected. The caller must send the error to the client.</exception>
-    public async Task<Role> AuthenticateAsync(StartupRequest request, ClientChannel channel, CancellationToken cancellationToken)
+    public async Task<DatabaseLogin> AuthenticateAsync(StartupRequest request, ClientChannel channel, CancellationToken cancellationToken)
     {
-        SecurityImage security = await engine.Roles.ReadAsync(cancellationToken).ConfigureAwait(false);
-        Role? role = security.Find(request.User);
+        CatalogImage cluster = await engine.Catalogs.ReadLatestAsync(engine.Client, cancellationToken).ConfigureAwait(false);
+        Role? role = cluster.Security.Find(request.User);
         if (!(options.TrustLocal && channel.IsLocal))
             await CheckPasswordAsync(request.User, role, channel, cancellationToken).ConfigureAwait(false);
         if (role is null)
             throw new SqlException(SqlState.InvalidAuthorization, $"role \"{request.User}\" does not exist");
         if (!role.Has(RoleAttributes.Login))
             throw new SqlException(SqlState.InvalidAuthorization, $"role \"{request.User}\" is not permitted to log in");
-        if (!await DatabaseRunner.ExistsAsync(engine, request.Database, cancellationToken).ConfigureAwait(false))
-            throw DatabaseRunner.Missing(request.Database);
-        if (!security.May(role, NamedObject.Database(name: ""), Privileges.Connect))
-            throw AccessErrors.Denied($"permission denied for database \"{request.Database}\"");
+        DatabaseLogin login = await DatabaseLogin.FindAsync(engine, cluster, request.Database, role, cancellationToken).ConfigureAwait(false);
         channel.Writer.Begin('R');
         channel.Writer.WriteInt32((int)AuthenticationKind.Ok);
         channel.Writer.End();
-        return role;
+        return login;
     }
 
     private async Task CheckPasswordAsync(string user, Role? role, ClientChannel channel, CancellationToken cancellationToken)

@@ -21,7 +21,8 @@ internal sealed class CatalogBuilder
         (_old, _rows, _changed) = (old, rows, changed.ToLookup(static key => CatalogRows.TableIdOf(key)));
 
     /// <summary>Applies rows, in which null is a delete. Rows that the catalog has already are ignored.</summary>
-    public static CatalogImage Apply(CatalogImage catalog, IEnumerable<SortedMapEntry> entries)
+    /// <remarks><paramref name="cluster"/> is the version from which the rows of another database than the default one come.</remarks>
+    public static CatalogImage Apply(CatalogImage catalog, IEnumerable<SortedMapEntry> entries, CatalogImage? cluster = null)
     {
         SortedMapEditor rows = new(catalog.Contents.Rows);
         List<byte[]> changed = [];
@@ -39,7 +40,8 @@ internal sealed class CatalogBuilder
 
         rows.TryGet(CatalogRows.VersionKey, out byte[]? row);
         (Guid version, long nextId, long number) = CatalogRows.ReadVersion(row!);
-        return new CatalogImage(version, nextId, new CatalogBuilder(catalog.Contents, rows.ToMap(), changed).Build()) { Number = number };
+        CatalogContents contents = new CatalogBuilder(catalog.Contents, rows.ToMap(), changed).Build();
+        return new CatalogImage(version, nextId, contents) { Number = number, Cluster = cluster! };
     }
 
     private CatalogContents Build()
@@ -53,13 +55,14 @@ internal sealed class CatalogBuilder
         CatalogContents contents = _old with
         {
             Rows = _rows,
+            Databases = BuildDatabases(),
             Schemas = BuildSchemas(),
             Security = BuildSecurity(),
             Defined = defined,
             Tables = With(_old.Tables, tables, id => BuildTable(id, defined.Types)),
             Views = With(_old.Views, IdsIn(SystemTables.Views), id => RowsOf(SystemTables.Views, id).Select(View.FromRow).FirstOrDefault()),
             Sequences = With(_old.Sequences, IdsIn(SystemTables.Sequences),
-                id => RowsOf(SystemTables.Sequences, id).Select(ToSequence).FirstOrDefault()),
+                id => RowsOf(SystemTables.Sequences, id).Select(row => ToSequence(row, _old.Database)).FirstOrDefault()),
         };
         return contents.Relink(
             _old, tables.Union(_changed.SelectMany(static keys => keys).Select(CatalogRows.FindObjectId).OfType<long>()));
@@ -99,6 +102,26 @@ internal sealed class CatalogBuilder
             KeyEncoding.AppendInteger(prefix, first);
         return _rows.In(NamespaceKey.Prefix(KeyNamespace.Tables, prefix.WrittenSpan), reverse: false)
             .Select(entry => table.Storage.Read(entry.Key, entry.Value));
+    }
+
+    private DatabaseImage BuildDatabases()
+    {
+        DatabaseImage databases = _old.Databases;
+
+        // A built-in database needs no row.
+        foreach ((SqlValue[] row, bool exists) in ChangesOf(DatabaseTables.Databases))
+        {
+            DatabaseEntry entry = DatabaseTables.ToDatabase(row);
+            databases = databases.With(entry.Name, exists ? entry : DatabaseImage.Empty.Find(entry.Id));
+        }
+
+        foreach ((SqlValue[] row, bool exists) in ChangesOf(DatabaseTables.Settings))
+        {
+            databases = databases.With(new SettingScope((uint)row[0].Integer, (uint)row[1].Integer),
+                exists ? [.. row[2].Array.Elements.Select(static setting => setting.Text)] : null);
+        }
+
+        return databases;
     }
 
     private ImmutableSortedDictionary<string, long> BuildSchemas()
@@ -155,7 +178,7 @@ internal sealed class CatalogBuilder
             security = security.WithOwner((uint)row[0].Integer, exists ? (uint)row[1].Integer : null);
         foreach ((SqlValue[] row, bool exists) in ChangesOf(SecurityTables.Grants))
             security = security.WithGrants((uint)row[0].Integer, (int)row[1].Integer, exists ? SecurityTables.Unpack(row[2]) : null);
-        return security;
+        return security.WithDatabaseOwner(security.OwnerOf(_old.Database.Oid));
     }
 
     private Table? BuildTable(long id, UserTypes types)
@@ -258,8 +281,9 @@ internal sealed class CatalogBuilder
 
     private static int[] Numbers(SqlValue array) => [.. array.Array.Elements.Select(static element => (int)element.Integer)];
 
-    public static Sequence ToSequence(SqlValue[] row) => new()
+    public static Sequence ToSequence(SqlValue[] row, DatabaseId database) => new()
     {
+        Database = database,
         Id = row[0].Integer,
         Schema = row[1].Text,
         Name = row[2].Text,

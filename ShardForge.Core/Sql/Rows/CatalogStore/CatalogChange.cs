@@ -87,6 +87,9 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     /// <summary>The roles that are changed, or that gain or lose an object, a privilege or a membership.</summary>
     public HashSet<uint> UsedRoles { get; } = [];
 
+    /// <summary>The names of the databases that get a privilege, a comment or a setting.</summary>
+    public HashSet<string> UsedDatabases { get; } = [];
+
     /// <summary>The table to which other transactions may be adding indexes too. Only its new index is written (R43).</summary>
     public long? SharedTable { get; set; }
 
@@ -112,6 +115,8 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     {
         if (item.Kind == ObjectKind.Schema)
             UsedSchemas.Add(item.Name);
+        else if (item.Kind == ObjectKind.Database)
+            UsedDatabases.Add(item.Name);
         else if (item.Kind == ObjectKind.Role)
             UsedRoles.Add(item.Oid);
         else

@@ -1,148 +1,62 @@
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Rows.Transactions;
-using ShardForge.Storage;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Rows.CatalogStore;
 
-/// <summary>
-/// Reads the catalog as of a statement's snapshot (R44), and caches recent versions in memory. There is one for each node. Safe for
-/// concurrent use.
-/// </summary>
-internal sealed class CatalogReader
+/// <summary>Reads the catalog of one database as of a statement's snapshot (R44). Safe for concurrent use.</summary>
+/// <remarks>All databases share one version row, so one read or one lease shows whether a catalog is current, roles included.</remarks>
+internal sealed class CatalogReader(CatalogVersions versions, DatabaseId database)
 {
-    // Several committed versions are cached, because snapshots differ in age.
-    private const int ImagesMax = 32;
+    /// <summary>Creates a reader of the default database that has a cache of its own.</summary>
+    public CatalogReader()
+        : this(new CatalogVersions(), default)
+    {
+    }
 
-    // The number of versions, committed or not, that keep their caches. DDL builds two or three.
-    private const int ImagesWithCachesMax = 6;
-
-    private readonly Lock _gate = new();
-    private readonly List<CatalogImage> _images = [];       // the most recently built one comes first
-    private readonly Queue<CatalogImage> _withCaches = new();
-    private readonly SharedKey _version = new(CatalogRows.VersionKey);
-    private volatile CatalogImage? _expected;
-    private volatile Tuple<byte[], CatalogImage>? _last;        // the version row that was read last, and its catalog
+    public CatalogVersions Versions => versions;
 
     /// <summary>The key of the version row, which every catalog change writes.</summary>
-    public byte[] VersionKey => _version.Key;
+    public byte[] VersionKey => Version.Key;
 
-    /// <summary>The version row as a shared key, which every statement reads.</summary>
-    public SharedKey Version => _version;
+    /// <inheritdoc cref="CatalogVersions.Version"/>
+    public SharedKey Version { get; } = versions.Version;
 
     /// <summary>Returns whether this node knows, without I/O, that a catalog is current at a timestamp.</summary>
     public bool IsCurrent(CatalogImage catalog, TransactionContext context, Timestamp readAt) =>
-        _version.TryGet(context, readAt, out byte[]? row) && IsVersionOf(row, catalog);
+        Version.TryGet(context, readAt, out byte[]? row) && IsVersionOf(row, catalog);
 
     /// <summary>Returns whether this node's lease (R81) proves that a catalog is the newest, and already was at a timestamp.</summary>
-    public bool IsLeased(CatalogImage catalog, Timestamp since) => _version.Lease is { } lease && lease.TryGet(since, out byte[]? row)
-        && (row is null ? catalog == CatalogImage.Empty : IsVersionOf(row, catalog));
+    public bool IsLeased(CatalogImage catalog, Timestamp since) => Version.Lease is { } lease && lease.TryGet(since, out byte[]? row)
+        && (row is null ? catalog == CatalogImage.Empty && database.IsDefault : IsVersionOf(row, catalog));
 
     /// <summary>Returns whether a version row is known to belong to a catalog.</summary>
     public bool IsVersionOf(byte[]? row, CatalogImage catalog) => VersionOf(catalog) is { } known && known.AsSpan().SequenceEqual(row);
 
-    /// <summary>Returns a catalog's version row, or null if that catalog is not the most recently read.</summary>
-    public byte[]? VersionOf(CatalogImage catalog) => _last is { } last && last.Item2 == catalog ? last.Item1 : null;
+    /// <summary>Returns a catalog's version row, or null if that catalog is not the most recently read one of this database.</summary>
+    public byte[]? VersionOf(CatalogImage catalog) =>
+        versions.Last is { } last && last.Item2 == catalog.Cluster && catalog.Database == database && catalog.IsPlain ? last.Item1 : null;
+
+    /// <summary>Returns the newest catalog of the cluster if this node knows it without I/O, and otherwise null.</summary>
+    public CatalogImage? FindCurrentOfCluster(TransactionContext context) =>
+        !Version.TryGet(context, Timestamp.Max, out byte[]? row) ? null
+        : row is null ? CatalogImage.Empty : versions.Last is { } last && last.Item1.AsSpan().SequenceEqual(row) ? last.Item2 : null;
 
     /// <summary>Returns the catalog at the store's snapshot. This costs a single row read unless DDL has changed the version.</summary>
+    /// <exception cref="Syntax.SqlException">3D000: the database does not exist at that snapshot.</exception>
     public ValueTask<CatalogImage> ReadAsync(IRowStore store, CancellationToken cancellationToken) =>
-        store is TransactionStore { Uncommitted: { } own } ? own.ReadAsync(this, cancellationToken)
-            : ReadSnapshotAsync(store.ForCatalog(), cancellationToken);
+        database.IsDefault ? versions.ReadAsync(store, cancellationToken) : NarrowAsync(versions.ReadAsync(store, cancellationToken));
 
     /// <summary>Reads the latest committed catalog in a separate transaction.</summary>
-    public async ValueTask<CatalogImage> ReadLatestAsync(StoreClient client, CancellationToken cancellationToken)
-    {
-        ClientTransaction transaction = await client.BeginTransactionAsync(options: null, cancellationToken).ConfigureAwait(false);
-        try
-        {
-            return await ReadSnapshotAsync(new TransactionStore(transaction, client), cancellationToken).ConfigureAwait(false);
-        }
-        finally
-        {
-            transaction.Rollback();
-        }
-    }
+    public ValueTask<CatalogImage> ReadLatestAsync(StoreClient client, CancellationToken cancellationToken) =>
+        NarrowAsync(versions.ReadLatestAsync(client, cancellationToken));
 
-    private async ValueTask<CatalogImage> ReadSnapshotAsync(IRowStore store, CancellationToken cancellationToken)
-    {
-        byte[]? row = await store.GetSharedAsync(_version, cancellationToken).ConfigureAwait(false);
-        if (row is null)
-            return CatalogImage.Empty;
-        if (_last is { } last && last.Item1.AsSpan().SequenceEqual(row))
-            return last.Item2;
-        CatalogImage catalog = await FindOrLoadAsync(row, store, cancellationToken).ConfigureAwait(false);
-        _last = new(row, catalog);
-        return catalog;
-    }
+    /// <summary>Returns the catalog that a database has in the same version as the given catalog.</summary>
+    public CatalogImage Of(CatalogImage catalog, DatabaseId other) => versions.Databases.Get(catalog.Cluster, other);
 
-    /// <summary>Notes the catalog that a commit on this node is about to publish, so that it need not be read back.</summary>
-    public void Expect(CatalogImage catalog) => _expected = catalog;
+    /// <summary>Returns the catalogs of all databases in the same version as the given catalog.</summary>
+    public IEnumerable<CatalogImage> AllOf(CatalogImage catalog) => catalog.Databases.All.Select(each => Of(catalog, each.Id));
 
-    /// <summary>Notes a new version, committed or not, and releases the caches of an older one.</summary>
-    public void NoteBuilt(CatalogImage catalog)
-    {
-        lock (_gate)
-        {
-            _withCaches.Enqueue(catalog);
-            if (_withCaches.Count > ImagesWithCachesMax)
-                _withCaches.Dequeue().ReleaseCaches();
-        }
-    }
-
-    private async ValueTask<CatalogImage> FindOrLoadAsync(byte[] row, IRowStore store, CancellationToken cancellationToken)
-    {
-        (Guid version, _, long number) = CatalogRows.ReadVersion(row);
-        CatalogImage nearest;
-        lock (_gate)
-        {
-            if (_images.Find(image => image.Version == version) is { } known)
-                return known;
-            nearest = _images.Where(image => image.Number < number).MaxBy(static image => image.Number)
-                ?? _images.FirstOrDefault(CatalogImage.Empty);
-        }
-
-        CatalogImage read = _expected is { } expected && expected.Version == version ? expected
-            : CatalogBuilder.Apply(
-                nearest, await ReadChangesAsync(store, nearest, version, number, cancellationToken).ConfigureAwait(false));
-        lock (_gate)
-        {
-            if (_images.Find(image => image.Version == version) is { } known)
-                return known;
-            _images.Insert(0, read);
-            NoteBuilt(read);
-            if (_images.Count > ImagesMax)
-            {
-                // An old snapshot may have filled the caches again.
-                _images[ImagesMax].ReleaseCaches();
-                _images.RemoveAt(ImagesMax);
-            }
-
-            return read;
-        }
-    }
-
-    /// <summary>Reads the rows in which the store's catalog may differ from a known one.</summary>
-    private static async ValueTask<IEnumerable<SortedMapEntry>> ReadChangesAsync(
-        IRowStore store, CatalogImage known, Guid version, long number, CancellationToken cancellationToken)
-    {
-        if (known != CatalogImage.Empty
-            && await CatalogLog.ReadKeysAsync(store, known, version, number, cancellationToken).ConfigureAwait(false) is { } keys)
-        {
-            return keys.Zip(
-                await store.GetManyAsync([.. keys.Select(static key => (ReadOnlyMemory<byte>)key)], cancellationToken)
-                    .ConfigureAwait(false),
-                static (key, value) => new SortedMapEntry(key, value));
-        }
-
-        SortedMapEditor rows = new(SortedMap.Empty);
-        foreach (PlacedRange range in CatalogRows.Ranges)
-        {
-            await foreach ((byte[] key, byte[] value) in store.ScanAsync(range, new ScanOptions(), cancellationToken).ConfigureAwait(false))
-                rows.Put(key, value);
-        }
-
-        return rows.ToMap().ToArray().Concat(
-            known.Contents.Rows.ToArray().Where(old => !rows.TryGet(old.Key, out _)).Select(static old => old with { Value = null }));
-    }
+    private async ValueTask<CatalogImage> NarrowAsync(ValueTask<CatalogImage> cluster) => Of(await cluster.ConfigureAwait(false), database);
 }

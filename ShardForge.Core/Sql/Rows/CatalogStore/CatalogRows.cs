@@ -12,7 +12,10 @@ internal static class CatalogRows
 
     /// <summary>The key ranges of all rows that make up a <see cref="CatalogImage"/>.</summary>
     public static IReadOnlyList<PlacedRange> Ranges { get; } =
-        [SystemTables.Everything, SecurityTables.Everything, SystemTables.RangeOf(ObjectTables.All[0].Id, ObjectTables.All[^1].Id)];
+        [
+            SystemTables.Everything, SecurityTables.Everything, SystemTables.RangeOf(ObjectTables.All[0].Id, ObjectTables.All[^1].Id),
+            DatabaseTables.Everything,
+        ];
 
     /// <summary>Whether any key is in one of the <see cref="Ranges"/>.</summary>
     public static bool Contains(byte[] key) => NamespaceKey.NamespaceOf(key) == KeyNamespace.Tables
@@ -89,6 +92,20 @@ internal static class CatalogRows
     /// <summary>Encodes an index column as its column id, followed by flags: 1 for descending and 2 for NULLS FIRST.</summary>
     private static IEnumerable<SqlValue> ToNumbers(IndexColumn column) =>
         [SqlValue.From((long)column.ColumnId), SqlValue.From((column.IsDescending ? 1L : 0) + (column.IsNullsFirst ? 2 : 0))];
+
+    /// <summary>Returns the value of any catalog row after tables and sequence states have moved to other storage ids.</summary>
+    public static byte[] WithStorage(byte[] key, byte[] value, IReadOnlyDictionary<long, long> moved)
+    {
+        long id = TableIdOf(key);
+        if (id != SystemTables.Tables.Id && id != SystemTables.Sequences.Id)
+            return value;
+        (Table table, string column) = id == SystemTables.Tables.Id ? (SystemTables.Tables, "storage") : (SystemTables.Sequences, "state");
+        SqlValue[] row = table.Storage.Read(key, value);
+        row[table.FindColumn(column)] = SqlValue.From(moved[row[table.FindColumn(column)].Integer]);
+        if (table.FindColumn("epoch") is >= 0 and int epoch)
+            row[epoch] = SqlValue.Null;
+        return table.Storage.ValueOf(row, transaction: 0);
+    }
 
     public static byte[] KeyOfSequence(long id) => SystemTables.Sequences.Storage.KeyOf([SqlValue.From(id)]);
 

@@ -27,7 +27,7 @@ internal sealed class UncommittedCatalog(TransactionStore store)
     public void Put(byte[] key, byte[]? value) => _writes.Put(key, value);
 
     /// <remarks>Rows become visible together, when <see cref="CatalogChange.Finish"/> has given the catalog a new version.</remarks>
-    public async ValueTask<CatalogImage> ReadAsync(CatalogReader catalogs, CancellationToken cancellationToken)
+    public async ValueTask<CatalogImage> ReadAsync(CatalogVersions catalogs, CancellationToken cancellationToken)
     {
         Timestamp at = store.CatalogAt;
         if (_committed?.At != at)
@@ -37,7 +37,7 @@ internal sealed class UncommittedCatalog(TransactionStore store)
     }
 
     /// <summary>Logs the transaction's changes. Called last before the commit, under the lock on the version row.</summary>
-    public async ValueTask PublishAsync(CatalogReader catalogs, CancellationToken cancellationToken)
+    public async ValueTask PublishAsync(CatalogVersions catalogs, CancellationToken cancellationToken)
     {
         CatalogImage own = await ReadAsync(catalogs, cancellationToken).ConfigureAwait(false), committed = _committed!.Value.Image;
         bool isLogged = store.Client.Context.Features.AreKnown(FeatureLevels.Locks);
@@ -49,7 +49,7 @@ internal sealed class UncommittedCatalog(TransactionStore store)
         catalogs.Expect(own);
     }
 
-    private CatalogImage Build(CatalogReader catalogs)
+    private CatalogImage Build(CatalogVersions catalogs)
     {
         (SortedMap writes, CatalogImage committed) = (Writes, _committed!.Value.Image);
         SortedMap rows = committed.Contents.Rows;

@@ -87,6 +87,13 @@ internal sealed class SessionLease(IRowsSession session)
         };
     }
 
+    /// <inheritdoc cref="Terminate()"/>
+    public SqlException Terminate(string message)
+    {
+        IsTerminated = true;
+        return new SqlException(SqlState.AdminShutdown, message);
+    }
+
     private void Disconnect(Action disconnect)
     {
         if (!session.Engine.Client.Context.Stopping.IsCancellationRequested)

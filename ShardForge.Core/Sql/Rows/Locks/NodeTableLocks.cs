@@ -84,7 +84,8 @@ internal sealed class NodeTableLocks
     /// </summary>
     public bool WasReleasedAfter(TableLock target, long clock) => Volatile.Read(ref _releasedAt[StripeOf(target)]) > clock;
 
-    private static int StripeOf(TableLock target) => (int)((target.Id + (337 * (int)target.Kind)) & (StripeCount - 1));
+    private static int StripeOf(TableLock target) =>
+        (int)((target.Id + (337 * (int)target.Kind) + (613L * target.Database.Number)) & (StripeCount - 1));
 
     public void Add(LockingSession session)
     {

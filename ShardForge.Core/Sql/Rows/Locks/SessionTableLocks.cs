@@ -4,6 +4,7 @@ using System.Runtime.InteropServices;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Rows.Locks;
@@ -24,6 +25,7 @@ internal sealed class SessionTableLocks : IDisposable
     private readonly IRowsSession _session;
     private readonly ClusterLocks _cluster;
     private readonly TransactionContext _context;
+    private readonly DatabaseId _database;
     private ImmutableList<TableLock> _strong = [];
     private Dictionary<TableLock, int>? _modes;
     private volatile State? _told;
@@ -35,6 +37,7 @@ internal sealed class SessionTableLocks : IDisposable
     public SessionTableLocks(IRowsSession session)
     {
         (_session, _cluster, _context) = (session, session.Engine.Locks, session.Engine.Client.Context);
+        _database = session.Engine.Database;
         Shared = new LockingSession(_context.NextId(), session.ProcessId) { CreatedAt = _context.TimeProvider.GetUtcNow() };
         _cluster.Local.Add(Shared);
     }
@@ -47,11 +50,17 @@ internal sealed class SessionTableLocks : IDisposable
     /// <summary>The position that a savepoint remembers for <see cref="ReleaseSince"/>.</summary>
     public int Mark => Shared.Held.Count;
 
+    /// <summary>Returns a lock as other sessions know it. Copies of a template have objects with the same ids.</summary>
+    public TableLock Qualify(TableLock wanted) =>
+        _database.IsDefault || wanted.Kind is LockTargetKind.Catalog or LockTargetKind.Role or LockTargetKind.Database
+            ? wanted : wanted with { Database = _database };
+
     public bool Holds(TableLock wanted) => (ModesOn(wanted) & wanted.Mode.Bit()) != 0;
 
     /// <summary>Returns a bit mask of the modes held on the lock's target.</summary>
     public int ModesOn(TableLock target)
     {
+        target = Qualify(target);
         if (Shared.Held.Count < ManyLocks)
             return Shared.ModesOn(target);
         for (_modes ??= []; _indexedCount < Shared.Held.Count; _indexedCount++)
@@ -64,13 +73,13 @@ internal sealed class SessionTableLocks : IDisposable
     }
 
     /// <summary>Returns true if the lock is already held, or is weak and could be taken without queueing.</summary>
-    public bool TryTake(TableLock wanted) => Holds(wanted) || (wanted.Mode.IsWeak() && _cluster.Local.TryTakeAtOnce(Shared, wanted));
+    public bool TryTake(TableLock wanted) => Holds(wanted) || (wanted.Mode.IsWeak() && _cluster.Local.TryTakeAtOnce(Shared, Qualify(wanted)));
 
     /// <returns>False if the lock is not available immediately, and <paramref name="waits"/> is false.</returns>
     /// <exception cref="SqlException">55P03 after <c>lock_timeout</c>, or 40P01.</exception>
     public ValueTask<bool> TakeAsync(TableLock wanted, bool waits, CancellationToken cancellationToken) =>
         TryTake(wanted) ? new(result: true)
-        : wanted.Mode.IsWeak() ? TakeWeakAsync(wanted, waits, cancellationToken) : TakeStrongAsync(wanted, waits, cancellationToken);
+        : wanted.Mode.IsWeak() ? TakeWeakAsync(Qualify(wanted), waits, cancellationToken) : TakeStrongAsync(Qualify(wanted), waits, cancellationToken);
 
     /// <summary>
     /// Takes a strong lock without making writers queue behind a long transaction, as CREATE INDEX CONCURRENTLY requires.
@@ -81,6 +90,7 @@ internal sealed class SessionTableLocks : IDisposable
     /// </remarks>
     public async ValueTask TakeBetweenWritersAsync(TableLock wanted, CancellationToken cancellationToken)
     {
+        wanted = Qualify(wanted);
         for (TimeSpan hold = s_firstHold; !Holds(wanted); hold *= 2)
         {
             StrongLockRequest watch = await NewRequestAsync(wanted, StrongLockStep.Watch, cancellationToken).ConfigureAwait(false);

@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Locks;
 
@@ -73,12 +74,18 @@ internal enum LockTargetKind : byte
 
     /// <summary>A role, by its oid.</summary>
     Role = 8,
+
+    /// <summary>A database, by the hash of its name.</summary>
+    Database = 9,
 }
 
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct TableLock(long Id, TableLockMode Mode, LockTargetKind Kind = LockTargetKind.Relation)
 {
-    public bool HasTargetOf(TableLock other) => Id == other.Id && Kind == other.Kind;
+    /// <summary>The database of the target. Plans and DDL leave it out, and <see cref="SessionTableLocks"/> fills it in.</summary>
+    public DatabaseId Database { get; init; }
+
+    public bool HasTargetOf(TableLock other) => Id == other.Id && Kind == other.Kind && Database == other.Database;
 
     public bool ConflictsWith(TableLock other) => HasTargetOf(other) && Mode.ConflictsWith(other.Mode);
 }

@@ -90,7 +90,7 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
     {
         if (Locks.Mark == _statementMark || !_wasOutdated)
             return;
-        Locks.ReleaseSince(_statementMark, held => Array.IndexOf(plan.TableLocks, held) >= 0);
+        Locks.ReleaseSince(_statementMark, held => Array.IndexOf(plan.TableLocks, held with { Database = default }) >= 0);
         Fences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
         ParentFences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
     }
@@ -124,7 +124,7 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
             != (await catalogs.ReadAsync(store.At(now, seesOwnWrites: false), cancellationToken).ConfigureAwait(false)).Version;
     }
 
-    private bool IsOutdatedBy(TableLock taken) => session.Engine.Locks.Local.WasReleasedAfter(taken, _catalogClock);
+    private bool IsOutdatedBy(TableLock taken) => session.Engine.Locks.Local.WasReleasedAfter(Locks.Qualify(taken), _catalogClock);
 
     private void AddFences(IStatementAccess plan)
     {
@@ -137,7 +137,7 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
             }
 
             // Validating from the transaction's start is cheapest, and is enough unless a strong lock on the table was released since.
-            bool wasLocked = session.Engine.Locks.Local.WasReleasedAfter(taken, _beginClock);
+            bool wasLocked = session.Engine.Locks.Local.WasReleasedAfter(Locks.Qualify(taken), _beginClock);
             Fences.Add((table.Storage, wasLocked ? store.CatalogAt : Timestamp.Earlier(store.Transaction.Start, store.CatalogAt)));
         }
     }

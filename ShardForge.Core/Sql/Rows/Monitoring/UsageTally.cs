@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Monitoring;
 
@@ -7,7 +8,9 @@ internal readonly record struct UsageKey(long Table, int Index)
 {
     public const int WholeTable = 0;
 
-    public static UsageKey Of(Table table) => new(table.Id, WholeTable);
+    public DatabaseId Database { get; init; }
+
+    public static UsageKey Of(Table table, int index = WholeTable) => new(table.Id, index) { Database = table.Catalog?.Database ?? default };
 }
 
 /// <summary>How much a table or an index was used, for <c>pg_stat_user_tables</c> and <c>pg_stat_user_indexes</c>.</summary>

@@ -3,7 +3,7 @@ namespace ShardForge.Sql.Rows.Sequences;
 /// <summary>The format of the sequence requests between nodes. Sizes are in bytes.</summary>
 /// <remarks><code>
 /// request                                                                   answer; it is empty if the node cannot tell
-/// 1 take        | scope 1 | rule 49 | count 8                               first 8 | increment 8 | count 8
+/// 1 take        | scope 1 | rule 53 | count 8                               first 8 | increment 8 | count 8
 /// 2 last given  | state id 8 | reservation 16 | surrenders 1                number 8
 /// </code></remarks>
 internal static class SequenceMessages

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Sequences;
 
@@ -32,8 +33,13 @@ internal readonly record struct NumberRun(long First, long Increment, long Count
 /// <summary>The part of a sequence's definition that decides its numbers.</summary>
 internal readonly record struct SequenceRule(long Id, long StateId, long Start, long Increment, long Min, long Max, bool IsCycle)
 {
+    public DatabaseId Database { get; init; }
+
     public static SequenceRule Of(Sequence sequence) =>
-        new(sequence.Id, sequence.StateId, sequence.Start, sequence.Increment, sequence.Min, sequence.Max, sequence.IsCycle);
+        new(sequence.Id, sequence.StateId, sequence.Start, sequence.Increment, sequence.Min, sequence.Max, sequence.IsCycle)
+        {
+            Database = sequence.Database,
+        };
 
     /// <summary>Returns the numbers from the next one up to the bound, or an empty run if the sequence is exhausted.</summary>
     public NumberRun After(SequenceState state)
@@ -54,8 +60,12 @@ internal readonly record struct SequenceRule(long Id, long StateId, long Start, 
         foreach (long number in (ReadOnlySpan<long>)[Id, StateId, Start, Increment, Min, Max])
             writer.Write(number);
         writer.Write(IsCycle);
+        writer.Write(Database.Number);
     }
 
     public static SequenceRule Read(BinaryReader reader) => new(reader.ReadInt64(), reader.ReadInt64(), reader.ReadInt64(),
-        reader.ReadInt64(), reader.ReadInt64(), reader.ReadInt64(), reader.ReadBoolean());
+        reader.ReadInt64(), reader.ReadInt64(), reader.ReadInt64(), reader.ReadBoolean())
+    {
+        Database = new DatabaseId(reader.ReadUInt32()),
+    };
 }

@@ -23,7 +23,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
     private const int ForgetAtMin = 1_024, UnknownOutcomesMax = 3;
 
     private readonly ConcurrentDictionary<long, SequenceBlock> _blocks = new();
-    private readonly ConcurrentDictionary<long, Definition> _definitions = new();
+    private readonly ConcurrentDictionary<(uint Database, long Id), Definition> _definitions = new();
     private int _forgetAt = ForgetAtMin;
 
     private sealed record Definition(SharedKey Row, byte[]? Stored, SequenceRule Rule);
@@ -37,7 +37,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         numbers = default;
         if (scope == SequenceScope.Committed)
         {
-            if (!_definitions.TryGetValue(rule.Id, out Definition? known)
+            if (!_definitions.TryGetValue((rule.Database.Number, rule.Id), out Definition? known)
                 || !known.Row.TryGet(client.Context, Timestamp.Max, out byte[]? now) || !now.AsSpan().SequenceEqual(known.Stored))
                 return false;
             rule = known.Rule;
@@ -77,11 +77,13 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
     {
         if (scope != SequenceScope.Committed)
             return rule;
-        SharedKey row = _definitions.GetValueOrDefault(rule.Id)?.Row ?? new SharedKey(CatalogRows.KeyOfSequence(rule.Id));
+        byte[] key = CatalogRows.KeyOfSequence(rule.Id);
+        SharedKey row = _definitions.GetValueOrDefault((rule.Database.Number, rule.Id))?.Row
+            ?? new SharedKey(DatabaseTables.Place(rule.Database, key));
         byte[] stored = await row.AskNewest(client.Context).WaitAsync(cancellationToken).ConfigureAwait(false)
             ?? throw new SqlException(SqlState.UndefinedTable, "the sequence was dropped by another transaction");
-        rule = SequenceRule.Of(CatalogBuilder.ToSequence(SystemTables.Sequences.Storage.Read(row.Key, stored)));
-        _definitions[rule.Id] = new Definition(row, stored, rule);
+        rule = SequenceRule.Of(CatalogBuilder.ToSequence(SystemTables.Sequences.Storage.Read(key, stored), rule.Database));
+        _definitions[(rule.Database.Number, rule.Id)] = new Definition(row, stored, rule);
         return rule;
     }
 

@@ -204,6 +204,7 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         if (_private.Contains(sequence.StateId) || sequence.Schema == session.Settings.TemporarySchema)
             return SequenceScope.Private;
         return session.Transaction.Store is { Schema: not null } store
-            && store.Transaction.Writes.Contains(CatalogRows.KeyOfSequence(sequence.Id)) ? SequenceScope.Altered : SequenceScope.Committed;
+            && store.Transaction.Writes.Contains(store.Place(CatalogRows.KeyOfSequence(sequence.Id)))
+            ? SequenceScope.Altered : SequenceScope.Committed;
     }
 }

@@ -144,8 +144,8 @@ internal sealed class SnapshotCatalog(TransactionStore store)
                 throw Changed(table);
             }
 
-            store.Transaction.Rows.ValidateFrom(
-                CatalogRows.Of(table).First().Key, present.Version == _first?.Version ? store.Snapshot : now, evenUnwritten: true);
+            store.Transaction.Rows.ValidateFrom(store.Place(CatalogRows.Of(table).First().Key),
+                present.Version == _first?.Version ? store.Snapshot : now, evenUnwritten: true);
         }
     }
 

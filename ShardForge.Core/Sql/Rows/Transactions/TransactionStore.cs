@@ -40,7 +40,7 @@ internal sealed class TransactionStore : StoreView
     public TransactionStore(ClientTransaction transaction, IRowsSession session, long lockClock)
         : this(transaction, session.Engine.Client)
     {
-        Session = session;
+        (Session, Database) = (session, session.Engine.Database);
         Tables = new TransactionTableLocks(this, session, lockClock);
         session.TableLocks.Shared.Transaction = transaction;
         transaction.OnEnd += End;
@@ -56,6 +56,9 @@ internal sealed class TransactionStore : StoreView
 
     /// <summary>The transaction's table locks, or null for a transaction that takes no locks.</summary>
     public TransactionTableLocks? Tables { get; }
+
+    /// <summary>The database to whose catalog the transaction writes.</summary>
+    public DatabaseId Database { get; init; }
 
     public RowLocker Rows => field ??= new RowLocker(this);
 
@@ -269,6 +272,8 @@ internal sealed class TransactionStore : StoreView
     /// </summary>
     public void Write(byte[] key, byte[]? value)
     {
+        key = Place(key);
+
         // The catalog's version row is locked at commit, and is validated from the timestamp of that lock. A large statement that skips
         // locks has read all its keys at its snapshot, which is also the default.
         if (!IsPrivate(key) && !(SkipsLocks && Transaction.Writes.Staged is not null)
@@ -282,10 +287,14 @@ internal sealed class TransactionStore : StoreView
     /// </summary>
     public void WriteDerived(byte[] key, byte[]? value)
     {
+        key = Place(key);
         Transaction.PutOwned(key, value);
         if (CatalogRows.Contains(key))
             (Uncommitted ??= new UncommittedCatalog(this)).Put(key, value);
     }
+
+    /// <inheritdoc cref="DatabaseTables.Place"/>
+    public byte[] Place(byte[] key) => Database.IsDefault ? key : DatabaseTables.Place(Database, key);
 
     /// <summary>Begins a batch of row changes, after staging the earlier ones if they take too much memory (R84).</summary>
     /// <remarks>A batch relies on what its locks have read back, so a function that it calls stages nothing.</remarks>

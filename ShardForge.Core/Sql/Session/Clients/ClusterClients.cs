@@ -26,7 +26,7 @@ internal interface ISqlPeers
 /// Process ids of wire clients have bit 30 set, and those of in-process sessions do not. Each node counts from a random offset, so two
 /// nodes rarely use the same id at once. To be safe, a signal also names the cancel key, or the node and role.
 /// </remarks>
-internal sealed class ClusterClients(StoreClient store, ISqlPeers peers, string database)
+internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
 {
     public const int FirstProcessId = 1 << 30;
 
@@ -87,9 +87,13 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers, string 
         {
             if ((request.ProcessId ?? processId) != processId)
                 continue;
-            reports.Add(session.Report(database, store.Context.TimeProvider));
+            reports.Add(session.Report( store.Context.TimeProvider));
             if (request.Signal == ClientSignal.Cancel)
                 session.Cancel();
+            if (request.Signal != ClientSignal.Terminate)
+                continue;
+            session.Terminate();
+            Remove(session);
         }
 
         return reports;
@@ -139,6 +143,10 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers, string 
     public byte[] Answer(ReadOnlySpan<byte> request) => JsonSerializer.SerializeToUtf8Bytes(
         RunHere(JsonSerializer.Deserialize(request, ClientJson.Default.ClientRequest)!), ClientJson.Default.ListClientReport);
 
+    public static bool MaySignal(ServerView server, ClientReport client) =>
+        ClientPrivileges.RoleOf(server, client) is { IsSuperuser: true } ? server.User.IsSuperuser
+        : ClientPrivileges.IsIn(server, ClientPrivileges.RoleOf(server, client)) || ClientPrivileges.IsIn(server, "pg_signal_backend");
+
     public async Task<bool> SignalAsync(ServerView server, int processId, ClientSignal signal, CancellationToken cancellationToken)
     {
         // A session in a node's process has no connection that could be closed.
@@ -149,10 +157,7 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers, string 
             return false;
         }
 
-        bool isAllowed = ClientPrivileges.RoleOf(server, client) is { IsSuperuser: true }
-            ? server.User.IsSuperuser : ClientPrivileges.IsIn(server, ClientPrivileges.RoleOf(server, client))
-                || ClientPrivileges.IsIn(server, "pg_signal_backend");
-        if (!isAllowed)
+        if (!MaySignal(server, client))
             throw AccessErrors.Denied($"permission denied to {(signal == ClientSignal.Cancel ? "cancel query" : "terminate process")}");
         bool isSent = await SignalAsync(client, signal, cancellationToken).ConfigureAwait(false);
 

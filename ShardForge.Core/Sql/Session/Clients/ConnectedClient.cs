@@ -10,7 +10,7 @@ namespace ShardForge.Sql.Session.Clients;
 
 /// <summary>The state of a wire-protocol session that other sessions see in <c>pg_stat_activity</c>.</summary>
 /// <remarks>The session writes it and any thread reads it without a lock, so a report may mix an old and a new state.</remarks>
-internal sealed class ConnectedClient(SqlSession session, string database, IPEndPoint? address, Action<ClientSignal> signal)
+internal sealed class ConnectedClient(SqlSession session, IPEndPoint? address, Action<ClientSignal> signal)
 {
     public const int QueryLengthMax = 1_023;
 
@@ -22,9 +22,6 @@ internal sealed class ConnectedClient(SqlSession session, string database, IPEnd
     private long _stateAt = Now(session);
 
     public int ProcessId => session.ProcessId;
-
-    /// <summary>The database name that the client sent at startup.</summary>
-    public string Database { get; } = database;
 
     /// <summary>The secret with which the client cancels a statement, through another connection.</summary>
     public int CancelKey { get; } = BitConverter.ToInt32(RandomNumberGenerator.GetBytes(sizeof(int)));
@@ -50,9 +47,10 @@ internal sealed class ConnectedClient(SqlSession session, string database, IPEnd
     public ClientReport Report()
     {
         TransactionStatus status = _transaction.Status;
-        return new ClientReport(ProcessId, Login.Name, Database, session.Settings.Get("application_name"))
+        return new ClientReport(ProcessId, Login.Name, session.DatabaseName, session.Settings.Get("application_name"))
         {
             UserOid = Login.Oid,
+            DatabaseId = session.Engine.Database,
             Address = address?.Address.ToString(),
             Port = address?.Port ?? -1,
             ConnectedAt = _connectedAt,

@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.PgCatalog;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Session.Clients;
@@ -13,13 +14,14 @@ namespace ShardForge.Sql.Session.Clients;
 /// The session writes it and any thread reads it without a lock, so a report may mix an old and a new state. It holds no reference to the
 /// session, so that a connection which is never disposed can still be collected.
 /// </remarks>
-internal sealed class InProcessActivity(int processId)
+internal sealed class InProcessActivity(int processId, DatabaseId databaseId, string database)
 {
     private ImmutableSortedDictionary<string, string>? _settings;
     private Role _login = Role.Administrator;
     private string _query = "";
     private long _begun;
     private bool _isActive;
+    private volatile bool _isTerminated;
     private CancellationTokenSource? _cancelled;
 
     public int ProcessId => processId;
@@ -34,12 +36,15 @@ internal sealed class InProcessActivity(int processId)
     /// <summary>The source of the token with which the current command runs.</summary>
     public CancellationTokenSource? Command { get; set; }
 
+    /// <summary>Whether DROP DATABASE … FORCE has ended the session, which can then commit nothing.</summary>
+    public bool IsTerminated => _isTerminated;
+
     public long LastBegun => _begun;
 
     public void Begin(ClusterClients clients, string query, long begun, SessionSettings settings)
     {
         (_query, _begun, _settings, _login, _isActive) = (query, begun, settings.Values, settings.Login, true);
-        if (!IsListed)
+        if (!IsListed && !_isTerminated)
             clients.Add(this);
     }
 
@@ -61,14 +66,21 @@ internal sealed class InProcessActivity(int processId)
         }
     }
 
+    public void Terminate()
+    {
+        _isTerminated = true;
+        Cancel();
+    }
+
     public bool HasCancelled(CancellationTokenSource command) => _cancelled == command;
 
-    public ClientReport Report(string database, TimeProvider time)
+    public ClientReport Report(TimeProvider time)
     {
         long begun = Timestamps.ToMicroseconds(time.GetUtcNow() - time.GetElapsedTime(_begun));
         return new ClientReport(processId, _login.Name, database, _settings!["application_name"])
         {
             UserOid = _login.Oid,
+            DatabaseId = databaseId,
             TransactionAt = Status == TransactionStatus.Open ? Timestamps.ToMicroseconds(TransactionAt) : _isActive ? begun : null,
             QueryAt = begun,
             Query = StatementText.WithoutPasswords(_query, ConnectedClient.QueryLengthMax),

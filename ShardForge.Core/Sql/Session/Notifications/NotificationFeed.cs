@@ -1,4 +1,5 @@
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Notifications;
@@ -17,7 +18,7 @@ internal sealed class NotificationFeed(StoreClient client)
     private readonly Lock _gate = new();
 
     // The listeners of each channel. A listener receives the notifications that were committed after its timestamp.
-    private readonly Dictionary<string, Dictionary<NotificationInbox, Timestamp>> _channels = new(StringComparer.Ordinal);
+    private readonly Dictionary<(DatabaseId Database, string Name), Dictionary<NotificationInbox, Timestamp>> _channels = [];
     private TaskCompletionSource? _progress;
     private Timestamp _position;
 
@@ -25,7 +26,7 @@ internal sealed class NotificationFeed(StoreClient client)
     private TaskCompletionSource? _opened;
 
     /// <summary>Subscribes the inbox, which then receives every notification that is committed on the channel after this call.</summary>
-    public async ValueTask SubscribeAsync(string channel, NotificationInbox inbox, CancellationToken cancellationToken)
+    public async ValueTask SubscribeAsync((DatabaseId, string) channel, NotificationInbox inbox, CancellationToken cancellationToken)
     {
         Timestamp since = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
         TaskCompletionSource opened;
@@ -43,7 +44,7 @@ internal sealed class NotificationFeed(StoreClient client)
         await opened.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    public void Unsubscribe(string channel, NotificationInbox inbox)
+    public void Unsubscribe((DatabaseId, string) channel, NotificationInbox inbox)
     {
         lock (_gate)
         {
@@ -57,7 +58,7 @@ internal sealed class NotificationFeed(StoreClient client)
     /// Waits up to two seconds until this node's listeners have a commit's notifications. Programs written for PostgreSQL expect them with
     /// the result of the listener's next statement.
     /// </summary>
-    public async ValueTask WaitForDeliveryAsync(Timestamp commit, List<ShardForgeNotification> sent)
+    public async ValueTask WaitForDeliveryAsync(Timestamp commit, DatabaseId database, List<ShardForgeNotification> sent)
     {
         using CancellationTokenSource limit = new(s_deliveryLimit);
         while (!limit.IsCancellationRequested)
@@ -65,7 +66,7 @@ internal sealed class NotificationFeed(StoreClient client)
             Task progress;
             lock (_gate)
             {
-                if (_position >= commit || !sent.Exists(each => _channels.ContainsKey(each.Channel)))
+                if (_position >= commit || !sent.Exists(each => _channels.ContainsKey((database, each.Channel))))
                     return;
                 progress = (_progress ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
             }
@@ -109,10 +110,10 @@ internal sealed class NotificationFeed(StoreClient client)
         Timestamp commit = set.Position.Timestamp;
         foreach (KeyChange change in set.Changes.Where(static change => change.Value is not null))
         {
-            ShardForgeNotification notification = NotificationRows.Read(change.Key, change.Value!);
+            (DatabaseId database, ShardForgeNotification notification) = NotificationRows.Read(change.Key, change.Value!);
             KeyValuePair<NotificationInbox, Timestamp>[] listeners;
             lock (_gate)
-                listeners = _channels.GetValueOrDefault(notification.Channel)?.ToArray() ?? [];
+                listeners = _channels.GetValueOrDefault((database, notification.Channel))?.ToArray() ?? [];
             foreach ((NotificationInbox inbox, Timestamp since) in listeners)
             {
                 if (commit > since)

@@ -8,7 +8,7 @@ namespace ShardForge.Sql.Session.Notifications;
 
 /// <summary>Stores notifications as expiring (TTL) rows, which the sending transaction writes.</summary>
 /// <remarks><code>
-/// 61 notifications   (transaction, number)   process id, channel, payload
+/// 61 notifications   (transaction, number)   process id, channel, payload, database (null for the default one)
 /// </code>
 /// Keys are never used twice, so senders do not conflict. All rows are in one slot, so a listening node watches one shard.
 /// </remarks>
@@ -19,7 +19,7 @@ internal static class NotificationRows
 
     private static readonly Table s_table = SystemTables.Define(
         61, "notifications", 2, ("transaction", SqlTypes.Uuid), ("number", SqlTypes.Int4), ("process_id", SqlTypes.Int4),
-        ("channel", SqlTypes.Text), ("payload", SqlTypes.Text));
+        ("channel", SqlTypes.Text), ("payload", SqlTypes.Text), ("database", SqlTypes.Oid));
 
     public static PlacedRange Range { get; } = SystemTables.RangeOf(s_table.Id, s_table.Id);
 
@@ -33,15 +33,16 @@ internal static class NotificationRows
             SqlValue[] row =
             [
                 transaction, SqlValue.From(number++), SqlValue.From((long)each.ProcessId), SqlValue.From(each.Channel),
-                SqlValue.From(each.Payload),
+                SqlValue.From(each.Payload), store.Database.IsDefault ? SqlValue.Null : SqlValue.From((long)store.Database.Number),
             ];
             store.Transaction.Put(s_table.Storage.KeyOf(row), s_table.Storage.ValueOf(row, transaction: 0), LifeMilliseconds);
         }
     }
 
-    public static ShardForgeNotification Read(byte[] key, byte[] value)
+    public static (DatabaseId Database, ShardForgeNotification Notification) Read(byte[] key, byte[] value)
     {
         SqlValue[] row = s_table.Storage.Read(key, value);
-        return new ShardForgeNotification((int)row[2].Integer, row[3].Text, row[4].Text);
+        return (new DatabaseId(row[5].IsNull ? 0 : (uint)row[5].Integer),
+            new ShardForgeNotification((int)row[2].Integer, row[3].Text, row[4].Text));
     }
 }

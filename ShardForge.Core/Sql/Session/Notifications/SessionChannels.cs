@@ -73,7 +73,7 @@ internal sealed class SessionChannels(SqlSession session)
         foreach (string channel in _work.Channels)
         {
             if (_subscribed.Add(channel))
-                await Feed.SubscribeAsync(channel, Inbox, cancellationToken).ConfigureAwait(false);
+                await Feed.SubscribeAsync((session.Engine.Database, channel), Inbox, cancellationToken).ConfigureAwait(false);
         }
 
         NotificationRows.Write(store, _work.Unsent);
@@ -84,7 +84,7 @@ internal sealed class SessionChannels(SqlSession session)
         List<ShardForgeNotification> sent = [.. _work.Unsent];
         Listening = _work.Channels;
         RollbackTo(new Work(Listening, [], 0));
-        return store.Transaction.Committed is { } commit ? Feed.WaitForDeliveryAsync(commit, sent) : default;
+        return store.Transaction.Committed is { } commit ? Feed.WaitForDeliveryAsync(commit, store.Database, sent) : default;
     }
 
     /// <returns>The next notification, or null if none is queued.</returns>
@@ -119,7 +119,7 @@ internal sealed class SessionChannels(SqlSession session)
         foreach (string channel in _subscribed.Except(Listening).ToArray())
         {
             _subscribed.Remove(channel);
-            Feed.Unsubscribe(channel, Inbox);
+            Feed.Unsubscribe((session.Engine.Database, channel), Inbox);
             if (_subscribed.Count == 0)
                 Inbox = new NotificationInbox();
         }

@@ -44,7 +44,7 @@ internal sealed class TemporaryObjects(SqlSession session)
             string schema = await schemas.TakeNameAsync(session.ProcessId, context.Cancellation).ConfigureAwait(false);
             _lease = await session.Lease.UseAsync(context.Cancellation).ConfigureAwait(false);
             StoredEntry row = ObjectTables.RowOfTemporarySchema(schema, _lease.Id);
-            (session.Settings.TemporarySchema, _rowKey) = (schema, row.Key);
+            (session.Settings.TemporarySchema, _rowKey) = (schema, context.Store.Place(row.Key));
             context.Store.Put(row.Key, row.Value);
             context.Change.PutSchema(Schema!, Role.Administrator);
             context.Change.Finish();

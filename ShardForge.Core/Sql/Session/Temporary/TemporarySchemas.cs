@@ -49,17 +49,21 @@ internal sealed class TemporarySchemas(SqlEngine engine)
     /// <summary>Drops the schemas whose leases have ended. A failed drop is retried in the next round.</summary>
     public Task DropAbandonedAsync() => TryAsync(async () =>
     {
-        Table table = ObjectTables.Temporary;
-        List<SqlValue[]> schemas = await engine.Client.ScanAsync(SystemTables.RangeOf(table.Id, table.Id), new ScanOptions(), Stopping)
-            .Select(entry => table.Storage.Read(entry.Key, entry.Value)).ToListAsync(Stopping).ConfigureAwait(false);
-        foreach (IGrouping<Guid, string> ofLease in schemas.GroupBy(static row => row[1].Uuid, static row => row[0].Text))
+        CatalogImage cluster = await engine.Catalogs.Versions.ReadLatestAsync(engine.Client, Stopping).ConfigureAwait(false);
+        foreach (DatabaseEntry database in cluster.Databases.All.Where(each => DatabaseTables.HasRows(cluster, each.Id, ObjectTables.Temporary)))
+            await engine.For(database).TemporarySchemas.DropAbandonedAsync(engine.Catalogs.Of(cluster, database.Id)).ConfigureAwait(false);
+    });
+
+    private async Task DropAbandonedAsync(CatalogImage catalog)
+    {
+        foreach (IGrouping<Guid, string> ofLease in catalog.Defined.TemporarySchemas.GroupBy(static each => each.Value, static each => each.Key))
         {
             if (await LeaseRows.ExistsAsync(engine.Client, ofLease.Key, Stopping).ConfigureAwait(false))
                 continue;
             foreach (string schema in ofLease)
                 await TryAsync(() => DropAsync(schema, Stopping)).ConfigureAwait(false);
         }
-    });
+    }
 
     private static async Task<bool> TryAsync(Func<Task> work)
     {
@@ -67,6 +71,11 @@ internal sealed class TemporarySchemas(SqlEngine engine)
         try
         {
             await work().ConfigureAwait(false);
+            return true;
+        }
+        catch (SqlException error) when (error.SqlState == SqlState.UndefinedDatabase)
+        {
+            // The schema has gone with its database.
             return true;
         }
         catch (Exception error) when (error is SqlException || SystemTransactions.IsOutage(error))

@@ -14,8 +14,10 @@ internal sealed class AlterParser(Grammar grammar)
         if (_tokens.Accept("default", "privileges"))
             return _grammar.Grants.ParseDefaults(position);
         ObjectKind kind = _grammar.Definitions.ParseKind() ?? throw Unsupported();
+        if (kind == ObjectKind.Database)
+            return new DatabaseParser(_grammar).ParseAlter(position);
         if (kind == ObjectKind.Role)
-            return _grammar.Sessions.ParseRole(position, isNew: false);
+            return (Statement?)new DatabaseParser(_grammar).TryParseOfRole(position) ?? _grammar.Sessions.ParseRole(position, isNew: false);
         bool ifExists = _grammar.Options.AcceptIfExists();
         NamedTable target = kind == ObjectKind.Table
             ? _grammar.Sources.ParseRelation()

@@ -65,7 +65,7 @@ internal sealed class DdlParser(Grammar grammar)
                 return _grammar.Objects.ParseDomain(position);
             case "database":
                 _tokens.Take();
-                return new CreateDatabase(position, _tokens.Name(), ParseDatabaseOptions());
+                return new CreateDatabase(position, _tokens.Name(), new DatabaseParser(_grammar).ParseOptions());
             case "extension":
                 _tokens.Take();
                 return ParseExtension(position);
@@ -408,21 +408,6 @@ internal sealed class DdlParser(Grammar grammar)
         }
 
         return extension;
-    }
-
-    private List<OptionItem> ParseDatabaseOptions()
-    {
-        _tokens.Accept("with");
-        List<OptionItem> options = [];
-        while (_tokens.Current.Kind is TokenKind.Identifier or TokenKind.Keyword)
-        {
-            Token name = _tokens.Take();
-            string option = name.Text == "connection" && _tokens.Accept("limit") ? "connection_limit" : name.Text;
-            _tokens.Accept("=");
-            options.Add(new OptionItem(name.Position, option, _grammar.Options.ParseValue()));
-        }
-
-        return options;
     }
 
     // ---- DROP

@@ -176,7 +176,7 @@ internal sealed class SessionParser(Grammar grammar)
         return ParseSetVariable(position, isLocal);
     }
 
-    private SetVariable ParseSetVariable(int position, bool isLocal)
+    public SetVariable ParseSetVariable(int position, bool isLocal)
     {
         if (_tokens.Accept("time", "zone"))
         {
@@ -221,7 +221,7 @@ internal sealed class SessionParser(Grammar grammar)
         return offset.TrimStart('+', '-').All(char.IsAsciiDigit) ? offset : $"INTERVAL '{offset}'";
     }
 
-    private string ParseVariable()
+    public string ParseVariable()
     {
         string name = _tokens.Name();
         while (_tokens.Accept("."))

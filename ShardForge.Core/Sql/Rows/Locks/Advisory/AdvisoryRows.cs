@@ -1,7 +1,9 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Sql.Rows.Locks.Advisory;
 
@@ -9,6 +11,7 @@ namespace ShardForge.Sql.Rows.Locks.Advisory;
 /// <remarks><code>
 /// 25 locks    (is pair, number)    holders, waiters; there is no row while nobody holds the lock
 /// 27          retired: older builds note their waits there
+/// 88 locks    (is pair, number, database)    the same, for any other database than the default one
 /// </code>
 /// An older version knows only the holders, and drops the waiters when it writes the row. The waiters notice and queue again.
 /// </remarks>
@@ -17,25 +20,50 @@ internal static class AdvisoryRows
     private static readonly TableStorage s_locks = SystemTables.Define(25, "advisory_locks", 2, ("is_pair", SqlTypes.Boolean),
         ("number", SqlTypes.Int8), ("holders", SqlTypes.Text.Array), ("waiters", SqlTypes.Text.Array)).Storage;
 
+    private static readonly TableStorage s_ofDatabases = SystemTables.Define(88, "database_locks", 3, ("is_pair", SqlTypes.Boolean),
+        ("number", SqlTypes.Int8), ("database", SqlTypes.Int8)).Storage;
+
     // The claims of schema jobs use the same table id. Their keys start with a uuid and are longer, which tells them apart.
     private static readonly int s_keyBytesMax = KeyOf(new AdvisoryKey(long.MaxValue, IsPair: true)).Length;
 
-    public static byte[] KeyOf(AdvisoryKey key) => s_locks.KeyOf([SqlValue.From(key.IsPair), SqlValue.From(key.Value)]);
+    public static byte[] KeyOf(AdvisoryKey key) => (key.Database.IsDefault ? s_locks : s_ofDatabases)
+        .KeyOf([SqlValue.From(key.IsPair), SqlValue.From(key.Value), SqlValue.From((long)key.Database.Number)]);
 
     /// <returns>Null if the row is to be deleted.</returns>
     public static byte[]? Write(AdvisoryQueue queue) => queue.Holders.Count == 0 ? null
         : s_locks.ValueOf([default, default, ToValue(queue.Holders), ToValue(queue.Waiters)], transaction: 0);
 
     public static AdvisoryQueue Read(AdvisoryKey key, byte[]? value) =>
-        value is null ? new AdvisoryQueue([], []) : ToQueue(s_locks.Read(KeyOf(key), value));
+        value is null ? new AdvisoryQueue([], []) : ToQueue(s_locks.Read(KeyOf(key with { Database = default }), value));
 
     /// <summary>Reads all locks at one timestamp.</summary>
-    public static ValueTask<List<(AdvisoryKey Key, AdvisoryQueue Queue)>> ReadAllAsync(
-        StoreClient client, CancellationToken cancellationToken) => client
-        .ScanAsync(SystemTables.RangeOf(s_locks.Table.Id, s_locks.Table.Id), new ScanOptions(), cancellationToken)
-        .Where(static entry => entry.Key.Length <= s_keyBytesMax)
-        .Select(static entry => s_locks.Read(entry.Key, entry.Value))
-        .Select(static row => (new AdvisoryKey(row[1].Integer, row[0].Boolean), ToQueue(row))).ToListAsync(cancellationToken);
+    public static async ValueTask<List<(AdvisoryKey Key, AdvisoryQueue Queue)>> ReadAllAsync(
+        StoreClient client, CancellationToken cancellationToken)
+    {
+        List<(AdvisoryKey Key, AdvisoryQueue Queue)> locks = [];
+        ClientTransaction reading = await client.BeginTransactionAsync(options: null, cancellationToken).ConfigureAwait(false);
+        try
+        {
+            foreach (TableStorage table in client.Context.Features.AreKnown(FeatureLevels.Locks) ? [s_locks, s_ofDatabases] : new[] { s_locks })
+            {
+                await foreach ((byte[] stored, byte[] value) in client.Context.Reads.ScanAsync(SystemTables.RangeOf(table.Table.Id, table.Table.Id),
+                    reading.Start, OwnWrites.None, new ScanOptions(), cancellationToken).ConfigureAwait(false))
+                {
+                    if (table == s_locks && stored.Length > s_keyBytesMax)
+                        continue;
+                    SqlValue[] row = table.Read(stored, value);
+                    AdvisoryKey key = new(row[1].Integer, row[0].Boolean) { Database = new(table == s_locks ? 0 : (uint)row[2].Integer) };
+                    locks.Add((key, Read(key, value)));
+                }
+            }
+
+            return locks;
+        }
+        finally
+        {
+            reading.Rollback();
+        }
+    }
 
     private static AdvisoryQueue ToQueue(SqlValue[] row) => new(ToRequests(row[2]), ToRequests(row[3]));
 

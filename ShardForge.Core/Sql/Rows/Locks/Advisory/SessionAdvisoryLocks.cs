@@ -40,6 +40,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     public async ValueTask<bool> TakeAsync(
         AdvisoryKey key, bool isShared, bool isOfTransaction, bool waits, CancellationToken cancellationToken)
     {
+        key = key with { Database = session.Engine.Database };
         if (!_held.TryGetValue((key, isShared), out HeldLock? held))
         {
             // Reading this property registers the session with its node, so that an administrator can find the holder.
@@ -75,6 +76,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     /// <returns>False if the session does not hold the lock, or only for its transaction.</returns>
     public async ValueTask<bool> ReleaseAsync(AdvisoryKey key, bool isShared)
     {
+        key = key with { Database = session.Engine.Database };
         if (!_held.TryGetValue((key, isShared), out HeldLock? held) || held.SessionCount == 0)
         {
             session.Notices.Add("WARNING", SqlState.Warning, $"you don't own a lock of type {(isShared ? "ShareLock" : "ExclusiveLock")}");

@@ -1,0 +1,130 @@
+using System.Buffers;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Sequences;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
+using ShardForge.Storage;
+using ShardForge.Transactions.Staging;
+
+namespace ShardForge.Sql.Ddl.SchemaChanges;
+
+/// <summary>Copies a database into a new one, as of one snapshot, within the transaction of CREATE DATABASE. Used once.</summary>
+/// <remarks>
+/// Catalog rows are copied without being understood, so all objects keep their ids, as they keep their OIDs in PostgreSQL. Only the ids
+/// of table storage and of sequence states are replaced. A small table is written in the transaction. A large one is written in bulk under
+/// a claim, so that it is deleted if the transaction never commits.
+/// </remarks>
+internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Timestamp snapshot)
+{
+    private const int SmallTableBytesMax = 64 * 1024, SmallTablesBytesMax = 2 * 1024 * 1024, BulkBytes = 1024 * 1024, ReadsAtOnce = 32;
+
+    private readonly TransactionStore _store = context.Store;
+    private readonly CancellationToken _cancellation = context.Cancellation;
+
+    public async ValueTask RunAsync(DatabaseId target)
+    {
+        (Table[] tables, Sequence[] sequences) = ([.. template.Tables], [.. template.Sequences]);
+        Queue<long> ids = await context.Schema.Service.Ids.TakeForTablesAsync(tables.Length + sequences.Length, _cancellation).ConfigureAwait(false);
+        Dictionary<long, long> moved = tables.Select(static table => table.StorageId).Concat(sequences.Select(static each => each.StateId))
+            .ToDictionary(static id => id, _ => ids.Dequeue());
+
+        // Nobody else knows the new keys, so they need no validation.
+        foreach (SortedMapEntry row in DatabaseTables.OwnRowsOf(template))
+        {
+            _cancellation.ThrowIfCancellationRequested();
+            _store.WriteDerived(DatabaseTables.Place(target, row.Key), CatalogRows.WithStorage(row.Key, row.Value!, moved));
+        }
+
+        await CopyRowsAsync(tables, moved).ConfigureAwait(false);
+
+        // The states are read after the snapshot, so they are beyond every number in the rows.
+        SequenceServer server = context.Schema.Session.Engine.Sequences.Server;
+        foreach (Sequence[] some in sequences.Chunk(ReadsAtOnce))
+        {
+            SequenceState[] states = await Task.WhenAll(some.Select(each => server.ReadAsync(SequenceRule.Of(each), _cancellation).AsTask()))
+                .ConfigureAwait(false);
+            foreach ((Sequence sequence, SequenceState state) in some.Zip(states))
+                _store.WriteDerived(SequenceState.KeyOf(moved[sequence.StateId]), (state with { Node = null }).Write());
+        }
+    }
+
+    private async ValueTask CopyRowsAsync(Table[] tables, Dictionary<long, long> moved)
+    {
+        long room = Math.Min(SmallTablesBytesMax, _store.Client.Context.Limits.TransactionBytesMax / 4);
+        foreach (Table[] some in tables.Chunk(ReadsAtOnce))
+        {
+            List<StoredEntry>?[] small = await Task.WhenAll(some.Select(table => ReadSmallAsync(table, moved[table.StorageId]))).ConfigureAwait(false);
+            foreach ((Table table, List<StoredEntry>? entries) in some.Zip(small))
+            {
+                byte[] prefix = PrefixOf(moved[table.StorageId]);
+                context.Schema.AddPrivate(prefix);
+                if (entries?.Sum(SizeOf) is { } bytes && bytes <= room)
+                {
+                    room -= bytes;
+                    entries.ForEach(entry => _store.WriteDerived(entry.Key, entry.Value));
+                    continue;
+                }
+
+                await context.Schema.Job.ClaimAsync(prefix, _cancellation).ConfigureAwait(false);
+                await BulkEntries.WriteAsync(_store.Client.Context, ReadLargeAsync(table, moved[table.StorageId]), deletes: false, _cancellation)
+                    .ConfigureAwait(false);
+            }
+        }
+    }
+
+    /// <returns>Null if the table is not small.</returns>
+    private async Task<List<StoredEntry>?> ReadSmallAsync(Table table, long storage)
+    {
+        List<StoredEntry> entries = [];
+        long bytes = 0;
+        await foreach (StoredEntry entry in ReadAsync(table, storage).ConfigureAwait(false))
+        {
+            if ((bytes += SizeOf(entry)) > SmallTableBytesMax)
+                return null;
+            entries.Add(entry);
+        }
+
+        return entries;
+    }
+
+    private async IAsyncEnumerable<EntryBuffer> ReadLargeAsync(Table table, long storage)
+    {
+        EntryBuffer entries = new();
+        await foreach (StoredEntry entry in ReadAsync(table, storage).ConfigureAwait(false))
+        {
+            entries.Add(entry.Key, entry.Value);
+            if (entries.Bytes < BulkBytes)
+                continue;
+            yield return entries;
+            entries = new EntryBuffer();
+        }
+
+        yield return entries;
+    }
+
+    /// <summary>Reads a table's rows and index entries under their new keys. What a dropped index has left behind is skipped.</summary>
+    private async IAsyncEnumerable<StoredEntry> ReadAsync(Table table, long storage)
+    {
+        (byte[] from, byte[] to) = (table.Storage.TablePrefix, PrefixOf(storage));
+        HashSet<long> indexes = [.. table.Indexes.Select(static index => index.StorageId)];
+        await foreach ((byte[] key, byte[] value) in new RowSnapshot(_store.Reads, snapshot, OwnWrites.None)
+            .ScanAsync(RowSnapshot.RangeOf(from), _cancellation).ConfigureAwait(false))
+        {
+            ReadOnlySpan<byte> rest = key.AsSpan(NamespaceKey.HeadBytes + from.Length), index = rest;
+            if (indexes.Contains(KeyEncoding.ReadInteger(ref index)))
+                yield return new StoredEntry([.. key.AsSpan(0, NamespaceKey.HeadBytes), .. to, .. rest], value);
+        }
+    }
+
+    private static long SizeOf(StoredEntry entry) => entry.Key.Length + entry.Value!.Length;
+
+    private static byte[] PrefixOf(long storage)
+    {
+        ArrayBufferWriter<byte> prefix = new(9);
+        KeyEncoding.AppendInteger(prefix, storage);
+        return prefix.WrittenSpan.ToArray();
+    }
+}
