@@ -51,6 +51,9 @@ internal abstract class BindContext
 
     public bool LocksRows { get; set; }
 
+    /// <summary>Whether the expression has no plan around it, so that a routine cannot run as a step before it.</summary>
+    public bool RefusesSteps { get; set; }
+
     /// <summary>Collects the privilege errors of the CTE that is being bound, or is null if they are thrown at once.</summary>
     public DeferredDenial? Denial { get; set; }
 

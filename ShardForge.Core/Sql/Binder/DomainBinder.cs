@@ -104,6 +104,7 @@ internal sealed class DomainBinder(BindContext plan)
     {
         Scope scope = new(outer: null);
         scope.Tables.Add(new ScopeTable("", [new ScopeColumn(plan.Layout, "value", type, TypeModifier.None)]));
+        plan.RefusesSteps = true;
         BoundExpression bound = plan.Expressions.BindCondition(SqlParser.ParseExpression(condition), scope, "CHECK");
         return scope.Subqueries.Count == 0
             ? bound : throw SqlException.NotSupported("A function that runs statements, in the check of a domain,");

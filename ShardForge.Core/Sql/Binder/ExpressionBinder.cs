@@ -85,6 +85,8 @@ internal sealed class ExpressionBinder
             ?? BindVariable(all.Qualifier, all.Position)
             ?? throw scope.Missing([.. all.Qualifier, "*"], all.Position),
         AllFields all => Bind(all.Operand, scope),
+        ParameterReference parameter when Block is not null => BindVariable([$"${parameter.Number}"], parameter.Position)
+            ?? throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${parameter.Number}", parameter.Position),
         ParameterReference parameter => BindParameter(parameter.Number, parameter.Position),
         NamedParameter parameter => BindParameter(_plan.Parameters.NumberOf(parameter.Name, parameter.Position), parameter.Position),
         StringLiteral literal => new ConstantValue(SqlTypes.Unknown, SqlValue.From(literal.Value))
@@ -134,19 +136,34 @@ internal sealed class ExpressionBinder
     /// <summary>Resolves a name as a column, then as a whole-row reference to a table, and then as a routine variable.</summary>
     private BoundExpression? BindName(ColumnReference name, Scope scope)
     {
-        BoundExpression? column = scope.TryResolve(name, _plan.Names)
-            ?? new RowBinder(_plan).TryBindWhole(name.Parts, name.Position, scope);
+        VariableConflict conflict = !name.IsStored && Block is { } block && block.Find(name.Parts, isRequired: false) is not null
+            ? block.Conflict : VariableConflict.UseColumn;
+        BoundExpression? column = conflict == VariableConflict.UseVariable ? null
+            : scope.TryResolve(name, _plan.Names) ?? new RowBinder(_plan).TryBindWhole(name.Parts, name.Position, scope);
         if (column is null)
             return name.IsStored ? null : BindVariable(name.Parts, name.Position);
-        return name is { IsStored: false, Parts: [var only] }
-            && _plan is { View: null, Parameters.Variables: { RefusesConflicts: true } variables } && variables.ContainsKey(only)
-            ? throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{only}\" is ambiguous", name.Position)
-            : column;
+        return conflict == VariableConflict.UseColumn ? column
+            : throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{string.Join('.', name.Parts)}\" is ambiguous", name.Position)
+            {
+                Detail = "It could refer to either a PL/pgSQL variable or a table column.",
+            };
     }
+
+    private IVariableScope? Block => _plan is { View: null, IsInStoredText: false } ? _plan.Parameters.Variables?.Block : null;
 
     private BoundExpression? BindVariable(IReadOnlyList<string> parts, int position)
     {
-        if (_plan.Parameters.Variables is not { } variables || parts.Count == 0)
+        if (parts.Count == 0 || (Block?.Find(parts, isRequired: true) ?? FindParameter(parts, position)) is not (int number, int length))
+            return null;
+        BoundExpression value = BindParameter(number, position);
+        for (int i = length; i < parts.Count; i++)
+            value = new RowBinder(_plan).BindField(value, parts[i], position, offset: 2 * i);
+        return value;
+    }
+
+    private (int Number, int Parts)? FindParameter(IReadOnlyList<string> parts, int position)
+    {
+        if (_plan.Parameters.Variables is not { } variables)
             return null;
         int first = parts.Count > 1 && parts[0] == variables.Qualifier && variables.ContainsKey(parts[1]) ? 1 : 0;
         if (!variables.TryGetValue(parts[first], out int number))
@@ -155,10 +172,7 @@ internal sealed class ExpressionBinder
             _plan.Names?.Parameters[position] = number;
         else if (first > 0)
             _plan.Names?.RoutineNames.Add(position);
-        BoundExpression value = BindParameter(number, position);
-        for (int i = first + 1; i < parts.Count; i++)
-            value = new RowBinder(_plan).BindField(value, parts[i], position, offset: 2 * i);
-        return value;
+        return (number, first + 1);
     }
 
     private BoundExpression BindParameter(int number, int position)

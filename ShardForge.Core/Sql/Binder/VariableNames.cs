@@ -12,13 +12,29 @@ internal sealed class VariableNames() : Dictionary<string, int>(StringComparer.O
     /// <summary>Whether the body's names were resolved when the routine was created, as in BEGIN ATOMIC and RETURN.</summary>
     public bool IsOfStoredBody { get; init; }
 
-    /// <summary>
-    /// Whether a name that is both a column and a variable is an error, as in PL/pgSQL. In a SQL function the column wins.
-    /// </summary>
-    public bool RefusesConflicts { get; init; }
+    /// <summary>The variables of PL/pgSQL, which are nested and so are not in this dictionary. Null for a routine in SQL.</summary>
+    public IVariableScope? Block { get; init; }
 
     /// <summary>
     /// Whether the variables are read from the row's slots, because the expression is evaluated directly and not as a statement.
     /// </summary>
     public bool AreInRow { get; init; }
+}
+
+/// <summary>What a name means that is both a column and a variable of PL/pgSQL. In a routine in SQL it means the column.</summary>
+internal enum VariableConflict
+{
+    Error,
+    UseVariable,
+    UseColumn,
+}
+
+/// <summary>The variables that a statement in a PL/pgSQL block can see.</summary>
+internal interface IVariableScope
+{
+    VariableConflict Conflict { get; }
+
+    /// <summary>Returns the parameter number of the variable that a name starts with, and how many parts of the name that takes.</summary>
+    /// <remarks>If the rest of the name is no field of the variable, the result is null, or an error if it is required.</remarks>
+    (int Number, int Parts)? Find(IReadOnlyList<string> name, bool isRequired);
 }

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
@@ -13,10 +14,18 @@ internal sealed record RoutineParameter(string Name, ParameterMode Mode, uint Ty
     public bool IsOutput => Mode is ParameterMode.Out or ParameterMode.InOut or ParameterMode.Table;
 }
 
+/// <summary>A SET clause of a routine.</summary>
+internal sealed record RoutineSetting(string Name, string Value);
+
 /// <summary>A user-defined function or procedure. Types are stored as OIDs, because a table's row type changes with the table.</summary>
 internal sealed record Routine(long Id, string Schema, string Name) : SchemaObject(Id, Schema, Name)
 {
+    public const string Plpgsql = "plpgsql";
+
     public bool IsProcedure { get; init; }
+
+    /// <summary>Whether the body is in PL/pgSQL and not in SQL.</summary>
+    public bool IsProcedural { get; init; }
 
     public required IReadOnlyList<RoutineParameter> Parameters { get; init; }
 
@@ -37,6 +46,14 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
 
     /// <summary>The schemas of the routine's SET search_path, or null to use the caller's search path.</summary>
     public IReadOnlyList<string>? SearchPath { get; init; }
+
+    /// <summary>All SET clauses in their order if any is for another setting than <c>search_path</c>, and otherwise none.</summary>
+    public IReadOnlyList<RoutineSetting> Settings { get; init; } = [];
+
+    public IReadOnlyList<RoutineSetting> AllSettings => Settings.Count > 0 || SearchPath is null ? Settings
+        : [new RoutineSetting("search_path", string.Join(", ", SearchPath.Select(Identifiers.Quote)))];
+
+    public string Language => Extension is not null ? "c" : IsProcedural ? Plpgsql : "sql";
 
     /// <summary>
     /// The letter for <c>proparallel</c>. Like COST, ROWS and LEAKPROOF, it is shown in the catalog and has no other effect.

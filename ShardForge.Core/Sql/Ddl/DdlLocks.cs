@@ -7,6 +7,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -71,9 +72,9 @@ internal sealed class DdlLocks(DdlContext context)
                 ([alter.Name], "ALTER TABLE"),
             _ => (Enumerable.Empty<ObjectName>(), ""),
         };
-        foreach (IOpenCursor cursor in context.Schema.Session.OpenCursors.Where(static cursor => cursor.Transaction is not null))
+        foreach (long[] relations in ListRelationsInUse())
         {
-            if (names.FirstOrDefault(name => Find(name) is { } table && cursor.Relations.Contains(table)) is { } used)
+            if (names.FirstOrDefault(name => Find(name) is { } table && relations.Contains(table)) is { } used)
             {
                 throw new SqlException(SqlState.ObjectInUse,
                     $"cannot {command} \"{used.Name}\" because it is being used by active queries in this session");
@@ -92,6 +93,18 @@ internal sealed class DdlLocks(DdlContext context)
                 if (table.ForeignKeys.FirstOrDefault(key => key.Name == drop.Constraint) is { } dropped)
                     await RefusePendingEventsAsync(Catalog.GetTable(dropped.ReferencedTable), command).ConfigureAwait(false);
             }
+        }
+    }
+
+    /// <summary>Lists the relations of each open cursor, and of each statement that is calling the routine which runs this DDL.</summary>
+    private IEnumerable<long[]> ListRelationsInUse()
+    {
+        foreach (IOpenCursor cursor in context.Schema.Session.OpenCursors.Where(static cursor => cursor.Transaction is not null))
+            yield return cursor.Relations;
+        for (CallFrame? frame = context.Evaluation.Frame; frame is not null; frame = frame.Outer)
+        {
+            if (frame.Caller is IStatementAccess caller)
+                yield return Array.ConvertAll(caller.TableLocks, static each => each.Id);
         }
     }
 

@@ -27,6 +27,9 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
 
     public ISequences? Sequences { get; init; }
 
+    /// <summary>The statement's plan, or null for work without one.</summary>
+    public IStatementAccess? Access { get; init; }
+
     /// <summary>The number of slots in a row.</summary>
     public required int Width { get; init; }
 
@@ -68,6 +71,7 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
 
     private StatementRun With(IRowStore store, EvaluationContext context) => new()
     {
+        Access = Access,
         IsRowByRow = IsRowByRow,
         Parameters = Parameters,
         Context = context,
@@ -101,6 +105,7 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     /// </summary>
     public StatementRun ForAnother(IRunnablePlan plan, SqlValue[] parameters) => new()
     {
+        Access = plan,
         IsRowByRow = plan.CallsVolatileRoutine,
         Parameters = parameters,
         Context = Context,
@@ -121,6 +126,7 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     /// </summary>
     public StatementRun ForRoutine(IRunnablePlan plan, SqlValue[] parameters, EvaluationContext context) => new()
     {
+        Access = plan,
         IsRowByRow = plan.CallsVolatileRoutine,
         Parameters = parameters,
         Context = context,
@@ -148,7 +154,7 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     public ThreadPoolYield YieldIfDue(int rows = 16)
     {
         Cancellation.ThrowIfCancellationRequested();
-        return new ThreadPoolYield(waits: _turn.IsOver(rows));
+        return new ThreadPoolYield(waits: _turn.IsOver(rows) && Context.Frame?.IsSynchronous != true);
     }
 
     /// <summary>Disposes the cached state, including inputs that were not read to their end.</summary>

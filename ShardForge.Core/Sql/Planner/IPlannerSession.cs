@@ -1,5 +1,7 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner;
 
@@ -7,4 +9,7 @@ namespace ShardForge.Sql.Planner;
 internal interface IPlannerSession : IExecutorSession
 {
     StatisticsCache Statistics { get; }
+
+    /// <summary>Applies a routine's SET clauses to the session and to a context, and returns the action that ends them.</summary>
+    Action ApplySettings(Routine routine, ref EvaluationContext context);
 }

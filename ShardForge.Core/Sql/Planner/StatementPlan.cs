@@ -6,6 +6,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
@@ -40,6 +41,9 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
 
     /// <summary>Whether the statement calls a volatile user-defined routine, and so may write even if it is a query.</summary>
     public bool CallsVolatileRoutine { get; private init; }
+
+    /// <summary>Whether this is the CALL of a procedure that may commit or roll back, and so cannot be retried as a whole.</summary>
+    public bool MayEndTransaction { get; private init; }
 
     /// <summary>
     /// Whether the statement's reads must be shielded from the writes of the statement and of the functions that it calls.
@@ -113,6 +117,9 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             CallsVolatileRoutine = plan.CallsVolatileRoutine,
             ReadsWhileWriting = plan.ReadsWhileWriting || plan.ModifyingCtes.Count > 0 || plan.CallsVolatileRoutine,
             TableLocks = [.. plan.TableLocks],
+            MayEndTransaction = tag == "CALL"
+                && plan.CalledRoutines.Exists(static each => each is { IsProcedure: true, IsProcedural: true }
+                    && RoutineCall.Language.MayEndTransaction(each)),
             Estimates = plan.Estimates,
         };
         planned.FastPaths = FastPathPlanner.Choose(planned, plan);

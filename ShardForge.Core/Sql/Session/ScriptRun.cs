@@ -102,7 +102,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     private async ValueTask<StatementResult> RunBlockAsync(Do block)
     {
         session.Transaction.Begin(modes: null, isImplicit: true);
-        await new BlockRunner(session, Cancellation).RunAsync(block).ConfigureAwait(false);
+        await Plpgsql.RunBlockAsync(block, session, Cancellation).ConfigureAwait(false);
         return SessionStatements.Done("DO");
     }
 
@@ -127,6 +127,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         ScriptRun run = this;
         if (((statement as Explain)?.Statement ?? statement) is Execute execute)
             (run, index) = (_executed = session.Prepared.Open(session, execute, statement as Explain, Cancellation), 0);
+        transaction.HasOneStatement = Text.Statements.Count == 1;
         if (statement is Do block)
             return RunBlockAsync(block);
 
@@ -205,6 +206,9 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         if (_settingsBefore is { } before)
             session.Settings.Current = before;
     }
+
+    /// <summary>Leaves the undoing of settings to the transaction, because the statement turns out to need one.</summary>
+    public void KeepSettings() => _settingsBefore = null;
 
     private void EndReading()
     {

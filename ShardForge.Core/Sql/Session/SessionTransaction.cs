@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types.Times;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
@@ -12,7 +13,6 @@ namespace ShardForge.Sql.Session;
 internal sealed class SessionTransaction(StoreClient client, SqlSession session) : ITransactionBlock
 {
     private readonly List<(string Name, Action Undo)> _savepoints = [];
-    private int _openParts;
     private Action? _restoreSession;
 
     public TransactionStatus Status
@@ -33,6 +33,9 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 
     /// <summary>Whether the transaction was started without BEGIN, and so ends with the current text or batch.</summary>
     public bool IsImplicit { get; private set; }
+
+    /// <summary>Whether the running statement is alone in its text, so that a procedure may end an implicit transaction.</summary>
+    public bool HasOneStatement { get; set; }
 
     public bool IsReadOnly { get; private set; }
 
@@ -162,15 +165,13 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public void Fail()
     {
         session.Sequences.DropAhead();
-        if (Status == TransactionStatus.Idle || (IsImplicit && _openParts == 0))
+        if (Status == TransactionStatus.Idle || IsImplicit)
         {
             session.Rollback();
             return;
         }
 
         Status = TransactionStatus.Failed;
-        if (_openParts > 0)
-            return;
         if (_savepoints is [.., var last])
         {
             last.Undo();
@@ -181,29 +182,29 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         session.Locks.EndTransaction();
     }
 
-    /// <returns>The rollback action, which undoes all writes, locks and settings after this call.</returns>
-    private Action Remember(TransactionStore store)
+    /// <returns>The rollback action for advisory locks, settings, notifications, cursors and the read-only mode.</returns>
+    public Action RememberSession()
     {
-        int advisory = session.Locks.Mark();
-        return store.SetSavepoint() + store.Tables!.SetSavepoint() + (() => session.Locks.ReleaseSince(advisory)) + session.Remember();
-    }
-
-    /// <summary>Begins a subtransaction, whose failure need not fail the transaction. It lasts until
-    /// <see cref="EndSubtransaction"/>.</summary>
-    /// <returns>The action that rolls the subtransaction back, so that the transaction can continue.</returns>
-    public async ValueTask<Action> BeginSubtransactionAsync(CancellationToken cancellationToken)
-    {
-        TransactionStore store = await GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
-        Action undo = Remember(store);
-        _openParts++;
-        return () =>
+        (int advisory, bool wasReadOnly) = (session.Locks.Mark(), IsReadOnly);
+        return session.Remember() + session.Cursors.SetSavepoint() + (() =>
         {
-            undo();
-            Status = TransactionStatus.Open;
-        };
+            session.Locks.ReleaseSince(advisory);
+            IsReadOnly = wasReadOnly;
+        });
     }
 
-    public void EndSubtransaction() => _openParts--;
+    /// <summary>
+    /// Makes the transaction of an autocommit statement the session's until it ends, because a routine runs DDL or the like in it.
+    /// </summary>
+    public void Join(TransactionStore store, long begunAt)
+    {
+        if (Status != TransactionStatus.Idle)
+            return;
+        (Status, Store, Level, IsImplicit, IsUsed, HasOneStatement) = (TransactionStatus.Open, store, store.Level, true, true, false);
+        BegunAt = DateTimeOffset.UnixEpoch.AddTicks((begunAt - Timestamps.ToMicroseconds(DateTimeOffset.UnixEpoch)) * TimeSpan.TicksPerMicrosecond);
+        store.MaySkipLocks = false;
+        store.Transaction.OnEnd += () => (Status, Store, IsImplicit, IsUsed, IsReadOnly) = (TransactionStatus.Idle, null, false, false, false);
+    }
 
     /// <returns>False if the transaction had failed, and was rolled back instead.</returns>
     public async ValueTask<bool> CommitAsync(CancellationToken cancellationToken)
@@ -258,8 +259,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         RequireBlock("SAVEPOINT");
         TransactionStore store = await GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
-        bool wasReadOnly = IsReadOnly;
-        _savepoints.Add((name, Remember(store) + session.Cursors.SetSavepoint() + (() => IsReadOnly = wasReadOnly)));
+        _savepoints.Add((name, store.SetSavepoint() + store.Tables!.SetSavepoint() + RememberSession()));
     }
 
     /// <returns>What a rollback to a savepoint of the key-value view does beside undoing writes. It removes later savepoints.</returns>

@@ -14,6 +14,7 @@ using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Databases;
+using ShardForge.Sql.Session.Procedures;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -54,7 +55,14 @@ internal sealed partial class SqlSession
         StatementPlan.Create(statement, catalog, evaluation, parameters);
 
     ValueTask<SqlValue[]?> IExecutorSession.CallTriggerAsync(TriggerCall call, SqlValue[]? oldRow, SqlValue[]? newRow, StatementRun run) =>
-        throw SqlException.NotSupported("A trigger function");
+        Plpgsql.CallTriggerAsync(call, oldRow, newRow, run);
+
+    Action IPlannerSession.ApplySettings(Routine routine, ref EvaluationContext context)
+    {
+        Action restore = RoutineSettings.Apply(this, routine, context.Server!);
+        context = Renew(context, context.Server!.Catalog);
+        return restore;
+    }
 
     Task<bool> IExecutorSession.SignalAsync(ServerView server, int processId, bool terminates, CancellationToken cancellationToken) =>
         IsObserver ? throw RefuseAction(terminates ? "pg_terminate_backend" : "pg_cancel_backend")

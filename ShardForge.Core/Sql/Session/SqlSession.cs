@@ -250,6 +250,13 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             script.Dispose();
         }
 
+        if (statement is Query { IsCall: true } && script.Text.FindPlan(index) is not { MayEndTransaction: false })
+        {
+            script.KeepSettings();
+            Transaction.Begin(modes: null, isImplicit: true);
+            return await RunInTransactionAsync(script, index).ConfigureAwait(false);
+        }
+
         return await new AutocommitStatement(this, script, index).RunAsync().ConfigureAwait(false);
     }
 
@@ -505,6 +512,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             Parameters = parameters,
             Context = evaluation,
             Store = store.ViewFor(plan),
+            Access = plan,
             IsRowByRow = plan.CallsVolatileRoutine,
             Sequences = Sequences,
             Width = plan.Width,
@@ -565,9 +573,34 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     public EvaluationContext CreateContext(CatalogImage catalog)
     {
-        SettingsView view = _viewOfContext = Settings.View;
+        if (RoutineContext is { } routine)
+            return Renew(routine, catalog);
+        _viewOfContext = Settings.View;
+        return Context = BuildContext(catalog);
+    }
+
+    /// <summary>The context of the routine whose DDL or other utility statement is running, or null for a client's statement.</summary>
+    public EvaluationContext? RoutineContext { get; set; }
+
+    /// <summary>Returns a routine's context with the current settings and a catalog. It keeps its times, role and search path.</summary>
+    public EvaluationContext Renew(EvaluationContext routine, CatalogImage catalog)
+    {
+        EvaluationContext context = BuildContext(catalog).WithCancellation(routine.GetCancellation()) with
+        {
+            Frame = routine.Frame,
+            RoutinePath = routine.RoutinePath,
+            StatementStart = routine.StatementStart,
+            TransactionStart = routine.TransactionStart,
+        };
+        return routine.RunsAsOwner ? context.AsOwner(routine.Server!.User)
+            : routine.RoutinePath is { } path ? context.WithPath(path) : context;
+    }
+
+    private EvaluationContext BuildContext(CatalogImage catalog)
+    {
+        SettingsView view = Settings.View;
         long now = Timestamps.ToMicroseconds(Engine.Client.Context.TimeProvider.GetUtcNow());
-        return Context = new EvaluationContext
+        return new EvaluationContext
         {
             TimeZone = view.TimeZone,
             DateOrder = view.DateOrder,

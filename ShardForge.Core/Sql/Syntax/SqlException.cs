@@ -43,6 +43,10 @@ internal sealed class SqlException(string sqlState, string message, int position
     /// <summary>Returns the error with a CONTEXT and without its position, which refers to a text that the client did not send.</summary>
     public SqlException Within(string where) => Copy(position: 0, Detail, Where ?? where);
 
+    /// <summary>Like <see cref="Within"/>, but adds the lines of an outer call to a CONTEXT, until that is too long to be of use.</summary>
+    public SqlException Inside(string where) =>
+        Copy(position: 0, Detail, Where is null ? where : Where.Length > 16_384 ? Where : $"{Where}\n{where}");
+
     public SqlException WithoutDetail() => Copy(Position, detail: null, Where);
 
     private SqlException Copy(int position, string? detail, string? where) => new(SqlState, Message, position, InnerException)

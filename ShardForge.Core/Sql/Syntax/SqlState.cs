@@ -12,6 +12,7 @@ internal static class SqlState
     public const string InvalidGrant = "0LP01";
     public const string DiagnosticsWithoutHandler = "0Z002";
 
+    public const string CaseNotFound = "20000";
     public const string CardinalityViolation = "21000";
 
     public const string DataException = "22000";
@@ -75,6 +76,8 @@ internal static class SqlState
     public const string InvalidPassword = "28P01";
     public const string DependentObjectsStillExist = "2BP01";
 
+    public const string InvalidTransactionTermination = "2D000";
+    public const string FunctionExecutedNoReturn = "2F005";
     public const string UndefinedCursor = "34000";
     public const string ExternalRoutineError = "39000";
     public const string InvalidSavepoint = "3B001";
@@ -113,6 +116,7 @@ internal static class SqlState
     public const string DuplicateSchema = "42P06";
     public const string DuplicateTable = "42P07";
     public const string InvalidColumnReference = "42P10";
+    public const string InvalidCursorDefinition = "42P11";
     public const string InvalidFunctionDefinition = "42P13";
     public const string InvalidTableDefinition = "42P16";
     public const string InvalidObjectDefinition = "42P17";
@@ -147,6 +151,9 @@ internal static class SqlState
 
     public const string RaiseException = "P0001";
 
+    public const string NoDataFound = "P0002";
+    public const string TooManyRows = "P0003";
+    public const string AssertFailure = "P0004";
     public const string InternalError = "XX000";
     public const string DataCorrupted = "XX001";
 

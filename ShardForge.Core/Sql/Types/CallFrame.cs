@@ -1,8 +1,20 @@
 namespace ShardForge.Sql.Types;
 
-/// <summary>The state of the routine call stack: its depth, and whether all routines on it are allowed to write.</summary>
+/// <summary>One call on the stack of routines: its depth, and whether all routines up to it are allowed to write.</summary>
+/// <remarks>The members of type <see cref="object"/> belong to later stages.</remarks>
 internal sealed record CallFrame(int Depth, bool MayWrite)
 {
+    public CallFrame? Outer { get; init; }
+
+    /// <summary>The plan of the calling statement, whose tables DDL must leave alone.</summary>
+    public object? Caller { get; init; }
+
+    /// <summary>The state of the PL/pgSQL interpreter, or null for a routine in SQL.</summary>
+    public object? Routine { get; set; }
+
+    /// <summary>Whether the call is computed in the middle of an expression, and so must not yield its thread.</summary>
+    public bool IsSynchronous { get; init; }
+
     /// <summary>The number of trigger functions on the stack, which <c>pg_trigger_depth()</c> returns.</summary>
     public int TriggerDepth { get; init; }
 

@@ -11,7 +11,7 @@ internal static class MissingFeatures
     private static readonly HashSet<string> s_types =
     [
         "money", "xml", "tsvector", "tsquery", "regconfig", "regdictionary", "point", "line", "lseg", "box", "path", "polygon", "circle",
-        "macaddr", "macaddr8", "pg_lsn", "pg_snapshot", "txid_snapshot", "tid", "cid", "xid8", "refcursor", "regoper", "regoperator",
+        "macaddr", "macaddr8", "pg_lsn", "pg_snapshot", "txid_snapshot", "tid", "cid", "xid8", "regoper", "regoperator",
         "int4multirange", "int8multirange", "nummultirange", "tsmultirange", "tstzmultirange", "datemultirange", "anymultirange",
         "anycompatiblenonarray", "anycompatiblerange", "anycompatiblemultirange", "cstring", "internal",
     ];

@@ -129,6 +129,7 @@ internal static class SqlTypes
 
     public static readonly SqlType Cidr = Of("cidr", 650, 651, TypeCategory.Network, new NetworkFormat(isNetwork: true));
     public static readonly SqlType Numeric = Of("numeric", 1700, 1231, TypeCategory.Numeric, new NumericFormat());
+    public static readonly SqlType RefCursor = Of("refcursor", 1790, 2201, TypeCategory.User, new TextFormat());
     public static readonly SqlType RegClass = Of(
         "regclass", 2205, 2210, TypeCategory.Numeric, new ObjectNameFormat(NamedKind.Relation), length: 4);
     public static readonly SqlType RegType = Of(
@@ -178,7 +179,7 @@ internal static class SqlTypes
         Timestamp, TimestampTz, Interval, TimeTz, Bit, VarBit, Numeric, RegClass, RegType, Uuid, Jsonb, JsonPath, RegNamespace, RegRole,
         RegProcedure, RegCollation, Int2Vector, OidVector, NodeTree, AclItem,
         Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr,
-        Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
+        RefCursor, Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
     ];
 
     public static IReadOnlyList<SqlType> WithArrays { get; } = [.. All, .. Arrays()];
@@ -196,14 +197,14 @@ internal static class SqlTypes
     /// <summary>
     /// Returns a type that equals <see cref="Record"/> but has known fields, so that the binder can resolve field selections.
     /// </summary>
-    public static SqlType RecordOf(IReadOnlyList<TypeField> fields) => new()
+    public static SqlType RecordOf(IReadOnlyList<TypeField> fields, RecordFormat? format = null) => new()
     {
         Name = Record.Name,
         Oid = Record.Oid,
         ArrayOid = Record.ArrayOid,
         DisplayName = Record.DisplayName,
         Category = Record.Category,
-        Format = Record.Format,
+        Format = format ?? Record.Format,
         Fields = fields,
     };
 

@@ -12,6 +12,9 @@ internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) 
 
     public ICatalogSession Session { get; } = session;
 
+    /// <summary>The session's settings when the statement's context was made.</summary>
+    public SettingsView Settings { get; private init; } = session.Settings.View;
+
     /// <summary>The role that the statement runs as.</summary>
     public Role User
     {
@@ -51,12 +54,13 @@ internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) 
     public T SessionAs<T>()
         where T : class, ICatalogSession => (T)Session;
 
-    public ServerView As(Role role) => new(Catalog, Session) { User = role };
+    public ServerView As(Role role) => new(Catalog, Session) { User = role, Settings = Settings };
 
-    public ServerView With(CatalogImage other) => new(other, Session) { User = User };
+    public ServerView With(CatalogImage other) => new(other, Session) { User = User, Settings = Settings };
 
     /// <summary>See <see cref="CatalogObjects.LimitTo"/>.</summary>
-    public ServerView LimitTo(IEnumerable<uint> oids) => new(Catalog, Session) { User = User, Objects = Catalog.Objects.LimitTo(oids) };
+    public ServerView LimitTo(IEnumerable<uint> oids) =>
+        new(Catalog, Session) { User = User, Settings = Settings, Objects = Catalog.Objects.LimitTo(oids) };
 
     bool IEvaluationServer.HasSchema(string name) => Catalog.HasSchema(name);
 

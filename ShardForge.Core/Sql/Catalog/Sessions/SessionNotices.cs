@@ -17,11 +17,13 @@ internal sealed class SessionNotices(SessionSettings settings)
     /// <summary>
     /// Buffers a notice, subject to <c>client_min_messages</c>. <paramref name="severity"/> is DEBUG, LOG, INFO, NOTICE or WARNING.
     /// </summary>
-    public void Add(string severity, string sqlState, string message)
+    public void Add(string severity, string sqlState, string message) => Add(new ShardForgeNotice(severity, sqlState, message));
+
+    public void Add(ShardForgeNotice notice)
     {
-        if (Receiver is null || (severity != "INFO" && RankOf(severity) < RankOf(settings.Get("client_min_messages"))))
+        if (Receiver is null || (notice.Severity != "INFO" && RankOf(notice.Severity) < RankOf(settings.Get("client_min_messages"))))
             return;
-        (_waiting ??= []).Add(new ShardForgeNotice(severity, sqlState, message));
+        (_waiting ??= []).Add(notice);
         if (_waiting.Count == WaitingMax)
             Deliver();
     }

@@ -307,6 +307,9 @@ internal sealed record SettingsView(
 
     public DateStyle DateStyle { get; private init; }
 
+    /// <summary>The value of <c>plpgsql.variable_conflict</c>, or null if it was never set.</summary>
+    public string? VariableConflict { get; private init; }
+
     public FastPaths DisabledFastPaths { get; private init; }
 
     private string[] FindPath(CatalogImage catalog) =>
@@ -350,6 +353,7 @@ internal sealed record SettingsView(
             path, ParseTime(values, "statement_timeout"))
         {
             DateStyle = Enum.Parse<DateStyle>(dateStyle.Split(',')[0], ignoreCase: true),
+            VariableConflict = values.GetValueOrDefault("plpgsql.variable_conflict"),
             DisabledFastPaths = disabled,
             DefaultLevel = SettingParser.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",

@@ -14,4 +14,10 @@ public sealed class ShardForgeNotice
 
     /// <summary>The message text, without the severity and code.</summary>
     public string Message { get; }
+
+    /// <summary>A secondary message with more detail, or null if there is none.</summary>
+    public string? Detail { get; internal init; }
+
+    /// <summary>A suggestion of what to do, or null if there is none.</summary>
+    public string? Hint { get; internal init; }
 }

@@ -160,7 +160,7 @@ internal sealed class ObjectRunner(DdlContext context)
                 new ViewBuilder(context).Alter(target.Relation!, action);
                 break;
             case (Routine routine, SetOptions set):
-                new RoutineDefinitions(context).Alter(routine, set.Options);
+                await new RoutineDefinitions(context).AlterAsync(routine, set.Options).ConfigureAwait(false);
                 break;
             case (UserType { Kind: UserTypeKind.Domain } domain, var action) when alter.Kind == ObjectKind.Domain:
                 await new DomainDefinitions(context).AlterAsync(domain, action).ConfigureAwait(false);

@@ -1,4 +1,5 @@
 using System.Globalization;
+using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -32,6 +33,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
     public async ValueTask CreateAsync(CreateRoutine create)
     {
         Routine routine = Build(create);
+        await RequireFeaturesAsync(routine).ConfigureAwait(false);
         Routine? old = FindSame(context.Catalog, routine);
         if (old is not null)
             CheckReplacement(create.IsReplaced ? old : throw Duplicate(routine), routine);
@@ -57,6 +59,17 @@ internal sealed class RoutineDefinitions(DdlContext context)
             StoredTexts.Verify(context, after, TextUsers.Reaching(context.Catalog, routine.Id, routine.Name));
     }
 
+    // An older node would take the body for SQL, ignore the settings, or not know the type.
+    private async ValueTask RequireFeaturesAsync(Routine routine)
+    {
+        if (routine.IsProcedural || routine.Settings.Count > 0
+            || routine.Parameters.Select(static each => each.Type).Append(routine.Result).Contains(SqlTypes.RefCursor.Oid))
+        {
+            await context.Store.Client.Context.Features.RequireAsync(
+                FeatureLevels.Locks, context.Cancellation, "A routine with PL/pgSQL, a SET clause or a cursor").ConfigureAwait(false);
+        }
+    }
+
     // Whoever calls the routine needs no privilege on the schemas of its types and functions, so its author does.
     private string BindBody(Routine routine)
     {
@@ -68,6 +81,12 @@ internal sealed class RoutineDefinitions(DdlContext context)
 
     private static void CheckBody(Routine routine, SqlType[]? inputs, DdlContext after)
     {
+        if (routine.IsProcedural)
+        {
+            RoutineCall.Language.Check(routine, after.Catalog, RoutinePlan.Enter(routine, after.Evaluation));
+            return;
+        }
+
         try
         {
             RoutinePlan.Parse(routine);
@@ -85,9 +104,12 @@ internal sealed class RoutineDefinitions(DdlContext context)
     {
         string language = create.Options.FirstOrDefault(static option => option.Name == "language")?.Value
             ?? (create.BodyKind == RoutineBodyKind.Text ? throw Invalid("no language specified") : "sql");
-        if (language != "sql")
+        bool isProcedural = language == Routine.Plpgsql;
+        if (isProcedural && create.BodyKind != RoutineBodyKind.Text)
+            throw Invalid("inline SQL function body only valid for language SQL");
+        if (language != "sql" && !isProcedural)
         {
-            throw language is "plpgsql" or "c" or "internal"
+            throw language is "c" or "internal"
                 ? SqlException.NotSupported($"A function or procedure in language {language}", create.Position)
                 : new SqlException(SqlState.UndefinedObject, $"language \"{language}\" does not exist");
         }
@@ -96,12 +118,13 @@ internal sealed class RoutineDefinitions(DdlContext context)
             throw new SqlException(SqlState.TooManyArguments, $"functions cannot have more than {ParametersMax} arguments");
         List<RoutineParameter> parameters = [];
         foreach (ParameterDefinition parameter in create.Parameters)
-            parameters.Add(BuildParameter(parameter, parameters));
+            parameters.Add(BuildParameter(parameter, parameters, isProcedural));
         Routine routine = new(Id: 0, context.SchemaOf(create.Name), create.Name.Name)
         {
             IsProcedure = create.IsProcedure,
+            IsProcedural = isProcedural,
             Parameters = parameters,
-            Result = BuildResult(create, parameters).Oid,
+            Result = BuildResult(create, parameters, isProcedural).Oid,
             ReturnsSet = create.Result?.IsSetOf ?? parameters.Exists(static each => each.Mode == ParameterMode.Table),
             Body = create.Body ?? throw Invalid("no function body specified"),
             BodyKind = create.BodyKind,
@@ -109,16 +132,18 @@ internal sealed class RoutineDefinitions(DdlContext context)
         return create.Options.Where(static option => option.Name is not ("as" or "language")).Aggregate(routine, Apply);
     }
 
-    private RoutineParameter BuildParameter(ParameterDefinition written, List<RoutineParameter> before)
+    private RoutineParameter BuildParameter(ParameterDefinition written, List<RoutineParameter> before, bool isProcedural)
     {
         SqlType type = Authorization.CheckType(context.Evaluation, _plan.Types.Resolve(written.Type));
         RoutineParameter parameter =
             new(written.Name, written.Mode, type.Oid, written.Default is null ? null : context.Write(written.Default, [], type));
+        bool isPseudo = (type.IsPseudo && !PolymorphicTypes.Is(type)) || type == SqlTypes.Unknown;
+        if (isProcedural && isPseudo && type != SqlTypes.Record)
+            throw new SqlException(SqlState.FeatureNotSupported, $"PL/pgSQL functions cannot accept type {type}");
         string? fault = parameter switch
         {
             _ when written.Type.IsSetOf => "functions cannot accept set arguments",
-            { IsInput: true } when (type.IsPseudo && !PolymorphicTypes.Is(type)) || type == SqlTypes.Unknown =>
-                $"SQL functions cannot have arguments of type {type}",
+            { IsInput: true } when isPseudo && !isProcedural => $"SQL functions cannot have arguments of type {type}",
             { IsInput: true } when before.Exists(static each => each.Mode == ParameterMode.Variadic) =>
                 "VARIADIC parameter must be the last input parameter",
             { Mode: ParameterMode.Variadic } when PolymorphicTypes.ElementOf(type) == type => "VARIADIC parameter must be an array",
@@ -136,10 +161,18 @@ internal sealed class RoutineDefinitions(DdlContext context)
             other.Name == parameter.Name && ((other.IsInput && parameter.IsInput) || (other.IsOutput && parameter.IsOutput));
     }
 
-    private SqlType BuildResult(CreateRoutine create, List<RoutineParameter> parameters)
+    private SqlType BuildResult(CreateRoutine create, List<RoutineParameter> parameters, bool isProcedural)
     {
-        if (create.Result is { Name.Name: "trigger" or "event_trigger" })
-            throw Invalid("SQL functions cannot return type trigger");
+        if (create.Result is { Name: { Schema: null or "pg_catalog", Name: ("trigger" or "event_trigger") and string name } })
+        {
+            if (!isProcedural)
+                throw Invalid($"SQL functions cannot return type {name}");
+            if (name != "trigger")
+                throw SqlException.NotSupported("An event trigger function", create.Position);
+            if (parameters.Count > 0)
+                throw Invalid("trigger functions cannot have declared arguments");
+        }
+
         SqlType[] outputs = [.. parameters.Where(static each => each.IsOutput).Select(each => context.Catalog.Types.Get(each.Type))];
         SqlType? implied = outputs switch
         {
@@ -153,7 +186,11 @@ internal sealed class RoutineDefinitions(DdlContext context)
         if (implied is not null && result != implied)
             throw Invalid($"function result type must be {implied} because of OUT parameters");
         if (result == SqlTypes.Any || result == SqlTypes.Unknown)
-            throw Invalid($"SQL functions cannot return type {result}");
+        {
+            throw isProcedural ? new SqlException(SqlState.FeatureNotSupported, $"PL/pgSQL functions cannot return type {result}")
+                : Invalid($"SQL functions cannot return type {result}");
+        }
+
         SqlType[] open = [.. parameters.Where(static each => each.IsInput).Select(each => context.Catalog.Types.Get(each.Type))
             .Where(PolymorphicTypes.Is)];
         return outputs.Append(result).Where(PolymorphicTypes.Is).All(type => open.Any(input => PolymorphicTypes.Determines(input, type)))
@@ -161,12 +198,37 @@ internal sealed class RoutineDefinitions(DdlContext context)
             : throw Invalid("cannot determine result data type");
     }
 
-    public void Alter(Routine routine, IReadOnlyList<OptionItem> options) => context.Change.Put(options.Aggregate(routine, Apply));
+    public async ValueTask AlterAsync(Routine routine, IReadOnlyList<OptionItem> options)
+    {
+        routine = options.Aggregate(routine, Apply);
+        await RequireFeaturesAsync(routine).ConfigureAwait(false);
+        context.Change.Put(routine);
+    }
+
+    private Routine ApplySetting(Routine routine, OptionItem option)
+    {
+        if (option.Value is not { } written)
+            return routine with { SearchPath = null, Settings = [] };
+        (string name, ServerView server) = (SessionSettings.ProperName(written), context.Evaluation.Server!);
+        SessionSettings.RequireMaySet(server.User, name);
+        IReadOnlyList<string> values = option.Name == "set" ? option.Values
+            : name == "search_path" ? context.Evaluation.RoutinePath ?? server.Settings.SearchPath : [server.Session.Settings.Get(name)];
+        if (values.Count > 0 && name != "search_path" && !SessionSettings.IsIdentity(name))
+            new SessionSettings().Set(name, values, isLocal: false);
+        RoutineSetting setting = new(name, string.Join(", ", name == "search_path" ? values.Select(Identifiers.Quote) : values));
+        RoutineSetting[] all = [.. routine.AllSettings.Append(setting).DistinctBy(static each => each.Name)
+            .Where(each => each.Name != name || values.Count > 0).Select(each => each.Name == name ? setting : each)];
+        return routine with
+        {
+            SearchPath = name != "search_path" ? routine.SearchPath : values.Count == 0 ? null : values,
+            Settings = all is [{ Name: "search_path" }] ? [] : all,
+        };
+    }
 
     private Routine Apply(Routine routine, OptionItem option) => option.Name switch
     {
         "security" => routine with { IsSecurityDefiner = option.Value == "definer" },
-        "search_path" => routine with { SearchPath = option.Values.Count == 0 ? null : option.Values },
+        "set" or "set from current" => ApplySetting(routine, option),
         _ when routine.IsProcedure => throw Invalid("invalid attribute in procedure definition"),
         "volatility" => routine with { Volatility = Enum.Parse<Volatility>(option.Value!, ignoreCase: true) },
         "strict" => routine with { IsStrict = option.Value == "true" },

@@ -15,6 +15,7 @@ internal static class RoutineRelations
 {
     private const uint LanguageC = 13;
     private const uint LanguageSql = 14;
+    private const uint LanguagePlpgsql = 13_563;
 
     /// <summary>A routine's row. In relations that list parameters, <paramref name="Index"/> selects the parameter.</summary>
     private sealed record Entry(Routine Routine, CatalogImage Catalog, int Index = 0)
@@ -39,7 +40,8 @@ internal static class RoutineRelations
             ["proname"] = static entry => Text(entry.Routine.Name),
             ["pronamespace"] = static entry => Number(entry.Catalog.Objects.FindSchema(entry.Routine.Schema)!.Oid),
             ["proowner"] = static entry => Number(entry.Catalog.Security.OwnerOf(entry.Routine.Oid)),
-            ["prolang"] = static entry => Number(entry.Routine.Extension is null ? LanguageSql : LanguageC),
+            ["prolang"] = static entry =>
+                Number(entry.Routine.Extension is not null ? LanguageC : entry.Routine.IsProcedural ? LanguagePlpgsql : LanguageSql),
             ["procost"] = static entry => SqlValue.From(entry.Routine.Cost),
             ["prorows"] = static entry => SqlValue.From(entry.Routine.ReturnsSet ? entry.Routine.Rows : 0),
             ["provariadic"] = static entry => Number(entry.Routine.Parameters.Where(static each => each.Mode == ParameterMode.Variadic)
@@ -63,8 +65,8 @@ internal static class RoutineRelations
                 entry.List(SqlTypes.Text, static each => each.Name.Length > 0, static each => Text(each.Name)),
             ["prosrc"] = static entry => Text(entry.Routine.BodyKind == RoutineBodyKind.Text ? entry.Routine.Body : ""),
             ["prosqlbody"] = static entry => Text(entry.Routine.BodyKind == RoutineBodyKind.Text ? null : entry.Routine.Body),
-            ["proconfig"] = static entry => entry.Routine.SearchPath is { } path
-                ? Cell.Array(SqlTypes.Text, [Text("search_path=" + string.Join(", ", path.Select(Identifiers.Quote)))]) : SqlValue.Null,
+            ["proconfig"] = static entry => entry.Routine.AllSettings is [_, ..] settings
+                ? Cell.Array(SqlTypes.Text, settings.Select(static each => Text($"{each.Name}={each.Value}"))) : SqlValue.Null,
             ["proacl"] = static entry => AccessList.ToValue(entry.Catalog.Security.GrantsOn(entry.Routine.Oid), entry.Catalog.Security),
         },
         ["information_schema.routines"] = new SystemRows<Entry>(UsableRoutinesOf)
@@ -77,9 +79,9 @@ internal static class RoutineRelations
             ["data_type"] = static entry => entry.Result is { } result ? TypeFacts.NameOf(result) : SqlValue.Null,
             ["type_udt_schema"] = static entry => Text(entry.Result?.Schema),
             ["type_udt_name"] = static entry => Text(entry.Result?.Name),
-            ["routine_body"] = static entry => Text(entry.Routine.Extension is null ? "SQL" : "EXTERNAL"),
+            ["routine_body"] = static entry => Text(entry.Routine.Language == "sql" ? "SQL" : "EXTERNAL"),
             ["routine_definition"] = static entry => Text(entry.Routine.BodyKind == RoutineBodyKind.Text ? entry.Routine.Body : ""),
-            ["external_language"] = static entry => Text(entry.Routine.Extension is null ? "SQL" : "C"),
+            ["external_language"] = static entry => Text(entry.Routine.Language.ToUpperInvariant()),
             ["parameter_style"] = static _ => Text("GENERAL"),
             ["is_deterministic"] = static entry => Word(entry.Routine.Volatility == Volatility.Immutable),
             ["sql_data_access"] = static _ => Text("MODIFIES"),

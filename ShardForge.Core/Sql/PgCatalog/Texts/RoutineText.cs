@@ -69,7 +69,7 @@ internal sealed class RoutineText(Routine routine, EvaluationContext context)
         [
             $"CREATE OR REPLACE {routine.KindName.ToUpperInvariant()} {name}({Arguments(withDefaults: true)})",
             routine.IsProcedure ? "" : $" RETURNS {Result()}",
-            routine.Extension is null ? " LANGUAGE sql" : " LANGUAGE c",
+            $" LANGUAGE {routine.Language}",
             string.Concat(
                 routine.Volatility == Volatility.Volatile ? "" : $" {routine.Volatility}".ToUpperInvariant(),
                 routine.Parallel switch { 's' => " PARALLEL SAFE", 'r' => " PARALLEL RESTRICTED", _ => "" },
@@ -77,8 +77,9 @@ internal sealed class RoutineText(Routine routine, EvaluationContext context)
                 routine.IsLeakproof ? " LEAKPROOF" : "",
                 routine.Cost == 100 ? "" : " COST " + routine.Cost.ToString(CultureInfo.InvariantCulture),
                 routine.Rows == 1_000 ? "" : " ROWS " + routine.Rows.ToString(CultureInfo.InvariantCulture)),
-            routine.SearchPath is { } path ? " SET search_path TO "
-                + string.Join(", ", path.Select(static each => ExpressionText.Write(new StringLiteral(0, each)))) : "",
+            .. routine.AllSettings.Select(setting => $" SET {Identifiers.Quote(setting.Name)} TO " + string.Join(", ",
+                (setting.Name == "search_path" ? routine.SearchPath! : [setting.Value])
+                    .Select(static each => ExpressionText.Write(new StringLiteral(0, each))))),
             StandardBody() ?? $"AS {quote}${routine.Body}{quote}$",
         ];
         return string.Concat(lines.Where(static line => line.Length > 0).Select(static line => line + "\n"));

@@ -38,6 +38,8 @@ internal static class ErrorMessages
         Write(writer, 'V', notice.Severity);
         Write(writer, 'C', notice.SqlState);
         Write(writer, 'M', notice.Message);
+        Write(writer, 'D', notice.Detail);
+        Write(writer, 'H', notice.Hint);
         writer.WriteByte(0);
         writer.End();
     }

@@ -14,8 +14,8 @@ internal sealed record BoundRoutine(BoundExpression Value, RoutineInstance? Inst
 
 /// <summary>Binds calls of user-defined functions and procedures.</summary>
 /// <remarks>
-/// A body that is a single expression is inlined, and evaluated like a built-in function. Any other body may wait for the store, so it runs
-/// like a subquery: in a plan step before the expression that needs its value.
+/// A body that is a single expression is inlined, and evaluated like a built-in function. So is an immutable function that uses
+/// no table. Any other body may wait for the store, so it runs like a subquery: in a plan step before the expression that needs its value.
 /// </remarks>
 internal sealed class RoutineBinder(PlanContext plan)
 {
@@ -64,12 +64,15 @@ internal sealed class RoutineBinder(PlanContext plan)
         Routine routine = instance.Routine;
         if (routine.Extension is not null)
             return ExtensionCalls.Bind(plan.Catalog, instance, inputs);
-        if (GetExpression(instance) is not { } value)
+        BoundExpression? value = GetExpression(instance);
+        if (value is null && (routine.ReturnsSet || (routine.Volatility != Volatility.Immutable && !plan.RefusesSteps)
+            || !SelfContainedRoutines.Include(routine, plan)))
             return null;
-        FunctionBody body = Compute;
+        CatalogImage catalog = plan.Catalog;
+        FunctionBody body = value is not null ? Compute : (arguments, context) => RoutineCall.Compute(instance, catalog, [.. arguments], context);
 
         // VOLATILE is only the default, so an inlined body without volatile parts is treated as STABLE.
-        bool isStable = routine.Volatility == Volatility.Volatile && !VolatilityCheck.IsVolatile(value);
+        bool isStable = routine.Volatility == Volatility.Volatile && value is not null && !VolatilityCheck.IsVolatile(value);
         SqlFunction function = new()
         {
             Name = routine.Name,
@@ -95,7 +98,8 @@ internal sealed class RoutineBinder(PlanContext plan)
         string key = RoutinePlan.KeyOf(instance, plan.Evaluation);
         if (!plan.FunctionBodies.TryAdd(key, null))
             return plan.FunctionBodies[key];
-        bool isPlain = instance is { Routine: { IsProcedure: false, ReturnsSet: false, IsSecurityDefiner: false }, Result.IsPseudo: false };
+        bool isPlain = !instance.Result.IsPseudo
+            && instance.Routine is { IsProcedure: false, IsProcedural: false, ReturnsSet: false, IsSecurityDefiner: false, Settings: [] };
         return plan.FunctionBodies[key] = isPlain ? BindExpression(instance) : null;
     }
 
@@ -125,7 +129,7 @@ internal sealed class RoutineBinder(PlanContext plan)
         plan.CallsVolatileRoutine |= instance.Routine.Volatility == Volatility.Volatile;
         SqlType type = instance.Routine.ReturnsSet ? instance.Result.Base.Array : instance.Result;
         int slot = plan.Layout.Allocate();
-        RoutineCallNode node = new(instance, inputs, slot);
+        RoutineCallNode node = new(instance, plan.Catalog, inputs, slot);
         bool isCorrelated = instance.Routine.Volatility == Volatility.Volatile
             || inputs.Any(static input => SlotFinder.Any(input, static _ => true) || VolatilityCheck.IsVolatile(input));
         QueryPlan query = new(node, [new OutputColumn(instance.Routine.Name, new SlotValue(type, TypeModifier.None, slot))], isCorrelated);

@@ -33,7 +33,8 @@ internal static class ObjectTables
         ("result", SqlTypes.Oid), ("returns_set", SqlTypes.Boolean), ("body", SqlTypes.Text), ("body_kind", SqlTypes.Int2),
         ("volatility", SqlTypes.Int2), ("is_strict", SqlTypes.Boolean), ("is_security_definer", SqlTypes.Boolean),
         ("search_path", SqlTypes.Text.Array), ("parallel", SqlTypes.Int2), ("cost", SqlTypes.Float8), ("rows", SqlTypes.Float8),
-        ("is_leakproof", SqlTypes.Boolean), ("extension", SqlTypes.Text));
+        ("is_leakproof", SqlTypes.Boolean), ("extension", SqlTypes.Text),
+        ("is_procedural", SqlTypes.Boolean), ("settings", ListOf(SqlTypes.Text, SqlTypes.Text)));
 
     public static readonly Table Extensions = Define(42, "extensions");
 
@@ -64,7 +65,9 @@ internal static class ObjectTables
             Number(routine.Result), Flag(routine.ReturnsSet), Text(routine.Body), Number((long)routine.BodyKind),
             Number((long)routine.Volatility), Flag(routine.IsStrict), Flag(routine.IsSecurityDefiner),
             routine.SearchPath is { } path ? Cell.Array(SqlTypes.Text, path.Select(Text)) : SqlValue.Null, Number(routine.Parallel),
-            SqlValue.From(routine.Cost), SqlValue.From(routine.Rows), Flag(routine.IsLeakproof), Text(routine.Extension)),
+            SqlValue.From(routine.Cost), SqlValue.From(routine.Rows), Flag(routine.IsLeakproof), Text(routine.Extension),
+            routine.IsProcedural ? Flag(true) : SqlValue.Null,
+            routine.Settings.Count == 0 ? SqlValue.Null : Pack(routine.Settings, static each => [Text(each.Name), Text(each.Value)])),
         _ => Row(Extensions, defined),
     };
 
@@ -98,6 +101,8 @@ internal static class ObjectTables
         Rows = row[15].Float,
         IsLeakproof = row[16].Boolean,
         Extension = TextOf(row[17]),
+        IsProcedural = !row[18].IsNull,
+        Settings = row[19].IsNull ? [] : Unpack(row[19], static each => new RoutineSetting(each[0].Text, each[1].Text)),
     };
 
     public static StoredEntry RowOfTemporarySchema(string schema, Guid lease) =>

@@ -91,7 +91,7 @@ internal sealed class TransactionStore : StoreView
     public bool ReadsPast { get; init; }
 
     /// <summary>Whether this is the first attempt of an autocommit statement, which may skip row locks if its plan allows (R52).</summary>
-    public bool MaySkipLocks { get; init; }
+    public bool MaySkipLocks { get; set; }
 
     public bool SkipsLocks { get; private set; }
 

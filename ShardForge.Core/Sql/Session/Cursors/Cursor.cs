@@ -36,6 +36,9 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     /// <summary>Whether the transaction was rolled back to a savepoint that is older than the cursor.</summary>
     public bool IsRolledBack { get; set; }
 
+    /// <summary>Whether a FOR loop of PL/pgSQL is reading the cursor, which then cannot be closed.</summary>
+    public bool IsPinned { get; set; }
+
     public bool CanScroll => canScroll != false;
 
     public required string Name { get; init; }
@@ -86,6 +89,13 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
         return Counted(await MoveToAsync(Advance(from, count), cancellationToken).ConfigureAwait(false));
 
         static (List<SqlValue[]>, long) Counted(List<SqlValue[]> rows) => (rows, rows.Count);
+    }
+
+    /// <summary>Reads all remaining rows, and lets the cursor outlive its transaction.</summary>
+    public async ValueTask HoldAsync(CancellationToken cancellationToken)
+    {
+        await source.HoldAsync(cancellationToken).ConfigureAwait(false);
+        Transaction = null;
     }
 
     public SqlValue[] Show(SqlValue[] row) => Table is null ? row : row[..Columns.Count];

@@ -10,6 +10,7 @@ namespace ShardForge.Sql.Session.Cursors;
 internal sealed class CursorList(SessionTransaction transaction)
 {
     private readonly Dictionary<string, Cursor> _cursors = new(StringComparer.Ordinal);
+    private long _nameCount;
 
     public void CheckNew(DeclareCursor declare)
     {
@@ -35,6 +36,19 @@ internal sealed class CursorList(SessionTransaction transaction)
         }
     }
 
+    /// <summary>Returns a name for a cursor that PL/pgSQL opens without one.</summary>
+    public string TakeName()
+    {
+        string name;
+        do
+            name = $"<unnamed portal {++_nameCount}>";
+        while (_cursors.ContainsKey(name));
+        return name;
+    }
+
+    /// <summary>Counts a FOR loop over a query, which in PostgreSQL uses up a name.</summary>
+    public void SkipName() => _nameCount++;
+
     public void Add(Cursor cursor) => _cursors.Add(cursor.Name, cursor);
 
     /// <returns>The rollback action, which ends all cursors that were declared after this call.</returns>
@@ -49,7 +63,7 @@ internal sealed class CursorList(SessionTransaction transaction)
     }
 
     public Cursor? Find(string name) => _cursors.TryGetValue(name, out Cursor? cursor) && !cursor.IsRolledBack
-        && (cursor.Transaction is null || cursor.Transaction == transaction.Store) ? cursor : null;
+        && (cursor.Transaction is not { } own || own == transaction.Store || (transaction.Store is null && own.Transaction.IsOpen)) ? cursor : null;
 
     public Cursor Get(string name) =>
         Find(name) ?? throw new SqlException(SqlState.UndefinedCursor, $"cursor \"{name}\" does not exist");
@@ -75,14 +89,18 @@ internal sealed class CursorList(SessionTransaction transaction)
         if (name is not null)
         {
             Cursor cursor = Get(name);
+            if (cursor.IsPinned)
+                throw new SqlException(SqlState.InvalidCursorState, $"cannot drop pinned portal \"{name}\"");
             _cursors.Remove(name);
             await cursor.DisposeAsync().ConfigureAwait(false);
             return;
         }
 
-        foreach (Cursor cursor in _cursors.Values)
+        foreach (Cursor cursor in _cursors.Values.Where(static cursor => !cursor.IsPinned).ToArray())
+        {
+            _cursors.Remove(cursor.Name);
             await cursor.DisposeAsync().ConfigureAwait(false);
-        _cursors.Clear();
+        }
     }
 
     /// <summary>Closes the transaction's cursors just before it ends. WITH HOLD cursors survive a commit.</summary>

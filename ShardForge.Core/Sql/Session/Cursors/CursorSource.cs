@@ -18,9 +18,14 @@ internal sealed class CursorSource : IAsyncDisposable
     private long _heldPosition;
 
     public CursorSource(StatementPlan plan, Func<CancellationToken, StatementRun> createRun)
+        : this(createRun, run => ResultRows.ReadAsync(plan, run))
+    {
+    }
+
+    public CursorSource(Func<CancellationToken, StatementRun> createRun, Func<StatementRun, IAsyncEnumerable<List<SqlValue[]>>> read)
     {
         _run = createRun(_stop.Token);
-        _batches = ResultRows.ReadAsync(plan, _run).GetAsyncEnumerator(CancellationToken.None);
+        _batches = read(_run).GetAsyncEnumerator(CancellationToken.None);
     }
 
     public StatementMemory Memory => _run.Memory;
@@ -49,6 +54,8 @@ internal sealed class CursorSource : IAsyncDisposable
     /// <exception cref="SqlException">The query has failed.</exception>
     public async ValueTask HoldAsync(CancellationToken cancellationToken)
     {
+        if (_held is not null)
+            return;
         RowBuffer rows = new(_run);
         try
         {

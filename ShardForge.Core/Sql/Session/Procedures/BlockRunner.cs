@@ -1,354 +1,285 @@
-using System.Globalization;
-using System.Text;
-using ShardForge.Common;
+using System.Diagnostics.CodeAnalysis;
+using System.Runtime.InteropServices;
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Executor;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Syntax;
-using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Procedures;
 
-/// <summary>Interprets the PL/pgSQL of a DO block, inside the session's transaction.</summary>
-/// <remarks>Running a step returns the EXIT, CONTINUE or RETURN that an enclosing block or loop must handle, or null.</remarks>
-internal sealed class BlockRunner(SqlSession session, CancellationToken cancellationToken)
+/// <summary>Runs one call of a PL/pgSQL routine, or one DO block.</summary>
+/// <remarks>
+/// Steps that need not wait run in a plain loop. The FOR loops, subtransactions and handlers that are open form a stack, and each covers a
+/// range of steps. A jump or an error closes those that it leaves.
+/// </remarks>
+[SuppressMessage("Design", "CA1001", Justification = "RunAsync releases the result's memory when it ends.")]
+internal sealed class BlockRunner
 {
-    private const int DepthMax = 16;
-    private const int RoundsPerYield = 1_024;
-    private const int FoundIndex = 0;
+    private const int StepsPerTurn = 32, Ended = int.MaxValue;
 
-    private readonly BlockVariables _variables = new(session, cancellationToken);
-    private SqlException? _handled;
-    private long _rowCount;
-    private long _rounds;
+    // The statement whose time slice all nested calls share, so that a recursion of short calls yields too.
+    private readonly StatementRun _outermost;
+    private readonly StatementRun _caller;
+    private readonly SqlType _resultType;
+    private BlockSql? _sql;
+    private BlockResult? _result;
+    private SqlException? _raised;
+    private Datum? _returned;
+    private string? _place;
+    private int _at;
 
-    /// <summary>The result of a SQL statement. <paramref name="Shape"/> is its row type, or null if it returns no rows.</summary>
-    private sealed record Outcome(SqlType? Shape, List<SqlValue[]> Rows, long Count);
-
-    /// <summary>The number of enclosing DO statements.</summary>
-    private int Depth { get; init; }
-
-    public async ValueTask RunAsync(Do block)
+    public BlockRunner(BlockProgram program, BlockContext context, DeclaredTypes types, SqlType resultType, StatementRun caller)
     {
-        if (block.Language != "plpgsql")
-            throw new SqlException(SqlState.UndefinedObject, $"language \"{block.Language}\" does not exist", block.Position);
+        (Program, Context, _resultType, _caller) = (program, context, resultType, caller);
+        Variables = new BlockVariables(program, context, types);
+        Variables.SetFound(isFound: false);
+        _outermost = Outer?._outermost ?? caller;
+        context.Frame.Routine = this;
+    }
+
+    public BlockProgram Program { get; }
+
+    public BlockContext Context { get; }
+
+    public BlockVariables Variables { get; }
+
+    /// <summary>The routine that called this one, if that is in PL/pgSQL too.</summary>
+    public BlockRunner? Outer => Context.Frame.Outer?.Routine as BlockRunner;
+
+    public BlockSql Sql => _sql ??= new BlockSql(this, _caller);
+
+    public BlockStatements Statements => new(this);
+
+    public BlockCursors Cursors => new(this);
+
+    public BlockResult Result => _result ??= new BlockResult(this, _resultType, _caller);
+
+    /// <summary>The values that the earlier steps of the current statement have computed.</summary>
+    public List<Datum> Operands => field ??= [];
+
+    /// <summary>The index of the next step.</summary>
+    public int Next { get; set; }
+
+    public long RowCount { get; set; }
+
+    public OpenRegion? Innermost { get; private set; }
+
+    public IEnumerable<OpenRegion> Regions
+    {
+        get
+        {
+            for (OpenRegion? region = Innermost; region is not null; region = region.Outer)
+                yield return region;
+        }
+    }
+
+    /// <summary>The error of the innermost running handler, or null outside all handlers.</summary>
+    public SqlException? Handled => Regions.OfType<RunningHandler>().FirstOrDefault()?.Error;
+
+    public async ValueTask<SqlValue> RunAsync()
+    {
         try
         {
-            NestedBlock parsed = Depth < DepthMax ? Parse(block) : throw StackGuard.TooDeep();
-            await _variables.ReloadAsync().ConfigureAwait(false);
-            Declare("found", SqlTypes.Boolean, SqlValue.From(false));
-            await RunAsync(parsed).ConfigureAwait(false);
-        }
-        catch (SqlException error)
-        {
-            throw error.Within("PL/pgSQL function inline_code_block");
-        }
-    }
-
-    private NestedBlock Parse(Do block)
-    {
-        using Interrupts.Scope scope = Interrupts.Watch(cancellationToken);
-        return new BlockParser(block.Code).Parse();
-    }
-
-    private PreparedText Parse(string text)
-    {
-        using Interrupts.Scope scope = Interrupts.Watch(cancellationToken);
-        return new PreparedText(SqlParser.Parse(text), parameterNames: null);
-    }
-
-    private void Declare(string name, SqlType type, SqlValue value) =>
-        _variables.Declare(new Declaration(name, Type: null, Value: null), new StatementParameter(type, value));
-
-    private void SetFound(bool isFound) => _variables.Store(FoundIndex, new StatementParameter(SqlTypes.Boolean, SqlValue.From(isFound)));
-
-    private async ValueTask<JumpStep?> RunAsync(IReadOnlyList<BlockStep> steps)
-    {
-        StackGuard.Check();
-        foreach (BlockStep step in steps)
-        {
-            int count = _variables.Count;
-            JumpStep? jump = step switch
+            do
             {
-                JumpStep own => own,
-                IfStep choice => await RunAsync(await ChooseAsync(choice).ConfigureAwait(false)).ConfigureAwait(false),
-                LoopStep loop => await RunAsync(loop).ConfigureAwait(false),
-                NestedBlock block => await RunAsync(block).ConfigureAwait(false),
-                _ => await RunPlainAsync(step).ConfigureAwait(false),
-            };
-            _variables.Leave(count);
-            if (jump is not null && (step.Label is null || jump.Target != step.Label))
-                return jump;
-        }
-
-        return null;
-    }
-
-    private async ValueTask<JumpStep?> RunPlainAsync(BlockStep step)
-    {
-        if (step is AssignStep append && _variables.TryAppend(append.Target, append.Value))
-            return null;
-        if (step is AssignStep assign)
-            _variables.Assign(assign.Target, await ComputeAsync(assign.Value).ConfigureAwait(false));
-        else if (step is DiagnosticsStep get)
-            _variables.Assign(get.Target, new StatementParameter(SqlTypes.Text, SqlValue.From(Diagnose(get.Item) ?? "")));
-        else if (step is RaiseStep raise)
-            await RaiseAsync(raise).ConfigureAwait(false);
-        else
-            await RunAsync((SqlStep)step).ConfigureAwait(false);
-        return null;
-    }
-
-    private async ValueTask<JumpStep?> RunAsync(NestedBlock block)
-    {
-        foreach (Declaration variable in block.Variables)
-        {
-            StatementParameter value = variable.Value is null
-                ? new(SqlTypes.Record, SqlValue.Null) : await ComputeAsync(variable.Value).ConfigureAwait(false);
-            _variables.Declare(variable, value.Type == SqlTypes.Unknown ? value with { Type = SqlTypes.Text } : value);
-        }
-
-        if (block.Handlers.Count == 0)
-            return await RunAsync(block.Steps).ConfigureAwait(false);
-        (SqlException? outer, int count) = (_handled, _variables.Count);
-        Action undo = await session.Transaction.BeginSubtransactionAsync(cancellationToken).ConfigureAwait(false);
-        try
-        {
-            return await RunAsync(block.Steps).ConfigureAwait(false);
-        }
-        catch (SqlException error) when (block.Handlers.Any(handler => handler.Catches(error)))
-        {
-            undo();
-            _handled = error;
+                try
+                {
+                    do
+                    {
+                        if (Context.Frame.IsSynchronous)
+                            CheckCancellation();
+                        else
+                            await _outermost.YieldIfDue(StepsPerTurn / 4);
+                        await RunSomeAsync().ConfigureAwait(false);
+                    }
+                    while (Next < Program.Steps.Count);
+                }
+                catch (Exception error) when (ToRaised(error) is { } caught)
+                {
+                    _raised = caught;
+                }
+            }
+            while (_raised is not null && await TryHandleAsync().ConfigureAwait(false));
+            return _raised is null ? Finish() : throw _raised;
         }
         finally
         {
-            session.Transaction.EndSubtransaction();
+            while (Innermost is not null)
+                await LeaveAsync().ConfigureAwait(false);
+            _result?.Dispose();
         }
-
-        _variables.Leave(count);
-        await _variables.ReloadAsync().ConfigureAwait(false);
-        Declare("sqlstate", SqlTypes.Text, SqlValue.From(_handled.SqlState));
-        Declare("sqlerrm", SqlTypes.Text, SqlValue.From(_handled.Message));
-        JumpStep? jump = await RunAsync(block.Handlers.First(handler => handler.Catches(_handled)).Steps).ConfigureAwait(false);
-        _handled = outer;
-        return jump;
     }
 
-    private async ValueTask<IReadOnlyList<BlockStep>> ChooseAsync(IfStep choice)
+    private void CheckCancellation()
     {
-        foreach ((string condition, IReadOnlyList<BlockStep> steps) in choice.Branches)
-        {
-            if (await HoldsAsync(condition).ConfigureAwait(false))
-                return steps;
-        }
-
-        return choice.Else ?? throw ConditionNames.Error("case_not_found", "case not found");
-    }
-
-    // ---- loops
-
-    private async ValueTask<JumpStep?> RunAsync(LoopStep loop)
-    {
-        using StatementMemory.Share memory = session.Memory.Open();
-        Func<long, bool>? enter = loop switch
-        {
-            CountingLoop counting => await StartAsync(counting).ConfigureAwait(false),
-            QueryLoop rows => await StartAsync(rows.Query, memory).ConfigureAwait(false),
-            _ => null,
-        };
-        JumpStep? jump = null;
-        long round = 0;
-        for (; jump is null
-            && (enter?.Invoke(round) ?? (loop.Condition is null || await HoldsAsync(loop.Condition).ConfigureAwait(false))); round++)
-        {
-            cancellationToken.ThrowIfCancellationRequested();
-            if (++_rounds % RoundsPerYield == 0)
-                await ThreadPoolYield.Wait();
-            jump = await RunAsync(loop.Steps).ConfigureAwait(false);
-            if (jump?.Kind == JumpKind.Continue && (jump.Target ?? loop.Label) == loop.Label)
-                jump = null;
-        }
-
-        if (enter is not null)
-            SetFound(round > 0);
-        return jump is { Kind: JumpKind.Exit, Target: null } ? null : jump;
-    }
-
-    /// <returns>A function that sets the loop variable for an iteration, and returns false when the loop is over.</returns>
-    private async ValueTask<Func<long, bool>> StartAsync(CountingLoop loop)
-    {
-        long first = await ComputeBoundAsync(loop.First).ConfigureAwait(false);
-        long last = await ComputeBoundAsync(loop.Last).ConfigureAwait(false);
-        long increment = await ComputeBoundAsync(loop.Increment).ConfigureAwait(false);
-        if (increment <= 0)
-            throw new SqlException(SqlState.InvalidParameterValue, "BY value of FOR loop must be greater than zero");
-        int index = _variables.Count;
-        Declare(loop.Variable, SqlTypes.Int4, SqlValue.Null);
-        return round =>
-        {
-            long value = first + (round * (loop.IsReverse ? -increment : increment));
-            _variables.Store(index, new StatementParameter(SqlTypes.Int4, SqlValue.From(value)));
-            return loop.IsReverse ? value >= last : value <= last;
-        };
-    }
-
-    /// <summary>Starts a FOR loop over a query. All rows are read first, so the loop does not see what its body writes.</summary>
-    private async ValueTask<Func<long, bool>> StartAsync(SqlStep query, StatementMemory.Share memory)
-    {
-        Outcome outcome = await QueryAsync(query, memory).ConfigureAwait(false);
-        _variables.Assign(query.Into, outcome.Shape
-            ?? throw new SqlException(SqlState.SyntaxError, "FOR needs a statement that returns rows"), outcome.Rows.FirstOrDefault([]));
-        return round =>
-        {
-            if (round < outcome.Rows.Count)
-                _variables.Assign(query.Into, outcome.Shape, outcome.Rows[(int)round]);
-            return round < outcome.Rows.Count;
-        };
-    }
-
-    // ---- errors and notices
-
-    private async ValueTask RaiseAsync(RaiseStep raise)
-    {
-        if (raise is { Message: null, Options.Count: 0 })
-            throw Handled;
-        string[] parts = (raise.Message ?? "").Replace("%%", "\0", StringComparison.Ordinal).Split('%');
-        StringBuilder text = new(parts[0]);
-        for (int i = 0; i < raise.Arguments.Count; i++)
-            text.Append(_variables.Format(await ComputeAsync(raise.Arguments[i]).ConfigureAwait(false)) ?? "<NULL>").Append(parts[i + 1]);
-        Dictionary<string, string> options = [];
-        foreach ((string name, string value) in raise.Options)
-            options[name] = await ComputeTextAsync(value, "RAISE statement option").ConfigureAwait(false);
-        string condition = options.GetValueOrDefault("errcode")
-            ?? raise.Level switch { "exception" => SqlState.RaiseException, "warning" => SqlState.Warning, _ => SqlState.Success };
-        string message = raise.Message is null ? options.GetValueOrDefault("message", condition) : text.Replace('\0', '%').ToString();
-        if (raise.Level != "exception")
-        {
-            session.Notices.Add(raise.Level.ToUpperInvariant(), ConditionNames.StateOf(condition), message);
-            session.DeliverNotices();
-            return;
-        }
-
-        throw new SqlException(ConditionNames.StateOf(condition), message)
-        {
-            Detail = options.GetValueOrDefault("detail"),
-            Hint = options.GetValueOrDefault("hint"),
-            SchemaName = options.GetValueOrDefault("schema"),
-            TableName = options.GetValueOrDefault("table"),
-            ColumnName = options.GetValueOrDefault("column"),
-            DataTypeName = options.GetValueOrDefault("datatype"),
-            ConstraintName = options.GetValueOrDefault("constraint"),
-        };
-    }
-
-    private SqlException Handled =>
-        _handled ?? throw new SqlException(SqlState.DiagnosticsWithoutHandler, "there is no error outside an exception handler");
-
-    private string? Diagnose(string item) => item switch
-    {
-        "row_count" => _rowCount.ToString(CultureInfo.InvariantCulture),
-        "returned_sqlstate" => Handled.SqlState,
-        "message_text" => Handled.Message,
-        "pg_exception_detail" => Handled.Detail,
-        "pg_exception_hint" => Handled.Hint,
-        "pg_exception_context" => Handled.Where,
-        "pg_datatype_name" => Handled.DataTypeName,
-        "schema_name" => Handled.SchemaName,
-        "table_name" => Handled.TableName,
-        "column_name" => Handled.ColumnName,
-        "constraint_name" => Handled.ConstraintName,
-        _ => throw SqlException.NotSupported($"The diagnostics item {item}"),
-    };
-
-    // ---- SQL
-
-    private async ValueTask<bool> HoldsAsync(string condition) =>
-        _variables.Convert(await ComputeAsync(condition).ConfigureAwait(false), SqlTypes.Boolean) is { IsNull: false, Boolean: true };
-
-    private async ValueTask<long> ComputeBoundAsync(string expression) =>
-        _variables.Convert(await ComputeAsync(expression).ConfigureAwait(false), SqlTypes.Int4) is { IsNull: false } value
-        ? value.Integer
-        : throw new SqlException(SqlState.NullNotAllowed, "bound of FOR loop cannot be null");
-
-    private async ValueTask<string> ComputeTextAsync(string expression, string what) =>
-        _variables.Format(await ComputeAsync(expression).ConfigureAwait(false))
-            ?? throw new SqlException(SqlState.NullNotAllowed, $"{what} cannot be null");
-
-    private async ValueTask<StatementParameter> ComputeAsync(string expression) =>
-        _variables.TryCompute(expression)
-            ?? await QueryAsync(new SqlStep($"select {expression}"), memory: null).ConfigureAwait(false) switch
-            {
-                { Count: > 1 } => throw new SqlException(SqlState.CardinalityViolation, "query returned more than one row"),
-                { Shape.Fields: [var only], Rows: var rows } => new StatementParameter(only.Type, rows is [var row] ? row[0] : SqlValue.Null),
-                _ => throw new SqlException(SqlState.SyntaxError, "query must return one column"),
-            };
-
-    private async ValueTask RunAsync(SqlStep step)
-    {
-        Outcome outcome = await QueryAsync(step, memory: null).ConfigureAwait(false);
-        _rowCount = Math.Max(outcome.Count, 0);
-        if (outcome.Count >= 0 && !step.IsDynamic)
-            SetFound(outcome.Count > 0);
-        if (step.Into.Count == 0)
-        {
-            if (outcome.Shape is not null && step is { IsDynamic: false, IsPerform: false })
-                throw new SqlException(SqlState.SyntaxError, "query has no destination for result data");
-            return;
-        }
-
-        bool isChange = !step.IsDynamic && _variables.Prepare(step.Text).Statements is not [{ Statement: Query }];
-        if (outcome.Count > 1 && (step.IsStrict || isChange))
-            throw ConditionNames.Error("too_many_rows", "query returned more than one row");
-        if (outcome.Count == 0 && step.IsStrict)
-            throw ConditionNames.Error("no_data_found", "query returned no rows");
-        _rowCount = outcome.Rows.Count;
-        _variables.Assign(step.Into, outcome.Shape
-            ?? throw new SqlException(SqlState.SyntaxError, "INTO used with a command that cannot return data"),
-            outcome.Rows.FirstOrDefault([]));
-    }
-
-    /// <summary>Runs a SQL step. Without <paramref name="memory"/>, only the first result row is kept.</summary>
-    private async ValueTask<Outcome> QueryAsync(SqlStep step, StatementMemory.Share? memory)
-    {
+        Context.Cancellation.ThrowIfCancellationRequested();
         StackGuard.Check();
-        List<StatementParameter> parameters = step.IsDynamic ? [] : [.. _variables.GetValues()];
-        foreach (string argument in step.Using)
-            parameters.Add(await ComputeAsync(argument).ConfigureAwait(false));
-        PreparedText text = step.IsDynamic
-            ? Parse(await ComputeTextAsync(step.Text, "query string of EXECUTE").ConfigureAwait(false))
-            : _variables.Prepare(step.Text);
-        Outcome outcome = new(Shape: null, [], Count: -1);
-        foreach (ParsedStatement parsed in text.Statements)
-        {
-            if (parsed.Statement is BeginTransaction or Commit or Rollback or Savepoint or ReleaseSavepoint or RollbackToSavepoint or Copy)
-                throw SqlException.NotSupported("COPY or the end of a transaction in a block");
-            if (parsed.Statement is Do inner)
-                await new BlockRunner(session, cancellationToken) { Depth = Depth + 1 }.RunAsync(inner).ConfigureAwait(false);
-            else
-                outcome = await ReadAsync(text.Statements.Count == 1 ? text : new PreparedText([parsed], null), [.. parameters], memory)
-                    .ConfigureAwait(false);
-            if (parsed.Statement is not (Query or Insert or Update or Delete or Merge))
-                await _variables.ReloadAsync().ConfigureAwait(false);
-        }
-
-        return outcome;
     }
 
-    private async ValueTask<Outcome> ReadAsync(PreparedText text, StatementParameter[] parameters,
-        StatementMemory.Share? memory)
+    private ValueTask RunSomeAsync()
     {
-        using ScriptRun script = new(session, text, parameters, cancellationToken) { IsFirstOfBatch = false, IsLastOfBatch = false };
-        StatementResult result = (await script.NextAsync().ConfigureAwait(false))!;
-        List<SqlValue[]> kept = [];
-        long count = 0;
-        await foreach (List<SqlValue[]> rows in result.Rows.ConfigureAwait(false))
+        ReadOnlySpan<BlockStep> steps = CollectionsMarshal.AsSpan(Program.Steps);
+        for (int left = StepsPerTurn; left > 0 && Next < steps.Length; left--)
         {
-            memory?.AddAll(rows);
-            kept.AddRange(memory is null ? rows.Take(1 - kept.Count) : rows);
-            count += rows.Count;
+            BlockStep step = steps[_at = Next++];
+            if (step.Value is { } sql)
+            {
+                BlockBinding binding = Context.Plans.GetValue(sql, this);
+                if (!binding.IsPlain)
+                    return ComputeAsync(step);
+                if (binding.ExtendedSlot < 0 || binding.ExtendedSlot != step.Slot || !Variables.TryAppend(binding))
+                    Apply(step, Variables.Evaluate(binding));
+            }
+            else if (step.RunAsync is null)
+            {
+                step.Run?.Invoke(this, Datum.Null);
+            }
+            else if (step.RunAsync(this) is { IsCompletedSuccessfully: false } running)
+            {
+                return running;
+            }
         }
 
-        TypeField[] fields = [.. result.Columns.Select(static column => new TypeField(column.Name, column.Type))];
-        return result.HasRows ? new Outcome(SqlTypes.RecordOf(fields), kept, count) : new Outcome(Shape: null, [], result.ChangedCount);
+        return default;
     }
+
+    private async ValueTask ComputeAsync(BlockStep step) => Apply(step, await Statements.EvaluateAsync(step.Value!).ConfigureAwait(false));
+
+    private void Apply(BlockStep step, Datum value)
+    {
+        if (step.Slot >= 0)
+            Variables.Store(step.Slot, value);
+        else
+            step.Run!(this, value);
+    }
+
+    public Datum[] TakeOperands()
+    {
+        Datum[] operands = [.. Operands];
+        Operands.Clear();
+        return operands;
+    }
+
+    public void AssignPart(BlockTarget target, Datum value)
+    {
+        Variables.Assign(target, value, target.Path is [{ Field: not null }] ? [] : CollectionsMarshal.AsSpan(Operands));
+        if (target.Path is not [{ Field: not null }])
+            Operands.Clear();
+    }
+
+    // ---- regions
+
+    public void Enter(OpenRegion region) => (region.Outer, Innermost) = (Innermost, region);
+
+    public ValueTask JumpAsync(JumpTarget target)
+    {
+        Next = target.At;
+        return Innermost?.Contains(Next) == false ? LeaveOthersAsync() : default;
+    }
+
+    private async ValueTask LeaveOthersAsync()
+    {
+        while (Innermost?.Contains(Next) == false)
+        {
+            if (Innermost is BlockLoop loop)
+                Variables.SetFound(loop.HasRun);
+            await LeaveAsync().ConfigureAwait(false);
+        }
+    }
+
+    private ValueTask LeaveAsync()
+    {
+        OpenRegion region = Innermost!;
+        Innermost = region.Outer;
+        return region.CloseAsync();
+    }
+
+    /// <summary>Starts the next iteration of the innermost FOR loop, or leaves it. This is the last step of the loop.</summary>
+    public ValueTask AdvanceAsync()
+    {
+        BlockLoop loop = (BlockLoop)Innermost!;
+        if (!loop.TryAdvance(Variables))
+            return RefillAsync(loop);
+        (loop.HasRun, Next) = (true, loop.Region.Start.At);
+        return default;
+    }
+
+    private async ValueTask RefillAsync(BlockLoop loop)
+    {
+        if (await loop.FillAsync().ConfigureAwait(false))
+            Next--;
+        else
+            await LeaveOthersAsync().ConfigureAwait(false);
+    }
+
+    // ---- the end of the call
+
+    public void Return(Datum value) => (_returned, Next) = (value, Ended);
+
+    // The result is converted outside of all blocks, so no handler of the routine sees an error in that.
+    private SqlValue Finish()
+    {
+        try
+        {
+            _place = _returned is null ? "" : " while casting return value to function's return type";
+            return Program.Routine is { ReturnsSet: false, IsProcedure: false } && Program.OutputSlots.Length == 0
+                && _returned is { } value && ReferenceEquals(value.Type, _resultType) ? value.Value : Result.Finish(_returned);
+        }
+        catch (SqlException error)
+        {
+            throw error.Inside(Describe(withStatement: false));
+        }
+    }
+
+    // ---- errors
+
+    /// <summary>Raises an error without throwing it, which is much cheaper if a handler of this call catches it.</summary>
+    public void Raise(SqlException error) => (_raised, Next) = (error.Inside(Describe(withStatement: false)), Ended);
+
+    public void RaiseAgain() => (_raised, Next) = (Handled ?? throw new SqlException(
+        SqlState.DiagnosticsWithoutHandler, "RAISE without parameters cannot be used outside an exception handler"), Ended);
+
+    /// <summary>Returns an exception with this call's context, or null if it has to pass unchanged.</summary>
+    private SqlException? ToRaised(Exception error)
+    {
+        // The calling statement would restart, and so repeat what has been committed.
+        SqlException? sql = error is StatementOutdatedException && _sql is { HasEndedTransaction: true }
+            ? ErrorTranslation.Translate(error)
+            : BlockErrors.ToCatchable(error) is { } caught && (error is SqlException || FindHandler(caught) is not null) ? caught : null;
+        return sql?.Inside(Describe(withStatement: sql.Position == 0));
+    }
+
+    private (Subtransaction Region, ErrorHandler Handler)? FindHandler(SqlException error)
+    {
+        for (OpenRegion? region = Innermost; region is not null; region = region.Outer)
+        {
+            if (region is Subtransaction part && part.Clause.Handlers.FirstOrDefault(each => each.Catches(error)) is { } handler)
+                return (part, handler);
+        }
+
+        return null;
+    }
+
+    private async ValueTask<bool> TryHandleAsync()
+    {
+        if (BlockErrors.ToCatchable(_raised!) is not { } error || FindHandler(error) is not (Subtransaction region, ErrorHandler handler))
+            return false;
+        (error, _raised) = (Authorization.Redact(error, Context.Evaluation), null);
+        while (Innermost != region.Outer)
+            await LeaveAsync().ConfigureAwait(false);
+        if (_sql is not null)
+            await _sql.RollBackAsync(region).ConfigureAwait(false);
+        Operands.Clear();
+        Enter(new RunningHandler(region.Clause, error));
+        Variables.Set(region.Clause.StateSlot, SqlValue.From(error.SqlState));
+        Variables.Set(region.Clause.StateSlot + 1, SqlValue.From(error.Message));
+        Next = handler.Start.At;
+        return true;
+    }
+
+    /// <summary>Returns this call's lines in the context of an error.</summary>
+    public string Describe(bool withStatement) => (withStatement && _sql?.Running is { } statement ? $"{statement}\n" : "")
+        + $"PL/pgSQL function {Program.Routine?.Describe(Context.Catalog, Context.Evaluation) ?? "inline_code_block"}"
+        + (_place ?? $" line {Program.Steps[_at].Line} {Program.Steps[_at].Place}");
 }

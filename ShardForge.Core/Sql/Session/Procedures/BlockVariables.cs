@@ -1,243 +1,192 @@
-using ShardForge.Sql.Binder;
-using ShardForge.Sql.Binder.Expressions;
-using ShardForge.Sql.Catalog.Sessions;
-using ShardForge.Sql.Executor;
-using ShardForge.Sql.Planner;
-using ShardForge.Sql.Rows.Transactions;
+using System.Runtime.CompilerServices;
+using System.Text;
 using ShardForge.Sql.Syntax;
-using ShardForge.Sql.Syntax.Parsing;
-using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Formats;
-using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Session.Procedures;
 
-/// <summary>The variables of a running PL/pgSQL block. Every embedded statement receives all of them as parameters.</summary>
-internal sealed class BlockVariables(SqlSession session, CancellationToken cancellationToken)
+/// <summary>The variables of one call. Their values are the row over which simple expressions are evaluated.</summary>
+/// <remarks>
+/// Values are immutable everywhere else. Here a loop may extend a text or assign to an array's elements without copying the whole value
+/// each time, so this class has to know when a value may be seen from elsewhere.
+/// </remarks>
+internal sealed class BlockVariables(BlockProgram program, BlockContext context, DeclaredTypes declared)
 {
-    private readonly List<(Declaration Declaration, int Modifier)> _declared = [];
-    private readonly List<StatementParameter> _values = [];
+    // Shorter texts are cheaper to copy than to keep in pieces.
+    private const int BuiltLengthMin = 256;
 
-    // Caches that are valid for the current variables, types and catalog. An expression that needs a full statement is null.
-    private readonly Dictionary<string, BoundExpression?> _expressions = [];
-    private readonly Dictionary<string, PreparedText> _statements = [];
-    private readonly Dictionary<Expression, BoundExpression?> _subscripts = new(ReferenceEqualityComparer.Instance);
-    private EvaluationContext? _context;
+    private readonly SqlValue[] _values = new SqlValue[declared.Types.Length];
 
-    public int Count => _values.Count;
+    // The arrays that were copied for an assignment, and that nothing but their variable can refer to.
+    private Dictionary<int, SqlArray>? _owned;
 
-    private InPlaceValues InPlace => field ??= new(_values);
+    // The texts that were extended since they were last read. The variable itself still has an earlier value.
+    private Dictionary<int, StringBuilder>? _texts;
 
-    /// <summary>Returns the values for a statement, which may keep them.</summary>
-    public StatementParameter[] GetValues()
+    /// <summary>The current type of each variable, which for a record is that of its value.</summary>
+    public SqlType[] Types { get; } = declared.Types.AsSpan().ToArray();
+
+    public ValueConverter Converter => new(context);
+
+    public bool IsOpen(int slot) => declared.AreOpen[slot];
+
+    public Datum Get(int slot)
     {
-        InPlace.Flush(reader: null);
-        InPlace.Share();
-        return [.. _values];
+        Share([slot]);
+        return new Datum(Types[slot].Base, _values[slot]);
     }
 
-    /// <summary>Reloads the catalog and settings. Called after a statement that may have changed them, and after a rollback.</summary>
-    public async ValueTask ReloadAsync()
+    /// <summary>Stores a value that is known to have the variable's type.</summary>
+    public void Set(int slot, SqlValue value) => value.CopyTo(ref _values[slot]);
+
+    public void SetFound(bool isFound) => Set(program.FoundSlot, SqlValue.From(isFound));
+
+    public void Store(int slot, Datum value)
     {
-        TransactionStore store = await session.Transaction.GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
-        await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
-        _context = session.CreateContext(await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false))
-            .WithCancellation(cancellationToken);
-        Forget();
+        SqlValue stored = declared.AreOpen[slot] ? Adopt(slot, value) : Converter.Convert(value, Types[slot], declared.Modifiers[slot]);
+        if (stored.IsNull && program.Variables[slot] is { IsNotNull: true } variable)
+            throw new SqlException(SqlState.NullNotAllowed, $"null value cannot be assigned to variable \"{variable.Name}\" declared NOT NULL");
+        stored.CopyTo(ref _values[slot]);
+        _texts?.Remove(slot);
     }
 
-    private void Forget()
+    private SqlValue Adopt(int slot, Datum value)
     {
-        _expressions.Clear();
-        _statements.Clear();
-        _subscripts.Clear();
+        Types[slot] = declared.Types[slot] == SqlTypes.Any ? value.Type == SqlTypes.Unknown ? SqlTypes.Text : value.Type
+            : value.Value.IsNull ? value.Type.IsRow ? value.Type : SqlTypes.Record
+            : value.Type.IsRow ? RowShapes.Of(value)
+            : throw new SqlException(SqlState.FeatureNotSupported, "input of anonymous composite types is not implemented");
+        return value.Value;
     }
 
-    public void Declare(Declaration declaration, StatementParameter value)
+    public void Assign(BlockTarget target, Datum value, ReadOnlySpan<Datum> subscripts)
     {
-        cancellationToken.ThrowIfCancellationRequested();
-        (SqlType type, int modifier) = declaration.Type is null ? (value.Type, TypeModifier.None) : Resolve(declaration.Type);
-        _declared.Add((declaration, modifier));
-        _values.Add(new StatementParameter(type, SqlValue.Null));
-        Forget();
-        Store(Count - 1, value);
-    }
-
-    private (SqlType Type, int Modifier) Resolve(TypeReference reference)
-    {
-        if (reference is { IsOfColumn: true, Name: { Schema: null, Name: var other } })
-            return (_values[IndexOf(other)].Type, _declared[IndexOf(other)].Modifier);
-        PlanContext plan = CreatePlan();
-        SqlType type = plan.Types.Resolve(reference);
-        return (type, reference.IsOfColumn ? plan.Types.GetColumn(reference.Name).Modifier : TypeModifier.Encode(type, reference));
-    }
-
-    /// <summary>Leaves a scope by removing all variables except the first <paramref name="count"/>.</summary>
-    public void Leave(int count)
-    {
-        if (count < Count)
-            Forget();
-        for (int index = count; index < Count; index++)
-            InPlace.Discard(index);
-        _declared.RemoveRange(count, Count - count);
-        _values.RemoveRange(count, Count - count);
-    }
-
-    private int IndexOf(string name) => _declared.FindLastIndex(each => each.Declaration.Name == name) is >= 0 and int index
-        ? index
-        : throw new SqlException(SqlState.SyntaxError, $"\"{name}\" is not a known variable");
-
-    public void Store(int index, StatementParameter value)
-    {
-        (Declaration declaration, int modifier) = _declared[index];
-        if (value.Value.IsNull && declaration.IsNotNull)
-            throw new SqlException(SqlState.NullNotAllowed,
-                $"null value cannot be assigned to variable \"{declaration.Name}\" declared NOT NULL");
-        SqlType type = _values[index].Type;
-        if (declaration.Type is null && type.IsRow && value.Type.IsRow && !ReferenceEquals(type, value.Type))
+        (int slot, SqlType type) = (target.Slot, Types[target.Slot]);
+        if (target.Path.Length == 0)
         {
-            type = value.Type;
-            Forget();
+            Store(slot, value);
         }
-
-        _values[index] = new StatementParameter(type, Convert(value, type, modifier));
-        InPlace.Discard(index);
-    }
-
-    /// <summary>Converts a value for assignment. Without an assignment cast, it is converted through its text form.</summary>
-    public SqlValue Convert(StatementParameter value, SqlType type, int modifier = TypeModifier.None)
-    {
-        if (value.Type == type && modifier < 0 && !type.IsUserDefined)
-            return value.Value;
-        TypeBinder types = CreatePlan().Types;
-        BoundExpression converted = (value.Value.IsNull
-            ? null : types.Convert(new ConstantValue(value.Type, value.Value), type, modifier, CastContext.Assignment, 0))
-            ?? types.Assign(new ConstantValue(SqlTypes.Unknown, Cell.Text(Format(value))), type, modifier, 0);
-        return Evaluate(converted);
-    }
-
-    public string? Format(StatementParameter value) => value.Value.IsNull ? null : value.Type.Format.Format(value.Value, _context!);
-
-    public void Assign(Expression target, StatementParameter value)
-    {
-        ColumnReference name = SubfieldAssignment.RootOf(target);
-        int index = IndexOf(name.Name);
-        if (_declared[index].Declaration.IsConstant)
-            throw new SqlException(SqlState.ErrorInAssignment, $"variable \"{name.Name}\" is declared CONSTANT");
-        if (target is ArrayElement { Operand: ColumnReference { Parts.Count: 1 } } element && FindSubscript(element, index) is { } subscript
-            && _values[index].Type is { Element: { } elementType } type
-            && (value.Type == elementType || (value.Type == SqlTypes.Int4 && elementType == SqlTypes.Int8)))
+        else if (target.Path is not [{ Field: null, IsSlice: false }] || !TrySetElement(slot, subscripts[0], value))
         {
-            value = new StatementParameter(type, InPlace.SetElement(index, Evaluate(subscript), value.Value));
+            _values[slot] = Converter.SetPart(
+                _values[slot], new TypeField(program.Variables[slot].Name, type, declared.Modifiers[slot]), target.Path, subscripts, value);
         }
-        else if (target != name)
-        {
-            PlanContext plan = CreatePlan();
-            Scope scope = new(outer: null);
-            BoundExpression whole = new SubfieldAssignment(plan, scope)
-                .Bind(target, plan.Expressions.Bind(name, scope), new ConstantValue(value.Type, value.Value));
-            value = scope.Subqueries.Count == 0 ? new StatementParameter(whole.Type, Evaluate(whole))
-                : throw SqlException.NotSupported("A subquery in the target of an assignment");
-        }
-
-        Store(index, value);
     }
 
-    /// <summary>Binds the subscript of <c>a[i] := …</c>. Returns null if the assignment may need more than storing the element.</summary>
-    private BoundExpression? FindSubscript(ArrayElement target, int index)
+    private bool TrySetElement(int slot, Datum subscript, Datum value)
     {
-        if (_declared[index].Modifier >= 0 || _values[index].Type is not { IsArray: true, IsUserDefined: false, Element.IsRow: false })
-            return null;
-        if (_subscripts.TryGetValue(target, out BoundExpression? known))
-            return known;
-        Scope scope = new(outer: null);
-        BoundExpression? bound = new SubscriptBinder(CreatePlan()).BindIndex(target.Index, scope);
-        return _subscripts[target] = scope.Subqueries.Count == 0 ? bound : null;
-    }
-
-    /// <summary>Runs an assignment of the form <c>s := s || …</c> on a text without copying it. Returns false for any other.</summary>
-    public bool TryAppend(Expression target, string expression)
-    {
-        if (target is not ColumnReference { Parts: [var name] })
+        if (_values[slot].Reference is not SqlArray { Lengths: [int length] } array || Types[slot].IsDomain
+            || Converter.Convert(subscript, SqlTypes.Int4) is not { IsNull: false, Integer: < int.MaxValue and long index }
+            || index < array.LowerBounds[0] || index - array.LowerBounds[0] > length)
             return false;
-        int index = IndexOf(name);
-        if (_values[index].Type != SqlTypes.Text || _values[index].Value.IsNull || _declared[index].Declaration.IsConstant
-            || Find(expression) is not { } bound || !InPlaceValues.Extends(bound, index))
-            return false;
-        SqlValue added = Evaluate(bound, emptied: index);
-        if (added.IsNull)
-            Store(index, new StatementParameter(SqlTypes.Text, added));
-        else
-            InPlace.Append(index, added.Text);
+        SqlValue element = Converter.Convert(value, Types[slot].Element!, declared.Modifiers[slot]);
+        if (index - array.LowerBounds[0] == length)
+        {
+            _values[slot] = SqlValue.From(array.Extend([element]));
+            return true;
+        }
+
+        if (!ReferenceEquals((_owned ??= []).GetValueOrDefault(slot), array))
+            _values[slot] = SqlValue.From(_owned[slot] = array = array with { Elements = array.AsSpan().ToArray() });
+        array.Elements[index - array.LowerBounds[0]] = element;
         return true;
     }
 
-    /// <summary>Assigns a result row. A single target of a row type takes all columns, and otherwise each target takes one.</summary>
-    public void Assign(IReadOnlyList<Expression> targets, SqlType shape, SqlValue[] row)
+    /// <summary>Assigns a result row, or NULLs if there is none. A single target of a row type takes all columns.</summary>
+    public void AssignRow(BlockTarget[] targets, SqlType shape, SqlValue[]? row)
     {
-        if (targets is [ColumnReference only] && IndexOf(only.Name) is var index && _values[index].Type.IsRow)
-        {
-            SqlType type = _declared[index].Declaration.Type is null ? shape : _values[index].Type.Base;
-            SqlValue[] fields = [.. type.Fields!.Select((field, i) => Convert(ColumnAt(i), field.Type, field.Modifier))];
-            Assign(only, new StatementParameter(type, new RowTypeFormat(type.Fields!).Create(fields)));
-            return;
-        }
-
-        for (int i = 0; i < targets.Count; i++)
-            Assign(targets[i], ColumnAt(i));
-
-        StatementParameter ColumnAt(int i) => i < row.Length ? new(shape.Fields![i].Type, row[i]) : new(SqlTypes.Unknown, SqlValue.Null);
+        IReadOnlyList<TypeField> fields = shape.Fields!;
+        if (targets is [{ Path: [] } only] && Types[only.Slot].IsRow)
+            Store(only.Slot, new Datum(shape, RowShapes.CreateRow(shape, row ?? new SqlValue[fields.Count])));
+        else
+            AssignEach(targets, fields, row);
     }
 
-    /// <summary>Evaluates a simple expression directly, or returns null if it must run as a SELECT.</summary>
-    public StatementParameter? TryCompute(string text) =>
-        Find(text) is { } bound ? new StatementParameter(bound.Type, Evaluate(bound)) : null;
-
-    private BoundExpression? Find(string text) =>
-        _expressions.TryGetValue(text, out BoundExpression? bound) ? bound : _expressions[text] = TryBind(text);
-
-    private BoundExpression? TryBind(string text)
+    public void AssignEach(BlockTarget[] targets, IReadOnlyList<TypeField> fields, SqlValue[]? row)
     {
-        try
-        {
-            Grammar grammar = new(text, parameterNames: null);
-            Scope scope = new(outer: null);
-            BoundExpression bound = CreatePlan().Expressions.Bind(grammar.Expressions.Parse(), scope);
-            return scope.Subqueries.Count == 0 && grammar.Tokens.Current.Kind == TokenKind.End ? bound : null;
-        }
-        catch (SqlException)
-        {
-            // The text may be valid after SELECT, as "count(*) from t" is. If not, that statement reports the error.
-            return null;
-        }
+        if (row is not null && fields.Count != targets.Length)
+            context.ReportUnevenAssignment();
+        for (int i = 0; i < targets.Length; i++)
+            Assign(targets[i], row is not null && i < fields.Count ? new Datum(fields[i].Type.Base, row[i]) : Datum.Null, []);
     }
 
-    /// <summary>Evaluates an expression. The variable with the index <paramref name="emptied"/> is read as an empty text.</summary>
-    private SqlValue Evaluate(BoundExpression bound, int emptied = -1)
+    /// <summary>Evaluates an expression that calls no routine as a step.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public Datum Evaluate(BlockBinding binding)
     {
-        InPlace.Flush(bound, except: emptied);
-        SqlValue[] row = [.. _values.Select(static each => each.Value)];
-        if (emptied >= 0)
-            row[emptied] = SqlValue.From("");
-        SqlValue result = bound.Evaluate(row, StatementRun.For(_context!));
-        if (result.Reference is SqlArray or SqlRecord)
-            InPlace.Share();
+        if (_texts is not null)
+            Flush(binding.Slots, except: -1);
+        Datum result = new(binding.Value!.Type, binding.Value.Evaluate(_values, context.Run));
+        if (_owned is not null && result.Value.Reference is SqlArray or SqlRecord)
+            Share(binding.Slots);
         return result;
     }
 
-    public PreparedText Prepare(string text) => _statements.TryGetValue(text, out PreparedText? known) ? known
-        : _statements[text] = new PreparedText(SqlParser.Parse(text), CreateNames(areInRow: false));
-
-    private PlanContext CreatePlan() =>
-        new(_context!.Server!.Catalog, _context!,
-        new ParameterTable(_values.ConvertAll(static each => each.Type), CreateNames(areInRow: true)));
-
-    private VariableNames CreateNames(bool areInRow)
+    /// <summary>Runs <c>s := s || …</c> without copying the text. Returns false if it has to be run like any other assignment.</summary>
+    public bool TryAppend(BlockBinding binding)
     {
-        VariableNames names = new() { RefusesConflicts = true, AreInRow = areInRow };
-        for (int i = 0; i < Count; i++)
-            names[_declared[i].Declaration.Name] = i + 1;
-        return names;
+        int slot = binding.ExtendedSlot;
+        SqlValue old = _values[slot];
+        if (Types[slot] != SqlTypes.Text || old.Reference is not string { Length: >= BuiltLengthMin })
+            return false;
+        _texts ??= [];
+        Flush(binding.Slots, except: slot);
+        SqlValue added;
+        try
+        {
+            _values[slot] = SqlValue.From("");
+            added = binding.Value!.Evaluate(_values, context.Run);
+        }
+        finally
+        {
+            _values[slot] = old;
+        }
+
+        if (added.IsNull)
+        {
+            Store(slot, Datum.Null);
+            return true;
+        }
+
+        StringBuilder text = _texts.GetValueOrDefault(slot) ?? (_texts[slot] = new StringBuilder(old.Text));
+        Texts.CheckSize((long)text.Length + added.Text.Length);
+        text.Append(added.Text);
+        return true;
+    }
+
+    /// <summary>Returns the values for a statement or a call, which reads the given slots and may keep their values.</summary>
+    public SqlValue[] Copy(ReadOnlySpan<int> slots, int width = 0)
+    {
+        Share(slots);
+        SqlValue[] row = new SqlValue[Math.Max(width, _values.Length)];
+        _values.AsSpan().CopyTo(row);
+        return row;
+    }
+
+    private void Share(ReadOnlySpan<int> slots)
+    {
+        if (_texts is not null)
+            Flush(slots, except: -1);
+        for (int i = 0; _owned is not null && i < slots.Length; i++)
+            _owned.Remove(slots[i]);
+    }
+
+    private void Flush(ReadOnlySpan<int> slots, int except)
+    {
+        foreach (int slot in slots)
+        {
+            if (slot != except && _texts!.Remove(slot, out StringBuilder? text))
+                _values[slot] = SqlValue.From(text.ToString());
+        }
+    }
+
+    /// <summary>Moves the variables of user-defined types to the current catalog, in which DDL may have changed a row type.</summary>
+    public void FollowCatalog()
+    {
+        for (int slot = 0; slot < Types.Length; slot++)
+        {
+            if (Types[slot].IsUserDefined && context.Catalog.Types.Find(Types[slot].Oid) is { } type)
+                (_values[slot], Types[slot]) = (Converter.Follow(_values[slot], Types[slot], type), type);
+        }
     }
 }

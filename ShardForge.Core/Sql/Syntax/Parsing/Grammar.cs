@@ -1,3 +1,5 @@
+using ShardForge.Sql.Syntax.Tree;
+
 namespace ShardForge.Sql.Syntax.Parsing;
 
 /// <summary>Holds the parsers for one SQL text. Each handles a part of the language, and reaches the others through this object.</summary>
@@ -30,6 +32,12 @@ internal sealed class Grammar
 
     /// <summary>If set, it receives each infix operation, inner ones first.</summary>
     public List<WrittenOperation>? Operations { get; init; }
+
+    /// <summary>Collects the names of relations and CTEs that the text reads or writes, unless it is null.</summary>
+    public List<ObjectName>? Relations { get; init; }
+
+    /// <summary>Collects the names of the CTEs that the text defines, unless it is null.</summary>
+    public List<string>? CteNames { get; init; }
 
     public ObjectParser Objects => field ??= new ObjectParser(this);
 

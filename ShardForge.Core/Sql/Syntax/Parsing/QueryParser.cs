@@ -402,6 +402,7 @@ internal sealed class QueryParser(Grammar grammar)
         _tokens.Expect("(");
         Statement body = _grammar.Statements.ParsePreparable();
         _tokens.Expect(")");
+        _grammar.CteNames?.Add(name);
         return new CommonTableExpression(position, name, columns, isMaterialized, body)
         {
             Search = _tokens.Is("search") ? ParseSearch() : null,

@@ -99,7 +99,7 @@ internal sealed class RoutineParser(Grammar grammar)
         List<OptionItem> options = [];
         while (ParseOption(_tokens.Position) is { } option)
         {
-            if (options.Exists(other => other.Name == option.Name))
+            if (option.Name is not ("set" or "set from current") && options.Exists(other => other.Name == option.Name))
                 throw new SqlException(SqlState.SyntaxError, "conflicting or redundant options", option.Position);
             options.Add(option);
         }
@@ -131,13 +131,28 @@ internal sealed class RoutineParser(Grammar grammar)
 
         if (_tokens.IsAny("window", "support", "transform"))
             throw SqlException.NotSupported($"{_tokens.Current.Text.ToUpperInvariant()} of a function", position);
-        return !_tokens.IsAny("set", "reset")
-            ? null : (_tokens.Is("set") ? grammar.Sessions.ParseSet() : grammar.Sessions.ParseReset()) switch
-            {
-                SetVariable { Name: "search_path" } set => new OptionItem(position, "search_path", null) { Values = set.Values },
-                ResetVariable { Name: "search_path" or null } => new OptionItem(position, "search_path", null),
-                _ => throw SqlException.NotSupported("A setting of a function other than search_path", position),
-            };
+        return _tokens.IsAny("set", "reset") ? ParseSetting(position) : null;
+    }
+
+    /// <summary>Parses a SET or RESET clause into an option whose value is the setting's name, or null for RESET ALL.</summary>
+    private OptionItem ParseSetting(int position)
+    {
+        int length = 2;
+        while (_tokens.Peek(length).Is("."))
+            length += 2;
+        if (_tokens.Peek(length).Is("from") && _tokens.Accept("set"))
+        {
+            string name = _tokens.ObjectName().ToString();
+            _tokens.Expect("from", "current");
+            return new OptionItem(position, "set from current", name);
+        }
+
+        return (_tokens.Is("set") ? grammar.Sessions.ParseSet() : grammar.Sessions.ParseReset()) switch
+        {
+            SetVariable { IsLocal: false } set => new OptionItem(position, "set", set.Name) { Values = set.Values },
+            ResetVariable reset => new OptionItem(position, "set", reset.Name),
+            _ => throw new SqlException(SqlState.SyntaxError, "syntax error in the SET clause of a routine", position),
+        };
     }
 
     /// <summary>Parses CALL as a query that has the procedure in its FROM clause.</summary>

@@ -118,11 +118,13 @@ internal sealed class TableSourceParser(Grammar grammar)
             ObjectName only = _tokens.ObjectName();
             if (isInBrackets)
                 _tokens.Expect(")");
+            _grammar.Relations?.Add(only);
             return new NamedTable(position, only) { IsOnly = true };
         }
 
         ObjectName name = _tokens.ObjectName();
         _tokens.Accept("*");
+        _grammar.Relations?.Add(name);
         return new NamedTable(position, name);
     }
 

@@ -1,0 +1,103 @@
+using System.Collections.Concurrent;
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Session.Procedures;
+
+/// <summary>The plans of one program, for each role, set of settings and trigger that has run it. Thread-safe.</summary>
+internal sealed class BlockPlanCache
+{
+    private const int VariantsMax = 512;
+
+    private ConcurrentDictionary<Key, BlockPlans>? _variants;
+    private Tuple<Key, BlockPlans>? _last;
+
+    public BlockPlans Get(BlockProgram program, IReadOnlyList<SqlType> inputs, TriggerCall? trigger, EvaluationContext evaluation)
+    {
+        SettingsView? settings = evaluation.Server?.Settings;
+        Key key = new(trigger?.TriggerId ?? 0, trigger?.RelationOid ?? 0, evaluation.Server?.User.Oid ?? 0, settings?.Key,
+            settings?.VariableConflict, evaluation.SearchPath, inputs);
+        Tuple<Key, BlockPlans>? last = _last;
+        if (last is not null && last.Item1.Equals(key))
+            return last.Item2;
+        if (last is not null)
+        {
+            if ((_variants ??= new(concurrencyLevel: 1, capacity: 4)).Count >= VariantsMax)
+                _variants.Clear();
+            _variants.TryAdd(last.Item1, last.Item2);
+        }
+
+        BlockPlans plans = _variants?.GetValueOrDefault(key)
+            ?? new BlockPlans(program, program.Conflict ?? BlockPlans.ToConflict(key.Conflict));
+        _last = new(key, plans);
+        return plans;
+    }
+
+    private readonly record struct Key(long Trigger, uint Relation, uint User, string? Settings, string? Conflict,
+        IReadOnlyList<string> Path, IReadOnlyList<SqlType> Inputs)
+    {
+        public bool Equals(Key other) =>
+            (Trigger, Relation, User, Settings, Conflict) == (other.Trigger, other.Relation, other.User, other.Settings, other.Conflict)
+            && (ReferenceEquals(Path, other.Path) || Path.SequenceEqual(other.Path, StringComparer.Ordinal))
+            && (ReferenceEquals(Inputs, other.Inputs) || Inputs.SequenceEqual(other.Inputs));
+
+        public override int GetHashCode() => HashCode.Combine(Trigger, Relation, User, Settings);
+    }
+}
+
+/// <summary>The types, bound expressions and plans of a program under one set of settings. Each is made on first use.</summary>
+/// <remarks>
+/// Sessions share them without locks. An entry is immutable, and is checked against the catalog and the shapes of the records whenever it
+/// is used, so a lost race only costs a second binding.
+/// </remarks>
+internal sealed class BlockPlans(BlockProgram program, VariableConflict conflict)
+{
+    private readonly BlockBinding?[] _values = new BlockBinding?[program.Texts.Count], _plans = new BlockBinding?[program.Texts.Count];
+    private DeclaredTypes? _declared;
+
+    public VariableConflict Conflict => conflict;
+
+    public ValueConversion?[] Conversions { get; } = new ValueConversion?[61];
+
+    public static VariableConflict ToConflict(string? setting) => setting?.ToLowerInvariant() switch
+    {
+        "use_variable" => VariableConflict.UseVariable,
+        "use_column" => VariableConflict.UseColumn,
+        _ => VariableConflict.Error,
+    };
+
+    public DeclaredTypes GetTypes(IReadOnlyList<SqlType> inputs, CatalogImage catalog, EvaluationContext evaluation) =>
+        _declared is { } known && known.Catalog == catalog ? known : _declared = new DeclaredTypes(program, inputs, catalog, evaluation);
+
+    /// <summary>Binds a simple expression, which needs no plan. For any other text, the result has no value.</summary>
+    public BlockBinding GetValue(EmbeddedSql sql, BlockRunner runner) =>
+        _values[sql.Index] is { Shapes: [] } known && known.Catalog == runner.Context.Catalog ? known
+        : FindValid(ref _values[sql.Index], runner) ?? Keep(ref _values[sql.Index], new BlockBinder(sql, runner).BindValue());
+
+    /// <summary>Plans a statement. <paramref name="cursor"/> is the value of its variable in WHERE CURRENT OF, if it has one.</summary>
+    public BlockBinding GetPlan(EmbeddedSql sql, BlockRunner runner, string? cursor) =>
+        FindValid(ref _plans[sql.Index], runner) is { Plan.Estimates.AreOutdated: false } known && known.CursorName == cursor ? known
+        : Keep(ref _plans[sql.Index], new BlockBinder(sql, runner).BindPlan(cursor));
+
+    private static BlockBinding Keep(ref BlockBinding? place, BlockBinding binding) => binding.IsReusable ? place = binding : binding;
+
+    private static BlockBinding? FindValid(ref BlockBinding? place, BlockRunner runner)
+    {
+        if (place is not { } known)
+            return null;
+        foreach ((int slot, SqlType type) in known.Shapes)
+        {
+            if (!RowShapes.AreSame(type, runner.Variables.Types[slot]))
+                return null;
+        }
+
+        // The lookups do not include the names of a trigger's transition tables.
+        CatalogImage catalog = runner.Context.Catalog;
+        return known.Catalog == catalog ? known
+            : runner.Context.Frame.Transitions is not null || !known.Lookups.AreSameIn(known.Catalog, catalog) ? null
+            : place = known with { Catalog = catalog, Plan = known.Plan is null ? null : known.Plan with { Catalog = catalog } };
+    }
+}

@@ -1,0 +1,311 @@
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Routines;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Times;
+
+namespace ShardForge.Sql.Session.Procedures;
+
+/// <summary>When the rows of a statement are read: at once, between the statements of a loop, or by a cursor.</summary>
+internal enum RowsUse
+{
+    Now,
+    Loop,
+    Cursor,
+}
+
+/// <summary>A started statement, which runs as its rows are read. <paramref name="Shape"/> is null if it returns none.</summary>
+internal sealed record BlockRows(string Text, SqlType? Shape, IAsyncEnumerable<List<SqlValue[]>> Rows)
+{
+    /// <summary>The plan, or null for a statement that has none and has already run.</summary>
+    public BlockBinding? Binding { get; init; }
+
+    public SqlValue[] Parameters { get; init; } = [];
+
+    /// <summary>Whether the statement changes rows, and so must be read to its end.</summary>
+    public bool MustFinish { get; init; }
+
+    public long ChangedCount { get; init; }
+}
+
+/// <summary>Runs the SQL of one call in the caller's transaction.</summary>
+/// <remarks>
+/// A stable routine reads its caller's snapshot and catalog. In a volatile one, each statement begins as a client's does: it takes a new
+/// snapshot at READ COMMITTED, reads the catalog, and locks its tables. A simple expression does none of that.
+/// </remarks>
+internal sealed class BlockSql
+{
+    private readonly BlockRunner _runner;
+    private readonly BlockContext _context;
+    private readonly StatementRun _caller;
+    private readonly bool _mayWrite;
+    private StatementRun? _run;
+    private (string Text, bool IsExpression, bool IsDynamic)? _running;
+
+    // The transaction of a routine that may write. After a COMMIT it is null until a statement needs the next one.
+    private TransactionStore? _store;
+
+    public BlockSql(BlockRunner runner, StatementRun caller)
+    {
+        (_runner, _context, _caller) = (runner, runner.Context, caller);
+        _store = _context.Frame.MayWrite && caller.Store is StoreView { Owner: { Session: not null } owner } ? owner : null;
+        _mayWrite = _store is not null;
+    }
+
+    /// <summary>Whether this call, or one that it made, has committed or rolled back.</summary>
+    public bool HasEndedTransaction { get; private set; }
+
+    /// <summary>The line for the running statement in the context of an error, or null between statements.</summary>
+    public string? Running => _running is var (text, isExpression, _) ? $"SQL {(isExpression ? "expression" : "statement")} \"{text}\"" : null;
+
+    /// <summary>The row type of the expression that <see cref="TryComputeAsync"/> has evaluated last.</summary>
+    public SqlType? ComputedShape { get; private set; }
+
+    /// <summary>The state from which the call's statements derive theirs.</summary>
+    public StatementRun Run => _run is not null && ReferenceEquals(_run.Context, _context.Evaluation) ? _run
+        : _run = _store is null ? _caller.With(_context.Evaluation)
+            : Session.CreateRun(_context.Catalog, _store, _context.Evaluation, _context.Cancellation);
+
+    private SqlSession Session => _context.Session!;
+
+    /// <summary>Evaluates a simple expression and the routines that it calls. Returns null if the text has to be run as a query.</summary>
+    public async ValueTask<Datum?> TryComputeAsync(EmbeddedSql sql)
+    {
+        BlockBinding binding = _context.Plans.GetValue(sql, _runner);
+        if (binding.Value is not null && (binding.NeedsSnapshot || (binding.Calls.Length > 0 && _store is null)))
+        {
+            await BeginAsync().ConfigureAwait(false);
+            binding = _context.Plans.GetValue(sql, _runner);
+        }
+
+        if (binding.Value is not { } value)
+            return null;
+        ComputedShape = binding.Shape;
+        if (binding.IsPlain)
+            return _runner.Variables.Evaluate(binding);
+        SetSavepoints();
+        SqlValue[] row = _runner.Variables.Copy(binding.Slots, binding.Width);
+        _running = sql.IsExpression ? null : (sql.Source, false, false);
+        foreach (Subquery call in binding.Calls)
+        {
+            if (FilterNode.Holds(call.Guards, row, Run))
+                row[call.Slot] = await ((RoutineCallNode)((IRunnableQuery)call.Query).Node).CallAsync(row, Run).ConfigureAwait(false);
+        }
+
+        Datum result = new(value.Type, value.Evaluate(row, _context.Run));
+        _running = null;
+        Synchronize();
+        return result;
+    }
+
+    /// <summary>Starts a statement, or those of an EXECUTE if <paramref name="sql"/> is null. <see cref="EndAsync"/> must follow.</summary>
+    public ValueTask<BlockRows> StartAsync(EmbeddedSql? sql, RowsUse use) =>
+        sql is null ? StartDynamicAsync(use) : StartAsync(sql.Parsed, sql, [], use);
+
+    private async ValueTask<BlockRows> StartDynamicAsync(RowsUse use)
+    {
+        Datum[] operands = _runner.TakeOperands();
+        string text = _runner.Variables.Converter.Format(operands[0])
+            ?? throw new SqlException(SqlState.NullNotAllowed, "query string argument of EXECUTE is null");
+        Datum[] arguments = Array.ConvertAll(operands[1..], static each => each.Type == SqlTypes.Unknown ? each with { Type = SqlTypes.Text } : each);
+        IReadOnlyList<ParsedStatement> statements = Parse(text);
+        if (use != RowsUse.Now && statements.Count != 1)
+            throw new SqlException(SqlState.InvalidCursorDefinition, "cannot open multi-query plan as cursor");
+        BlockRows rows = new(text, Shape: null, AsyncEnumerable.Empty<List<SqlValue[]>>());
+        foreach (ParsedStatement parsed in statements)
+        {
+            await rows.Rows.CountAsync(_context.Cancellation).ConfigureAwait(false);
+            if (!ReferenceEquals(TableFromQuery.Rewrite(parsed.Statement), parsed.Statement))
+                throw new SqlException(SqlState.FeatureNotSupported, "EXECUTE of SELECT ... INTO is not implemented");
+            rows = await StartAsync(parsed, sql: null, arguments, use).ConfigureAwait(false);
+        }
+
+        return rows;
+    }
+
+    private IReadOnlyList<ParsedStatement> Parse(string text)
+    {
+        using Interrupts.Scope scope = Interrupts.Watch(_context.Cancellation);
+        return SqlParser.Parse(text);
+    }
+
+    private async ValueTask<BlockRows> StartAsync(ParsedStatement parsed, EmbeddedSql? sql, Datum[] arguments, RowsUse use)
+    {
+        _running = (sql?.Source ?? parsed.Text, sql?.IsExpression ?? false, sql is null);
+        if (parsed.AsOf is not null)
+            throw SqlException.NotSupported("AS OF SYSTEM TIME in a routine");
+        if (parsed.Statement is not (Query or Insert or Update or Delete or Merge))
+            return RequireRows(await RunUtilityAsync(parsed, sql, arguments).ConfigureAwait(false), use);
+        BlockBinding binding;
+        do
+        {
+            await BeginAsync().ConfigureAwait(false);
+            binding = Bind(parsed, sql, arguments, use);
+            if (binding.Plan!.Estimates.AffectPlan && Run.Store is { } store
+                && await binding.Plan.Estimates.RefreshAsync(store, _context.Evaluation, _context.Cancellation).ConfigureAwait(false))
+                binding = Bind(parsed, sql, arguments, use);
+            RoutineCall.CheckWrites(binding.Plan!, _context.Evaluation);
+        }
+        while (_store is not null && !await RoutineCall.TryLockAsync(_store, binding.Plan!, _context.Cancellation).ConfigureAwait(false));
+
+        StatementPlan plan = binding.Plan!.ConstantError is { } error ? throw error : binding.Plan;
+        SqlValue[] parameters = sql is null ? Array.ConvertAll(arguments, static each => each.Value) : _runner.Variables.Copy(binding.Slots);
+        StatementRun run = use == RowsUse.Loop && Run.Store is StoreView { IsFrozen: false } view ? Run.With(view.Freeze()) : Run;
+        return RequireRows(new BlockRows(parsed.Text, binding.Shape, use == RowsUse.Cursor ? AsyncEnumerable.Empty<List<SqlValue[]>>()
+            : ResultRows.ReadAsync(plan, run.ForRoutine(plan, parameters, _context.Evaluation)))
+        {
+            Binding = binding,
+            Parameters = parameters,
+            MustFinish = plan.IsChange || (parsed.Statement is Query { With: { } with } && with.Tables.Any(static table => table.Body is not Query)),
+        }, use);
+    }
+
+    private static BlockRows RequireRows(BlockRows rows, RowsUse use) => use == RowsUse.Now || rows.Shape is not null ? rows
+        : throw new SqlException(SqlState.InvalidCursorDefinition, $"cannot open {rows.Binding?.Plan!.Tag ?? "utility"} query as cursor");
+
+    private BlockBinding Bind(ParsedStatement parsed, EmbeddedSql? sql, Datum[] arguments, RowsUse use) => sql is null
+        ? BlockBinder.BindDynamic(parsed.Statement, Array.ConvertAll(arguments, static each => each.Type), use == RowsUse.Cursor, _context)
+        : _context.Plans.GetPlan(sql, _runner, sql.CurrentOf is (int slot, _) ? _runner.Cursors.NameIn(slot) : null);
+
+    private async ValueTask<BlockRows> RunUtilityAsync(ParsedStatement parsed, EmbeddedSql? sql, Datum[] arguments)
+    {
+        UtilityStatements.Check(parsed, isDynamic: sql is null, _mayWrite);
+        if (parsed.Statement is not (SetTransaction or SetVariable))
+            await OpenAsync().ConfigureAwait(false);
+        SetSavepoints();
+        if (parsed.Statement is Do block)
+        {
+            await Plpgsql.RunBlockAsync(block, Run).ConfigureAwait(false);
+            return new BlockRows(parsed.Text, Shape: null, AsyncEnumerable.Empty<List<SqlValue[]>>());
+        }
+
+        if (_store is not null)
+            Session.Transaction.Join(_store, _context.Evaluation.TransactionStart);
+        BlockRows rows = await new UtilityStatements(_runner).RunAsync(parsed, sql, arguments, _store).ConfigureAwait(false);
+        if (_store is not null && !SessionStatements.CanRun(parsed.Statement))
+            await ReadCatalogAsync(beginsStatement: !_store.Snapshot.IsZero).ConfigureAwait(false);
+        return rows;
+    }
+
+    /// <summary>Ends a statement, which may have changed the settings, the catalog or the transaction.</summary>
+    public ValueTask EndAsync()
+    {
+        _running = null;
+        if (_mayWrite && _store is null && Session.Transaction.Store is not null)
+            return BeginAsync();
+        Synchronize();
+        return default;
+    }
+
+    public void Synchronize()
+    {
+        CatalogImage catalog = _store?.Catalog ?? _context.Catalog;
+        if (catalog == _context.Catalog && _context.HasCurrentSettings)
+            return;
+        _context.Renew(_context.Evaluation, catalog);
+        _runner.Variables.FollowCatalog();
+    }
+
+    private async ValueTask OpenAsync()
+    {
+        if (_mayWrite && _store is null)
+            (_store, _run) = (await Session.Transaction.GetStoreAsync(beginsNow: true, _context.Cancellation).ConfigureAwait(false), null);
+    }
+
+    private async ValueTask BeginAsync()
+    {
+        if (_mayWrite)
+        {
+            if (_store is null)
+                await OpenAsync().ConfigureAwait(false);
+            if (!Session.Lease.IsCertain)
+                await Session.Lease.ConfirmAsync(_context.Cancellation).ConfigureAwait(false);
+            _store!.Tables!.BeginStatement();
+            await ReadCatalogAsync(beginsStatement: true).ConfigureAwait(false);
+        }
+
+        SetSavepoints();
+    }
+
+    private async ValueTask ReadCatalogAsync(bool beginsStatement)
+    {
+        if (beginsStatement)
+            await _store!.BeginStatementAsync(_context.Cancellation).ConfigureAwait(false);
+        CatalogImage catalog =
+            await _store!.ReadCatalogAsync(Session.Engine.Catalogs, onlyReads: false, _context.Cancellation).ConfigureAwait(false);
+        if (Session.HasTemporarySchema)
+            Session.Temporary.RequireSchema(catalog, _store);
+        Synchronize();
+    }
+
+    // ---- subtransactions
+
+    /// <summary>Sets the savepoints that open subtransactions still lack. Nothing has changed since they began, so they share one.</summary>
+    public void SetSavepoints()
+    {
+        (Action? session, Action? writes) = (null, null);
+        for (OpenRegion? region = _runner.Innermost; region is not null && _context.Session is not null; region = region.Outer)
+        {
+            if (region is not Subtransaction part)
+                continue;
+            part.UndoSession ??= session ??= Session.Transaction.RememberSession();
+            if (_store is not null)
+                part.UndoWrites ??= writes ??= _store.SetSavepoint() + _store.Tables!.SetSavepoint();
+        }
+    }
+
+    public async ValueTask RollBackAsync(Subtransaction part)
+    {
+        _running = null;
+        if (part.UndoSession is null)
+            return;
+        part.UndoWrites?.Invoke();
+        part.UndoSession();
+        await Session.Released.ConfigureAwait(false);
+        if (_store?.Schema is not null)
+            await ReadCatalogAsync(beginsStatement: true).ConfigureAwait(false);
+        Synchronize();
+    }
+
+    // ---- COMMIT and ROLLBACK
+
+    /// <summary>Ends the transaction and begins the next. Only a chain of CALL and DO outside a transaction block may do that.</summary>
+    public async ValueTask EndTransactionAsync(bool commits, bool chains)
+    {
+        List<BlockRunner> calls = [];
+        for (BlockRunner? call = _runner; call is not null; call = call.Outer)
+            calls.Add(call);
+        if (calls[^1].Context.Frame.Outer is not null || !calls.TrueForAll(MayEndTransaction)
+            || Session.Transaction is not { IsImplicit: true, HasOneStatement: true })
+            throw new SqlException(SqlState.InvalidTransactionTermination, "invalid transaction termination");
+        if (calls.Exists(static call => call.Regions.OfType<Subtransaction>().Any()))
+        {
+            throw new SqlException(SqlState.InvalidTransactionTermination,
+                $"cannot {(commits ? "commit" : "roll back")} while a subtransaction is active");
+        }
+
+        foreach (BlockLoop loop in calls.SelectMany(static call => call.Regions).OfType<BlockLoop>())
+            await loop.HoldAsync().ConfigureAwait(false);
+        SessionTransaction transaction = Session.Transaction;
+        TransactionModes? modes = chains ? new TransactionModes(0, transaction.Level, transaction.IsReadOnly, IsDeferrable: null) : null;
+        calls.ForEach(static call => (call.Sql._store, call.Sql.HasEndedTransaction) = (null, true));
+        if (commits)
+            await Session.CommitAsync(_context.Cancellation).ConfigureAwait(false);
+        else
+            await Session.RollbackAsync().ConfigureAwait(false);
+        transaction.Begin(modes, isImplicit: true);
+        long start = Timestamps.ToMicroseconds(transaction.BegunAt);
+        calls.ForEach(call => call.Context.Renew(call.Context.Evaluation with { TransactionStart = start }, _context.Catalog));
+        calls.ForEach(static call => call.Variables.FollowCatalog());
+    }
+
+    private static bool MayEndTransaction(BlockRunner call) => call.Sql is { _mayWrite: true, _running: not { IsDynamic: true } }
+        && call.Program.Routine is null or { IsProcedure: true, IsSecurityDefiner: false, SearchPath: null, Settings: [] };
+}

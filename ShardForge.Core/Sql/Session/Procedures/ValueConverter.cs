@@ -1,0 +1,147 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Session.Procedures;
+
+/// <summary>A cached conversion. <paramref name="Cast"/> reads slot 0, and is null if the value is converted through its text.</summary>
+internal sealed record ValueConversion(SqlType From, SqlType To, int Modifier, CatalogImage Catalog, BoundExpression? Cast);
+
+/// <summary>Converts values as a PL/pgSQL assignment does: by an assignment cast, or else through their text form.</summary>
+internal readonly struct ValueConverter(BlockContext context)
+{
+    public bool IsTrue(Datum value) => Convert(value, SqlTypes.Boolean) is { IsNull: false, Boolean: true };
+
+    public string? Format(Datum value) => value.Value.IsNull ? null : value.Type.Format.Format(value.Value, context.Evaluation);
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public SqlValue Convert(Datum value, SqlType type, int modifier = TypeModifier.None) =>
+        ReferenceEquals(value.Type, type) && modifier < 0 && type.Parent is null ? value.Value : ConvertOther(value, type, modifier);
+
+    private SqlValue ConvertOther(Datum value, SqlType type, int modifier)
+    {
+        if (value.Value.IsNull && type.Parent is null)
+            return SqlValue.Null;
+        if (value.Type.IsRow && type.IsRow && !ReferenceEquals(value.Type, type.Base))
+            return Convert(new Datum(type.Base, ConvertRow(value, type.Base)), type);
+        ValueConversion?[] known = context.Plans.Conversions;
+        int place = (int)(((value.Type.Oid * 31) + type.Oid + (uint)modifier) % (uint)known.Length);
+        if (known[place] is not { } conversion || !ReferenceEquals(conversion.From, value.Type) || !ReferenceEquals(conversion.To, type)
+            || conversion.Modifier != modifier || conversion.Catalog != context.Catalog)
+        {
+            TypeBinder types = new PlanContext(context.Catalog, context.Evaluation, new ParameterTable([], names: null)).Types;
+            known[place] = conversion = new ValueConversion(value.Type, type, modifier, context.Catalog,
+                types.Convert(new SlotValue(value.Type, TypeModifier.None, 0), type, modifier, CastContext.Assignment, 0));
+        }
+
+        if (conversion.Cast is not { } cast)
+            return ConvertOther(new Datum(SqlTypes.Unknown, Cell.Text(Format(value))), type, modifier);
+        SqlValue[] row = context.Scratch;
+        value.Value.CopyTo(ref row[0]);
+        return cast.Evaluate(row, context.Run);
+    }
+
+    /// <summary>Converts a row field by field. Extra fields are dropped, and missing ones are NULL.</summary>
+    private SqlValue ConvertRow(Datum row, SqlType type)
+    {
+        if (row.Value.IsNull || type.Fields is not { } fields)
+            return row.Value;
+        StackGuard.Check();
+        IReadOnlyList<TypeField> given = RowShapes.Of(row).Fields!;
+        if (given.Count != fields.Count)
+            context.ReportUnevenAssignment();
+        SqlValue[] values = new SqlValue[fields.Count];
+        for (int i = 0; i < values.Length; i++)
+        {
+            values[i] = Convert(
+                i < given.Count ? new Datum(given[i].Type.Base, row.Value.Record.Values[i]) : Datum.Null, fields[i].Type, fields[i].Modifier);
+        }
+
+        return RowShapes.CreateRow(type, values);
+    }
+
+    /// <summary>Carries a value over to the type that DDL has made of its type. A field is found by its name, or else is NULL.</summary>
+    public SqlValue Follow(SqlValue value, SqlType old, SqlType type)
+    {
+        if (value.IsNull || RowShapes.AreSame(old, type))
+            return value;
+        if (old.Base.Element is { } element)
+        {
+            SqlValue[] elements = value.Array.AsSpan().ToArray();
+            for (int i = 0; i < elements.Length; i++)
+                elements[i] = Follow(elements[i], element, type.Base.Element!);
+            return SqlValue.From(value.Array with { ElementType = type.Base.Element!, Elements = elements });
+        }
+
+        (IReadOnlyList<TypeField> before, IReadOnlyList<TypeField> after) = (old.Base.Fields!, type.Base.Fields!);
+        SqlValue[] values = new SqlValue[after.Count];
+        for (int i = 0; i < values.Length; i++)
+        {
+            int at = before.Count == after.Count && RowShapes.IndexOf(type, before[i].Name) < 0 ? i : RowShapes.IndexOf(old, after[i].Name);
+            values[i] = at < 0 ? SqlValue.Null
+                : before[at].Type == after[i].Type ? Follow(value.Record.Values[at], before[at].Type, after[i].Type)
+                : Convert(new Datum(before[at].Type.Base, value.Record.Values[at]), after[i].Type, after[i].Modifier);
+        }
+
+        return RowShapes.CreateRow(type.Base, values);
+    }
+
+    /// <summary>Returns a value with one field, element or slice replaced.</summary>
+    public SqlValue SetPart(SqlValue old, TypeField whole, ReadOnlySpan<TargetPart> path, ReadOnlySpan<Datum> subscripts, Datum value)
+    {
+        if (path.IsEmpty)
+            return Convert(value, whole.Type, whole.Modifier);
+        StackGuard.Check();
+        SqlType type = whole.Type.Base;
+        SqlValue result = path[0].Field is null ? SetElement(old, whole, path, subscripts, value)
+            : SetField(old, whole, path, subscripts, value);
+        return whole.Type.IsDomain ? Convert(new Datum(type, result), whole.Type) : result;
+    }
+
+    private SqlValue SetField(SqlValue old, TypeField whole, ReadOnlySpan<TargetPart> path, ReadOnlySpan<Datum> subscripts, Datum value)
+    {
+        SqlType type = whole.Type.Base;
+        int index = BlockErrors.FindField(whole.Name, type, path[0].Field!);
+        SqlValue[] values = old.IsNull ? new SqlValue[type.Fields!.Count] : old.Record.Values.AsSpan().ToArray();
+        values[index] = SetPart(values[index], type.Fields![index], path[1..], subscripts, value);
+        return RowShapes.CreateRow(type, values);
+    }
+
+    private SqlValue SetElement(SqlValue old, TypeField whole, ReadOnlySpan<TargetPart> path, ReadOnlySpan<Datum> subscripts, Datum value)
+    {
+        SqlType type = whole.Type.Base;
+        (List<SqlValue> lowers, List<SqlValue> uppers, List<bool> areNumbers, bool isSlice) = ([], [], [], false);
+        for (; path is [{ Field: null } part, ..]; path = path[1..])
+        {
+            isSlice |= part.IsSlice;
+            lowers.Add(part.HasLower ? Convert(subscripts[0], SqlTypes.Int4) : part.IsSlice ? BoundOf(isUpper: false) : SqlValue.From(1L));
+            subscripts = subscripts[(part.HasLower ? 1 : 0)..];
+            areNumbers.Add(type != SqlTypes.Jsonb || (part.HasUpper && subscripts[0].Type == SqlTypes.Int4));
+            uppers.Add(part.HasUpper ? Convert(subscripts[0], areNumbers[^1] ? SqlTypes.Int4 : SqlTypes.Text) : BoundOf(isUpper: true));
+            subscripts = subscripts[(part.HasUpper ? 1 : 0)..];
+        }
+
+        if (type == SqlTypes.Jsonb && !isSlice)
+            return SubscriptAssignment.SetJson([old, SetPart(old, whole with { Type = type }, path, subscripts, value), .. uppers], [.. areNumbers]);
+        if (type.Element is not { } element)
+            throw new SqlException(SqlState.DatatypeMismatch, $"cannot subscript type {type} because it does not support subscripting");
+        SqlValue before = isSlice || path.IsEmpty ? old : new ArrayElementValue(
+            new ConstantValue(type, old), uppers.ConvertAll(static upper => new ConstantValue(SqlTypes.Int4, upper))).Evaluate([], context.Run);
+        SqlType array = whole.Type;
+        while (array.IsDomain)
+            array = array.Parent!;
+        TypeField replaced = new(whole.Name, isSlice ? array : array.Element!, whole.Type.ModifierOr(whole.Modifier));
+        return SubscriptAssignment.SetArray(
+            [old, SetPart(before, replaced, path, subscripts, value), .. isSlice ? lowers : [], .. uppers], element, isSlice);
+
+        SqlValue BoundOf(bool isUpper) => old.Reference is SqlArray given && uppers.Count < given.Lengths.Length
+            ? SqlValue.From((long)given.LowerBounds[uppers.Count] + (isUpper ? given.Lengths[uppers.Count] - 1 : 0))
+            : throw new SqlException(SqlState.ArraySubscriptError, "array slice subscript must provide both boundaries");
+    }
+}
