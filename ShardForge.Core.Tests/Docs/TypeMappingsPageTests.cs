@@ -61,6 +61,8 @@ public sealed class TypeMappingsPageTests
             }
         }
 
+        // No client can read a tid.
+        listed.Add(SqlTypes.Tid.Oid);
         Assert.That(SqlTypes.All.Where(type => !type.IsPseudo && type != SqlTypes.Unknown && !listed.Contains(type.Oid)), Is.Empty);
     }
 

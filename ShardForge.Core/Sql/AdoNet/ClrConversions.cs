@@ -24,7 +24,7 @@ internal static class ClrConversions
             (string text, _) when type == typeof(JsonElement) => JsonElement.Parse(text),
             (Array { Rank: 1 } array, { IsSZArray: true }) => ConvertAll(array, type),
             (string text, _) when type == typeof(char) && text.Length == 1 => text[0],
-            (short or int or long or uint or float or double or decimal, _) when IsNumber(type) =>
+            (short or int or long or uint or ulong or float or double or decimal, _) when IsNumber(type) =>
                 System.Convert.ChangeType(value, type, CultureInfo.InvariantCulture),
             _ => throw new InvalidCastException($"A value of type {value.GetType().Name} cannot be read as {type.Name}."),
         };

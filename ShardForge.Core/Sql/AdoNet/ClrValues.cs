@@ -29,6 +29,7 @@ internal static class ClrValues
     [
         ArraysOf<bool>(), ArraysOf<short>(), ArraysOf<int>(), ArraysOf<long>(), ArraysOf<uint>(), ArraysOf<float>(), ArraysOf<double>(),
         ArraysOf<decimal>(), ArraysOf<Guid>(), ArraysOf<DateOnly>(), ArraysOf<TimeOnly>(), ArraysOf<DateTime>(), ArraysOf<TimeSpan>(),
+        ArraysOf<ulong>(),
     ]);
 
     // ---- from .NET
@@ -186,6 +187,7 @@ internal static class ClrValues
         {
             BooleanFormat => typeof(bool),
             IntegerFormat => type.Length switch { 2 => typeof(short), 4 => typeof(int), _ => typeof(long) },
+            Xid8Format => typeof(ulong),
             OidFormat => typeof(uint),
             FloatFormat => type == SqlTypes.Float4 ? typeof(float) : typeof(double),
             NumericFormat => typeof(decimal),
@@ -212,6 +214,7 @@ internal static class ClrValues
             IntegerFormat => type.Length switch { 2 => (object)(short)value.Integer, 4 => (int)value.Integer, _ => value.Integer },
             BooleanFormat => value.Boolean,
             TextFormat => value.Text,
+            Xid8Format => Xid8Format.ToId(value),
             OidFormat => (uint)value.Integer,
             FloatFormat => type == SqlTypes.Float4 ? (object)(float)value.Float : value.Float,
             NumericFormat => ToDecimal(value.Numeric),

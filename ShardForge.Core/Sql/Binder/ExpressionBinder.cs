@@ -139,7 +139,8 @@ internal sealed class ExpressionBinder
         VariableConflict conflict = !name.IsStored && Block is { } block && block.Find(name.Parts, isRequired: false) is not null
             ? block.Conflict : VariableConflict.UseColumn;
         BoundExpression? column = conflict == VariableConflict.UseVariable ? null
-            : scope.TryResolve(name, _plan.Names) ?? new RowBinder(_plan).TryBindWhole(name.Parts, name.Position, scope);
+            : SystemColumns.TryBind(_plan, name, scope) ?? scope.TryResolve(name, _plan.Names)
+                ?? new RowBinder(_plan).TryBindWhole(name.Parts, name.Position, scope);
         if (column is null)
             return name.IsStored ? null : BindVariable(name.Parts, name.Position);
         return conflict == VariableConflict.UseColumn ? column

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -179,6 +180,11 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
 
     /// <summary>The OID of the table or view that defines the row type, or 0 if the rows are anonymous records.</summary>
     public uint RelationOid { get; set; }
+
+    /// <summary>The stored table, or null for any other relation. <see cref="SystemColumns"/> needs its key.</summary>
+    public Table? Table { get; init; }
+
+    public InsertedRows? Inserted { get; set; }
 
     /// <summary>Whether this is a function that returns a scalar, so that the table's name refers to that value.</summary>
     public bool IsScalar { get; set; }
@@ -377,7 +383,7 @@ internal sealed class Scope(Scope? outer)
         return found;
     }
 
-    private static bool IsMeant(ScopeTable table, IReadOnlyList<string> parts) => parts.Count switch
+    public static bool IsMeant(ScopeTable table, IReadOnlyList<string> parts) => parts.Count switch
     {
         1 => true,
         2 => table.Name == parts[0],
@@ -399,7 +405,7 @@ internal sealed class Scope(Scope? outer)
 
     public SqlException Missing(IReadOnlyList<string> parts, int position)
     {
-        if (parts[^1] is "ctid" or "tableoid" or "xmax" or "cmin" or "cmax" && Tables.Count > 0)
+        if (parts[^1] is "cmin" or "cmax" && Tables.Count > 0)
             return SqlException.NotSupported($"The system column {parts[^1]}", position);
         if (parts.Count == 1)
             return new SqlException(SqlState.UndefinedColumn, $"column \"{parts[0]}\" does not exist", position);

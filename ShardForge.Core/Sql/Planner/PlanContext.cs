@@ -37,7 +37,7 @@ internal sealed class PlanContext : BindContext
     /// <summary>The data-modifying CTEs, which run whether or not their rows are read.</summary>
     public List<PlanNode> ModifyingCtes { get; } = [];
 
-    /// <summary>Whether the statement reads a relation of <c>pg_catalog</c> or <c>information_schema</c>.</summary>
+    /// <summary>Whether the statement reads <c>pg_catalog</c>, <c>information_schema</c> or the state of transactions.</summary>
     public bool ReadsSystemRelation { get; set; }
 
     /// <summary>Whether an INSERT takes its rows from the <c>literal_rows</c> fast path.</summary>

@@ -36,6 +36,7 @@ internal sealed class RelationBinder(PlanContext plan)
         {
             Schema = source.Alias is null ? table.Schema : null,
             RelationOid = Oids.Of(table.Id),
+            Table = table,
             NeverNull = columns[table.IndexOfColumn(table.PrimaryKey.Columns[0].ColumnId)],
         });
     }

@@ -18,7 +18,7 @@ internal static class SessionCall
         name.StartsWith("pg_advisory_", StringComparison.Ordinal) || name.StartsWith("pg_try_advisory_", StringComparison.Ordinal)
             || name is "pg_sleep" or "pg_cancel_backend" or "pg_terminate_backend" or "pg_blocking_pids"
                 or "pg_isolation_test_session_is_blocked"
-            || SessionCallNode.IsMonitoring(name);
+            || SessionCallNode.IsMonitoring(name) || TransactionCallNode.Runs(name);
 
     public static SlotValue Bind(PlanContext plan, FunctionCall call, BoundExpression[] arguments, Scope scope)
     {
@@ -28,8 +28,14 @@ internal static class SessionCall
             (argument, i) => plan.Types.CastImplicitly(argument, function.Arguments[i], call.Position))];
         int slot = plan.Layout.Allocate();
         SlotValue value = new(function.Result, TypeModifier.None, slot);
+        bool isOfTransactions = TransactionCallNode.Runs(call.Name.Name);
+        plan.ReadsSystemRelation |= isOfTransactions;
+
+        // A stable function has no arguments here, so it runs once like an uncorrelated subquery, and can bound an index scan.
         QueryPlan query = new(
-            new SessionCallNode(call.Name.Name, cast, slot), [new OutputColumn(call.Name.Name, value)], IsCorrelated: true);
+            isOfTransactions ? new TransactionCallNode(call.Name.Name, cast.FirstOrDefault(), value)
+                : new SessionCallNode(call.Name.Name, cast, slot),
+            [new OutputColumn(call.Name.Name, value)], IsCorrelated: function.Function.Volatility == Volatility.Volatile);
         int result = plan.Layout.Allocate();
         scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = cast });
         return new SlotValue(function.Result, TypeModifier.None, result);

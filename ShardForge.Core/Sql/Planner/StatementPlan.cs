@@ -36,6 +36,9 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     /// <summary>The error from folding a constant in the result columns, if any. The statement raises it as soon as it runs.</summary>
     public SqlException? ConstantError { get; private init; }
 
+    /// <summary>Whether a result column has the type <c>tid</c>, which a routine can use but a client cannot receive.</summary>
+    public bool ReturnsTid { get; private init; }
+
     /// <summary>Whether the statement itself modifies or locks rows.</summary>
     public bool Writes { get; private init; }
 
@@ -111,6 +114,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         {
             Modifiers = modifiers,
             ConstantError = constants.Error,
+            ReturnsTid = query.Columns.Any(static column => (column.Value.Type.Element ?? column.Value.Type) == SqlTypes.Tid),
             Targets = plan.Targets,
             IsReusable = !plan.Types.HasReadClock && constants.Error is null,
             Writes = statement is not Query reading || !reading.OnlyReads() || plan.LocksRows,

@@ -31,6 +31,6 @@ internal interface IRowsSession : ICatalogSession
     /// <summary>Closes the connection of a PostgreSQL client. It is null for a session in this process.</summary>
     Action? Disconnect { get; }
 
-    /// <summary>Releases the table locks of a transaction that has ended.</summary>
-    void NoteEnded(ClientTransaction transaction);
+    /// <summary>Releases the table locks of a transaction that has ended. <paramref name="idReleased"/> ends its 64-bit id.</summary>
+    void NoteEnded(ClientTransaction transaction, Task idReleased);
 }

@@ -4,6 +4,7 @@ using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Sequences;
+using ShardForge.Sql.Rows.Transactions.Ids;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Times;
 using ShardForge.Transactions;
@@ -42,6 +43,8 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
 
     public ClusterLocks Locks { get; } = new(client.Context, broadcast, new AdvisoryLocks(client, broadcast));
 
+    public TransactionIds TransactionIds => field ?? LazyInitializer.EnsureInitialized(ref field, () => new TransactionIds(Client, Locks));
+
     public SqlMonitor Monitor { get; } = new(client, broadcast);
 
     public NodeLeases Leases { get; } = new(client, broadcast.NodeId);
@@ -49,6 +52,8 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
     /// <summary>Returns the same services, with the name and the catalog of another database.</summary>
     protected RowServices CopyFor(DatabaseId database, string name)
     {
+        // The copy shares it, so it has to exist by now.
+        _ = TransactionIds;
         RowServices copy = (RowServices)MemberwiseClone();
         (copy.Database, copy.DatabaseName, copy.Catalogs) = (database, name, new CatalogReader(Catalogs.Versions, database));
         return copy;

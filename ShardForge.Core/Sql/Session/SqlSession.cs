@@ -24,6 +24,7 @@ using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Times;
 using ShardForge.Transactions;
 
@@ -131,9 +132,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     }
 
     /// <summary>Releases the table locks of a transaction that has committed or rolled back.</summary>
-    public void NoteEnded(ClientTransaction transaction)
+    public void NoteEnded(ClientTransaction transaction, Task idReleased)
     {
-        _endedRowLocks = transaction.RowLocksReleased;
+        _endedRowLocks = idReleased.IsCompleted ? transaction.RowLocksReleased : Task.WhenAll(transaction.RowLocksReleased, idReleased);
         TableLocks.ReleaseSince(mark: 0);
         TableLocks.Shared.Transaction = null;
     }
@@ -420,6 +421,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
         if (plan.ConstantError is { } error)
             throw error;
+        if (plan.ReturnsTid && script.IsTopLevel)
+            throw TidFormat.NoExternalForm();
         FastPathRunner.Keep(this, script, plan, store);
         bool onlyReads = !plan.Writes && !plan.CallsVolatileRoutine;
         if (!onlyReads && store.Session is null)
@@ -562,6 +565,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         if (store.Transaction.Writes.Count > 0)
             await new CommitChecks(store).PrepareAsync(cancellationToken).ConfigureAwait(false);
         await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
+        if (store.FullId is { } id)
+            await id.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>

@@ -11,7 +11,7 @@ internal static class MissingFeatures
     private static readonly HashSet<string> s_types =
     [
         "money", "xml", "tsvector", "tsquery", "regconfig", "regdictionary", "point", "line", "lseg", "box", "path", "polygon", "circle",
-        "macaddr", "macaddr8", "pg_lsn", "pg_snapshot", "txid_snapshot", "tid", "cid", "xid8", "regoper", "regoperator",
+        "macaddr", "macaddr8", "pg_lsn", "cid", "regoper", "regoperator",
         "int4multirange", "int8multirange", "nummultirange", "tsmultirange", "tstzmultirange", "datemultirange", "anymultirange",
         "anycompatiblenonarray", "anycompatiblerange", "anycompatiblemultirange", "cstring", "internal",
     ];
@@ -24,8 +24,7 @@ internal static class MissingFeatures
         "crypt", "gen_salt", "encrypt", "decrypt", "pgp_sym_encrypt", "pgp_sym_decrypt", "pgp_pub_encrypt", "pgp_pub_decrypt",
         "setweight", "strip", "ts_rank", "ts_rank_cd", "ts_rewrite", "ts_stat", "tsvector_to_array", "range_intersect_agg", "aclexplode",
         "makeaclitem", "current_query", "has_parameter_privilege", "pg_collation_for", "pg_column_size", "pg_column_compression",
-        "pg_current_xact_id", "pg_current_xact_id_if_assigned", "pg_current_snapshot", "pg_export_snapshot", "pg_xact_status",
-        "txid_current_snapshot", "txid_status", "pg_current_wal_lsn", "pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_wal_lsn_diff",
+        "pg_export_snapshot", "pg_current_wal_lsn", "pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_wal_lsn_diff",
         "pg_switch_wal", "pg_backup_start", "pg_backup_stop", "pg_create_logical_replication_slot", "pg_create_physical_replication_slot",
         "pg_drop_replication_slot", "pg_identify_object", "pg_notification_queue_usage", "pg_partition_root", "pg_partition_tree",
         "pg_read_file", "pg_read_binary_file", "pg_ls_dir", "pg_reload_conf", "pg_sequence_parameters",

@@ -52,6 +52,10 @@ internal static class SqlTypes
     };
 
     public static readonly SqlType Xid = Of("xid", 28, 1011, TypeCategory.User, new OidFormat("xid"), length: 4);
+    public static readonly SqlType Xid8 = Of("xid8", 5069, 271, TypeCategory.User, new Xid8Format(), length: 8);
+    public static readonly SqlType Snapshot = Of("pg_snapshot", 5038, 5039, TypeCategory.User, new SnapshotFormat());
+    public static readonly SqlType TxidSnapshot = Of("txid_snapshot", 2970, 2949, TypeCategory.User, new SnapshotFormat());
+    public static readonly SqlType Tid = Of("tid", 27, 1010, TypeCategory.User, new TidFormat(), length: 6);
     public static readonly SqlType Json = Of("json", 114, 199, TypeCategory.User, new JsonFormat());
     public static readonly SqlType Float4 = Of("float4", 700, 1021, TypeCategory.Numeric, new FloatFormat(isSingle: true), "real", 4);
 
@@ -177,7 +181,7 @@ internal static class SqlTypes
         Boolean, Bytea, InternalChar, Name, Int8, Int2, Int4, RegProc, Text, Oid, Xid, Json, Float4, Float8, Unknown, Char, VarChar, Date,
             Time,
         Timestamp, TimestampTz, Interval, TimeTz, Bit, VarBit, Numeric, RegClass, RegType, Uuid, Jsonb, JsonPath, RegNamespace, RegRole,
-        RegProcedure, RegCollation, Int2Vector, OidVector, NodeTree, AclItem,
+        RegProcedure, RegCollation, Int2Vector, OidVector, NodeTree, AclItem, Xid8, Snapshot, TxidSnapshot, Tid,
         Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr,
         RefCursor, Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
     ];

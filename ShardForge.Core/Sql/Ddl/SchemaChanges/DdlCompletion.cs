@@ -6,6 +6,7 @@ using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -13,9 +14,18 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// <remarks>The commit then starts a new epoch for each table whose writers are blocked (<c>CommitChecks</c>).</remarks>
 internal static class DdlCompletion
 {
+    // The built-in types that a node below feature level 4 does not know.
+    private static readonly SqlType[] s_newTypes = [SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid];
+
     public static async ValueTask CompleteAsync(DdlContext context)
     {
         (TransactionDdl work, CatalogChange change) = (context.Schema, context.Change);
+        if (Array.Find(s_newTypes, type => change.UsedObjects.Overlaps([type.Oid, type.ArrayOid])) is { } added)
+        {
+            await context.Store.Client.Context.Features
+                .RequireAsync(FeatureLevels.Locks, context.Cancellation, $"Objects that use the type {added}").ConfigureAwait(false);
+        }
+
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         foreach (Table table in change.Tables.Where(table => table.StorageId >= context.Catalog.NextId).ToArray())
         {

@@ -18,7 +18,7 @@ internal static class NullFunctions
         "pg_get_ruledef(oid) text", "pg_get_ruledef(oid, bool) text", "pg_get_triggerdef(oid) text",
         "pg_get_triggerdef(oid, bool) text", "pg_get_partkeydef(oid) text", "pg_get_partition_constraintdef(oid) text",
         "pg_describe_object(oid, oid, int4) text",
-        "txid_current_if_assigned() int8", "pg_last_xact_replay_timestamp() timestamptz",
+        "pg_last_xact_replay_timestamp() timestamptz",
         "pg_xact_commit_timestamp(xid) timestamptz",
     ];
 

@@ -25,6 +25,7 @@ internal static class ServerFunctions
         ExtendedStatisticsRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);
         WaitingFunctions.AddTo(catalog);
+        TransactionFunctions.AddTo(catalog);
         NullFunctions.AddTo(catalog);
     }
 

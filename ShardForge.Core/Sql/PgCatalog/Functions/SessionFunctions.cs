@@ -78,10 +78,6 @@ internal static class SessionFunctions
         Add(catalog, "pg_backend_pid() int4", static (_, server, _) => Number(server.Session.ProcessId));
         Add(catalog, "pg_postmaster_start_time() timestamptz", static (_, server, _) => Number(server.OwnSession.Engine.StartedAt));
         Add(catalog, "pg_conf_load_time() timestamptz", static (_, server, _) => Number(server.OwnSession.Engine.StartedAt));
-
-        // The id is derived from the start time, which is constant within a transaction and differs between a session's transactions.
-        Add(catalog, "txid_current() int8", static (_, server, context) =>
-            Number((context.TransactionStart << 8) | (uint)(server.Session.ProcessId & 0xFF)));
         AddConstant(catalog, "pg_is_in_recovery() bool", Flag(false));
         AddConstant(catalog, "pg_is_wal_replay_paused() bool", Flag(false));
         AddConstant(catalog, "pg_jit_available() bool", Flag(false));

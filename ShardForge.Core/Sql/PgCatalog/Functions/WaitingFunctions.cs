@@ -42,6 +42,6 @@ internal static class WaitingFunctions
             Add(catalog, $"pg_stat_statements_reset({filter}) void");
     }
 
-    private static void Add(FunctionCatalog catalog, string signature) =>
-        catalog.Add(signature, static (_, _) => throw SqlException.NotSupported("This function in this place"), Volatility.Volatile);
+    public static void Add(FunctionCatalog catalog, string signature, Volatility volatility = Volatility.Volatile) =>
+        catalog.Add(signature, static (_, _) => throw SqlException.NotSupported("This function in this place"), volatility);
 }

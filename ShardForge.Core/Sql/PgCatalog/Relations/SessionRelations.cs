@@ -43,6 +43,8 @@ internal static class SessionRelations
             ["datname"] = static client => Text(client.Database),
         }.With("usesysid", static (client, context) => Optional(client.UserOid ?? ClientPrivileges.RoleOf(context.Server!, client)?.Oid))
             .With("usename", static (client, context) => Text(ClientPrivileges.RoleOf(context.Server!, client)?.Name))
+            .With("backend_xid", static (client, context) => Optional(
+                context.Server!.Loaded.Waits!.Find(client.ProcessId) is { Transaction: { } own, Held.Length: > 0 } ? own.Xid : null))
             .With("wait_event_type", static (client, context) => Text(WaitOf(client, context.Server!).Type))
             .With("wait_event", static (client, context) => Text(WaitOf(client, context.Server!).Event)),
         ["pg_locks"] = LockRelations.Locks,

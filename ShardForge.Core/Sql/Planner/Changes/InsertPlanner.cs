@@ -72,6 +72,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             OnConflict = insert.OnConflict is null ? null : new ConflictBinder(plan, insert.OnConflict, target, scope).Bind(rules, checks),
         };
         plan.NeedsLocks |= node.NeedsLocks;
+        target.Names.Inserted = new InsertedRows(node.OnConflict?.Excluded);
         return _changes.AddReturning(target.Finish(node, hasNewRows: true), insert.Returning, scope);
     }
 

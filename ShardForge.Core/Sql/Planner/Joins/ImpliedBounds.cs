@@ -22,7 +22,7 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
         FunctionValue { Function.Name: "=", Operands: [FunctionValue test, ConstantValue { Value: { IsNull: false, Boolean: true } }] }
             when test.Type == SqlTypes.Boolean => [test, .. Of(test)],
         LogicValue { IsAnd: false, Operands: [var beyond, LogicValue { IsAnd: true, Operands: [var tie, ..] }] } => OfKeyset(beyond, tie),
-        _ => Comparison.Of(condition, item.Owns) switch
+        _ => SystemColumns.FindKeyConditions(plan, condition, item.Owns) ?? Comparison.Of(condition, item.Owns) switch
         {
             { Value: ConstantValue } match when IsMatch(match) => OfPrefix(match),
             { Symbol: "=" or "<" or "<=" or ">" or ">=" } times when IsTime(times.Column.Type) && IsTime(times.Value.Type)

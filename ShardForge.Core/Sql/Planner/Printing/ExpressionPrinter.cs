@@ -38,7 +38,8 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     private string Print(BoundExpression expression) => StackGuard.Descend(expression) switch
     {
         ConstantValue constant => PrintConstant(constant),
-        SlotValue slot when Steps.FirstOrDefault(each => each.Slot == slot.Slot) is { } step => step.Query.Node is SequenceNode
+        SlotValue slot when Steps.FirstOrDefault(each => each.Slot == slot.Slot) is { } step =>
+            step.Query.Node is SequenceNode or TransactionCallNode
             ? $"{step.Query.Columns[0].Name}({PrintAll(step.Arguments!)})" : throw SqlException.NotSupported("The text of this call"),
         SlotValue when names.Columns.Count == 0 => "VALUE",
         DomainValue value => value.DeclaredType.Parent is null

@@ -5,6 +5,7 @@ using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Rows.CatalogStore;
 
@@ -186,6 +187,8 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     {
         if ((type.Element ?? type).IsPseudo || type == SqlTypes.Unknown)
             throw new SqlException(SqlState.InvalidTableDefinition, $"column \"{column}\" has pseudo-type {type}");
+        if ((type.Element ?? type) == SqlTypes.Tid)
+            throw TidFormat.NoExternalForm();
         if (catalog.Defined.Types.Find(type.Oid) is null)
             throw SqlException.NotSupported("The row type of a table as the type of a column, a field or a domain");
     }

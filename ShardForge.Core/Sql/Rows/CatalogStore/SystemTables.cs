@@ -25,6 +25,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// 40 to 44        types, routines   see ObjectTables
 /// 50 row traces   (key of a row)    see RowTrace
 /// 85 to 88        databases         see DatabaseTables, AdvisoryRows
+/// 95 to 97        transaction ids   see TransactionIdRows
 /// </code>
 /// Everything except epochs and row traces is in one slot. A change to the catalog alone is therefore one log entry in one shard, and a
 /// node loads tables 1 to 9 with a single scan.

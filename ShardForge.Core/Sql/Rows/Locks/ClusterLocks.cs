@@ -3,6 +3,7 @@ using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Monitoring;
+using ShardForge.Sql.Rows.Transactions.Ids;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Rows.Locks;
@@ -22,6 +23,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     public ClusterLocks(TransactionContext context, PeerBroadcast peers, AdvisoryLocks advisory)
     {
         (_context, _peers, Advisory) = (context, peers, advisory);
+        Writers = new NodeWriters(Local);
         _older = new OlderNodeGates(Local, peers);
         peers.Register(PeerService.TableLocks, this);
         peers.Register(PeerService.TableGates, _older);
@@ -30,6 +32,16 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     public AdvisoryLocks Advisory { get; }
 
     public NodeTableLocks Local { get; } = new();
+
+    public NodeWriters Writers { get; }
+
+    /// <summary>Asks every node that answers for its part of a snapshot.</summary>
+    public async Task<List<WritersReport>> CollectWritersAsync(Timestamp at)
+    {
+        Task<byte[]?[]> others = AskOthersAsync(new LockRequest(Message: null, WritersAt: at.Value));
+        return [Writers.Report(at), .. (await others.ConfigureAwait(false)).Where(static answer => answer is [_, ..])
+            .Select(static answer => JsonSerializer.Deserialize(answer, LockJson.Default.WritersReport)!)];
+    }
 
     /// <returns>The least favourable answer of any node.</returns>
     public async Task<StrongLockAnswer> BroadcastAsync(StrongLockMessage message)
@@ -120,6 +132,8 @@ internal sealed class ClusterLocks : IPeerRequestHandler
             return PeerReply.Empty;
         LockRequest asked = JsonSerializer.Deserialize(request.Payload.Span, LockJson.Default.LockRequest)!;
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        if (asked.WritersAt != 0)
+            return PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(Writers.Report(new(asked.WritersAt)), LockJson.Default.WritersReport));
         if (asked.AsksForAllNodes)
         {
             return await TryCollectDirectlyAsync(cancellationToken).ConfigureAwait(false) is { } all

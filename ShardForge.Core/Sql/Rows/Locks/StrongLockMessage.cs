@@ -1,4 +1,5 @@
 using System.Text.Json.Serialization;
+using ShardForge.Sql.Rows.Transactions.Ids;
 
 namespace ShardForge.Sql.Rows.Locks;
 
@@ -57,11 +58,13 @@ internal sealed record StrongLockMessage(ulong SessionHigh, ulong SessionLow, in
 }
 
 /// <summary>A request of <see cref="Network.PeerService.TableLocks"/>.</summary>
-/// <remarks>Without a message it asks for the node's <see cref="LockReport"/>, or for a whole <see cref="ClusterLockReport"/>.</remarks>
-internal sealed record LockRequest(StrongLockMessage? Message, bool AsksForAllNodes = false);
+/// <remarks>Without a message it asks for the node's <see cref="LockReport"/>, or for a whole <see cref="ClusterLockReport"/>,
+/// or for the <see cref="WritersReport"/> at a timestamp.</remarks>
+internal sealed record LockRequest(StrongLockMessage? Message, bool AsksForAllNodes = false, ulong WritersAt = 0);
 
 [JsonSourceGenerationOptions(DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingDefault)]
 [JsonSerializable(typeof(LockRequest))]
 [JsonSerializable(typeof(LockReport))]
+[JsonSerializable(typeof(WritersReport))]
 [JsonSerializable(typeof(ClusterLockReport))]
 internal sealed partial class LockJson : JsonSerializerContext;

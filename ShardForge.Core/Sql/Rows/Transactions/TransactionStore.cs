@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Transactions.Ids;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Storage;
@@ -67,6 +68,12 @@ internal sealed class TransactionStore : StoreView
     /// <summary>The 32-bit transaction id that is stored in the rows that it writes (<c>xmin</c>).</summary>
     public uint Id => RowMarkOf(_rowIds);
 
+    /// <summary>The 64-bit id (<c>xid8</c>), or null if no statement has asked for it.</summary>
+    public AssignedId? FullId { get; set; }
+
+    /// <summary>The last value of <c>pg_current_snapshot()</c>. Nodes may answer differently next time, so it is kept.</summary>
+    public (Timestamp At, SqlValue Value) ShownSnapshot { get; set; }
+
     /// <summary>The isolation level, which may change until the first statement has taken its snapshot.</summary>
     public SqlIsolationLevel Level { get; set; } = SqlIsolationLevel.ReadCommitted;
 
@@ -130,7 +137,8 @@ internal sealed class TransactionStore : StoreView
     public bool HasChangedCatalog => Schema is not null && Transaction.Writes.Contains(CatalogRows.VersionKey);
 
     /// <summary>Derives a 32-bit id. The low half of an operation id is a per-node counter, so the random high half is mixed in.</summary>
-    public static uint RowMarkOf(OperationId id) => unchecked((uint)(id.High + id.Low));
+    /// <remarks>It is a positive <c>integer</c>, because applications write <c>xmax::text::int > 0</c>.</remarks>
+    public static uint RowMarkOf(OperationId id) => Math.Max(unchecked((uint)(id.High + id.Low)) & int.MaxValue, 1);
 
     /// <summary>Whether the key is in a range that only this transaction knows. See <c>TransactionDdl</c>.</summary>
     public bool IsPrivate(ReadOnlySpan<byte> key) => Schema?.IsPrivate(key) == true;
@@ -367,7 +375,7 @@ internal sealed class TransactionStore : StoreView
 
     private void End()
     {
-        Session!.NoteEnded(Transaction);
+        Session!.NoteEnded(Transaction, Session.Engine.TransactionIds.End(this, hasWritten: Session.TableLocks.Shared.Held.Count > 0));
         Schema?.End();
     }
 

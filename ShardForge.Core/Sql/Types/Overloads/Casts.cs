@@ -14,7 +14,8 @@ internal static class Casts
     private const CastContext Explicit = CastContext.Explicit;
 
     public static IEnumerable<SqlCast> All() =>
-        [.. Numbers(), .. TextTypes(), .. Objects(), .. Times(), .. JsonTypes(), .. Bits(), .. NetworkFunctions.Casts()];
+        [.. Numbers(), .. TextTypes(), .. Objects(), .. Times(), .. JsonTypes(), .. Bits(), .. NetworkFunctions.Casts(),
+            Cast(SqlTypes.Xid8, SqlTypes.Xid, Explicit, static _ => throw SqlException.NotSupported("The cast from xid8 to xid"))];
 
     private static SqlCast Cast(SqlType source, SqlType target, CastContext context, Func<SqlValue, SqlValue>? convert) =>
         new(source, target, context, convert is null ? null : (arguments, _) => convert(arguments[0]));
