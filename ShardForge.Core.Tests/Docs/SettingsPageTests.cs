@@ -90,6 +90,6 @@ public sealed partial class SettingsPageTests
     }
 
     // A table row begins with | `name` | `value`, and a paragraph has `name` (`value`).
-    [GeneratedRegex(@"^\| `(?<name>\w+)` \| `(?<value>[^`]+)`|(?<!^\|.*)`(?<name>\w+)` \(`(?<value>[^`]+)`\)", RegexOptions.Multiline)]
+    [GeneratedRegex(@"^\| `(?<name>[\w.]+)` \| `(?<value>[^`]+)`|(?<!^\|.*)`(?<name>\w+)` \(`(?<value>[^`]+)`\)", RegexOptions.Multiline)]
     private static partial Regex SettingWithDefault();
 }

@@ -199,7 +199,14 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
         foreach ((string name, RowExpression condition) in _checks)
             Evaluate(name, row, () => condition.Evaluate(row) is { IsNull: false, Boolean: false } ? "row violates CHECK" : null);
         foreach (TableIndex index in _indexes)
-            Evaluate(index.Name, row, () => Expect(index.Name, Storage.EntryOf(index, row), index));
+        {
+            Evaluate(index.Name, row, () =>
+            {
+                lookups.AddRange(Storage.EntriesOf(index, row).Select(entry => new Lookup(index.Name, row, entry, index)));
+                return null;
+            });
+        }
+
         foreach (ForeignKeyLink link in _links)
         {
             Evaluate(link.Key.Name, row, () => link.IsMixed(row) ? "row violates MATCH FULL" : Expect(link.Key.Name,
@@ -269,7 +276,7 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
     }
 
     private bool HasEntry(TableIndex index, SqlValue[] row, byte[] key) =>
-        Try(() => Storage.EntryOf(index, row)?.Key) is { } expected && expected.AsSpan().SequenceEqual(key);
+        Try(() => Storage.EntriesOf(index, row))?.Exists(entry => entry.Key.AsSpan().SequenceEqual(key)) == true;
 
     private SqlValue[]? TryRead(byte[] key, byte[] value) => Try(() => Storage.Read(key, value));
 
@@ -315,7 +322,10 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
     private string DescribeRowOf(IndexLayout layout, KeyValuePair<byte[], byte[]> entry) => Try(() =>
     {
         SqlValue[] row = new SqlValue[table.Columns.Count];
-        layout.Read(entry.Key, entry.Value, [.. Enumerable.Range(0, row.Length)], row);
+        if (layout.Inverted is { } inverted)
+            (Storage.CreateDecoder([.. Enumerable.Range(0, row.Length)]) with { Stored = [] }).Read(inverted.RowKeyOf(entry.Key), [], row);
+        else
+            layout.Read(entry.Key, entry.Value, [.. Enumerable.Range(0, row.Length)], row);
         return Describe(row);
     }) ?? Convert.ToHexString(entry.Key);
 

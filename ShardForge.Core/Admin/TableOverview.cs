@@ -68,7 +68,8 @@ public sealed record TableOverview
     private static Definition Define(Table table)
     {
         TableIndex[] shown =
-            [.. table.Indexes.Where(index => !index.Columns.Any(part => table.Columns[table.IndexOfColumn(part.ColumnId)].IsHidden))];
+            [.. table.Indexes.Where(index => !index.Columns.Any(part => part.Expression is null
+                && table.Columns[table.IndexOfColumn(part.ColumnId)].IsHidden))];
         return new Definition(table, shown, new TableOverview
         {
             Schema = table.Schema,
@@ -89,7 +90,7 @@ public sealed record TableOverview
     };
 
     private static string Describe(Table table, IndexColumn part) =>
-        table.Columns[table.IndexOfColumn(part.ColumnId)].Name + (part.IsDescending ? " desc" : "");
+        (part.Expression ?? table.Columns[table.IndexOfColumn(part.ColumnId)].Name) + (part.IsDescending ? " desc" : "");
 
     /// <summary>A table's overview without sizes, which is built once for each version of the catalog.</summary>
     private sealed record Definition(Table Table, TableIndex[] Indexes, TableOverview Overview)

@@ -16,7 +16,7 @@ using ShardForge.Node.Repair;
 using ShardForge.Replication;
 using ShardForge.Replication.Reads;
 using ShardForge.Routing;
-using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
 using ShardForge.Transactions;
@@ -233,7 +233,7 @@ internal sealed class NodeRuntime
         _core.Network.Register(PeerService.Shard,
             new ShardService(Config.NodeId, _replicas, shardLink, metadata.Learn, Config.TimeProvider)
             {
-                DecodeProgram = PushdownCodec.TryDecode,
+                DecodeProgram = SearchProgram.TryDecode,
             });
         _administration = new NodeAdministration(this, hasFolder: _core.Location.Files is PhysicalFileSystem);
         _core.StartLinks();

@@ -27,13 +27,14 @@ internal sealed class ScanReads(
                 return wrong;
             if ((BelowLimit(request.ReadAt) ?? DeletesGone(request)) is { } gone)
                 return gone;
+            KeyRange reach = (request.Program as ISearchPushdown)?.Reach ?? request.Range;
             ReadWaiter? waiter;
             lock (Core.Gate)
             {
                 if (leader.IsLost)
                     return NotLeader();
                 RaiseHighestReadLocked(leader, request.ReadAt);
-                waiter = Rules.R07WaitsForRegistered ? leader.WaitForRangeLocked(request.Range, request.ReadAt) : null;
+                waiter = Rules.R07WaitsForRegistered ? leader.WaitForRangeLocked(reach, request.ReadAt) : null;
             }
 
             ShardResponse? early = Rules.R07ReadsAfterTheWait ? null : ReadPage(shape, request);
@@ -53,6 +54,8 @@ internal sealed class ScanReads(
     /// </summary>
     public async ValueTask<ShardResponse> ReadInTurnsAsync(ShardShape shape, ScanRequest request, CancellationToken cancellationToken)
     {
+        if (request.Program is ISearchPushdown program)
+            return await SearchAsync(shape, request, program, cancellationToken).ConfigureAwait(false);
         ScanPage page = new(request, takesTurns: true);
         while (true)
         {
@@ -196,6 +199,69 @@ internal sealed class ScanReads(
         }
     }
 
+    private async ValueTask<ShardResponse> SearchAsync(
+        ShardShape shape, ScanRequest request, ISearchPushdown program, CancellationToken cancellationToken)
+    {
+        IShardSearch search = program.BeginAt(request.Range.Start.Span);
+        while (true)
+        {
+            using (ColdWaits.Watch(cancellationToken))
+            {
+                if (SearchOn(shape, request, program.Reach, search) is { } response)
+                    return response;
+            }
+
+            await ThreadPoolYield.Wait();
+        }
+    }
+
+    // Continues a search for one time slice, and returns null if its page is not complete by then.
+    private ShardResponse? SearchOn(ShardShape shape, ScanRequest request, KeyRange reach, IShardSearch search)
+    {
+        if (!TryEnterEngine(out EngineHandle? engine))
+            return NotLeader();
+        try
+        {
+            // Fetch the locks before taking the engine snapshot; see ReplicaLocks.
+            (StagedTransaction[], SortedMap) held = (locks.Staged.Affecting(reach, request.ReadAt), locks.Ordered);
+            using IStorageSnapshot snapshot = engine.Engine.CreateSnapshot();
+            if (Core.Shape != shape)
+                return Responses.WrongShard(Core.Shape.Epoch);
+            if (BelowLimit(request.ReadAt) is { } gone)
+                return gone;
+
+            using SearchReader reader = new(this, engine.Engine, shape, request)
+            {
+                Reach = reach,
+                Locks = held,
+                Snapshot = snapshot,
+                Vacant = vacant.Ranges,
+            };
+            SearchProgress progress = SearchProgress.Running;
+            for (TimeSlice turn = new(unwatchedSteps: 4); progress == SearchProgress.Running && !turn.IsOver();)
+                progress = search.Step(reader);
+            if (reader.UnknownVacancy is { } place)
+                surveyor.Add(place);
+            return progress == SearchProgress.Running ? null
+                : !search.HasResult && reader.Blocker is var (key, met) ? Responses.Locked(key, met) : new ShardResponse
+                {
+                    Status = ShardStatus.Ok,
+                    Epoch = shape.Epoch,
+                    Computed = search.Result,
+                    HasMore = progress != SearchProgress.Done,
+                    Value = progress == SearchProgress.Done ? null : search.Position.ToArray(),
+                };
+        }
+        catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
+        {
+            return Responses.Faulted(error);
+        }
+        finally
+        {
+            engine.Exit();
+        }
+    }
+
     // Refuses an incremental scan if tombstones written after its start may have been collected (R55).
     private ShardResponse? DeletesGone(ScanRequest request) =>
         request.After < Core.Applied.TombstoneLimit ? Responses.HistoryGone(request.After.Value, Core.Applied.TombstoneLimit) : null;
@@ -221,8 +287,8 @@ internal sealed class ScanReads(
         && (version is not null ? version.Timestamp >= at.Lock.CommittedAt
             : (at.Lock.Value is null && request.After is null) || at.IsPublished());
 
-    // Merges versions and locks in key order. Returns false at an undecided lock; the page then holds everything before it.
-    private bool MergeLocks(ShardShape shape, ScanPage page, MvccCursor cursor, LockCursor lockCursor, ScanRequest request)
+    /// <summary>Merges versions and locks in key order. Returns false at an undecided lock; the page holds everything before it.</summary>
+    public bool MergeLocks(ShardShape shape, ScanPage page, MvccCursor cursor, LockCursor lockCursor, ScanRequest request)
     {
         bool hasVersion = shape.MoveToOwn(cursor), hasLock = shape.MoveToOwn(lockCursor);
         while (hasVersion || hasLock)

@@ -14,6 +14,9 @@ internal enum CatalogMark
     /// <summary>A table with an index expression or predicate.</summary>
     ComputedIndex,
 
+    /// <summary>A table with an index that has operator classes of GIN or a similar method.</summary>
+    InvertedIndex,
+
     /// <summary>A table whose index expressions have a qualified name, as user-defined types and functions do.</summary>
     QualifiedIndex,
 
@@ -153,6 +156,7 @@ internal sealed class CatalogLinks
         {
             if (!index.IsHidden)
                 keys.AddRange([KeyOf(table.Schema, index.Name), .. PartKeys(index.Oid, index.Name)]);
+            keys.AddRange(MarkIf(index.Method is not null, CatalogMark.InvertedIndex));
             foreach (string text in index.Expressions)
             {
                 keys.AddRange([.. WordKeys(text), KeyOf(Kind.Mark, (long)CatalogMark.ComputedIndex)]);

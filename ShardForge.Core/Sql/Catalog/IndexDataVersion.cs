@@ -11,10 +11,10 @@ namespace ShardForge.Sql.Catalog;
 internal static class IndexDataVersion
 {
     /// <summary>Returns the version string, or null if the expressions depend on neither Unicode nor time zone data.</summary>
-    public static string? Of(IEnumerable<RowExpression?> expressions)
+    public static string? Of(IEnumerable<RowExpression?> expressions, bool hasTrigrams)
     {
         SqlFunction[] calls = [.. expressions.OfType<RowExpression>().SelectMany(static each => each.Calls)];
-        string? unicode = calls.Any(NeedsUnicode) ? $"unicode {Characters.UnicodeVersion}" : null;
+        string? unicode = hasTrigrams || calls.Any(NeedsUnicode) ? $"unicode {Characters.UnicodeVersion}" : null;
         string? zones = calls.Any(NeedsZones) ? $"tzdb {RegionZone.DatabaseVersion}" : null;
         return unicode is not null && zones is not null ? $"{unicode}, {zones}" : unicode ?? zones;
     }

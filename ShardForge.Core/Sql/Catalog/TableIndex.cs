@@ -49,6 +49,12 @@ internal sealed record TableIndex
     /// <summary>Whether the index is USING hash: partitioned by its column, and used only for equality.</summary>
     public bool IsHash { get; init; }
 
+    /// <summary>The index method, such as <c>gin</c>. It is null for B-tree and hash, except in an exclusion constraint.</summary>
+    public string? Method { get; init; }
+
+    /// <summary>For an exclusion constraint, the operator of each key column.</summary>
+    public IReadOnlyList<string> Operators { get; init; } = [];
+
     /// <summary>Whether a PRIMARY KEY or UNIQUE constraint created the index, which can then be dropped only with the constraint.</summary>
     public bool IsConstraint { get; init; }
 
@@ -65,7 +71,18 @@ internal sealed record TableIndex
 
     public bool IsPrimary => Id == PrimaryId;
 
-    public bool IsDeferrable => Timing != ConstraintTiming.Immediate;
+    public string MethodName => Method ?? (IsHash ? "hash" : "btree");
+
+    public bool IsExclusion => Operators.Count > 0;
+
+    /// <summary>Whether the index is that of a deferrable unique constraint.</summary>
+    public bool IsDeferrable => Timing != ConstraintTiming.Immediate && !IsExclusion;
+
+    /// <summary>Whether the index is that of a constraint which is checked after the rows have been written.</summary>
+    public bool IsCheckedAfterwards => IsDeferrable || IsExclusion;
+
+    /// <summary>Whether the entries come from an expression or an operator class, which may need Unicode or time zone data.</summary>
+    public bool IsComputed => Method is not null || Expressions.Any();
 
     /// <summary>
     /// Whether the index was created implicitly: to find the children of a foreign key, or as the key of a table without a primary key.
@@ -115,7 +132,13 @@ internal readonly record struct IndexColumn(int ColumnId, bool IsDescending, boo
     public string? Expression { get; init; }
 
     /// <summary>
-    /// A pattern operator class such as <c>text_pattern_ops</c>, or null for the default. Under the C collation both sort the same way.
+    /// The operator class, or null for the default. In a B-tree, <c>text_pattern_ops</c> sorts as the default does under the C collation.
     /// </summary>
     public string? OperatorClass { get; init; }
+
+    /// <summary>The options of the operator class, such as <c>(siglen='32')</c>, or null.</summary>
+    public string? ClassOptions { get; init; }
+
+    /// <summary>The operator class with its options, as it is stored.</summary>
+    public string? ClassText => ClassOptions is null ? OperatorClass : $"{OperatorClass} {ClassOptions}";
 }

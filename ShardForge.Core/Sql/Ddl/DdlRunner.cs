@@ -124,6 +124,7 @@ internal sealed class DdlRunner(DdlContext context)
                 throw new SqlException(SqlState.DuplicateTable, $"relation \"{index.Name}\" already exists");
         }
 
+        await IndexMethods.RequireLevelAsync(context, table).ConfigureAwait(false);
         context.Change.Replace(null, table);
         builder.WriteComments();
         ForeignKeyBuilder references = new(context);

@@ -20,6 +20,7 @@ internal abstract class SystemRows
             RoutineRelations.All, PrivilegeRelations.All, SessionRelations.All, DependencyRelations.All, DependencyRelations.OfDefaults,
             RuleRelations.All, StatisticsRelations.All, ActivityRelations.All,
             ExtensionRelations.All,
+            OperatorClassRelations.All,
         ]);
 
     private Func<object, EvaluationContext, SqlValue>[] _cells = [];

@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -89,7 +90,7 @@ internal static class FastPathPlanner
     // holder of that lock.
     private static bool HasNoRulesAcrossRows(CatalogImage catalog, Table table) =>
         table.ForeignKeys.Count == 0 && !catalog.IsReferenced(table.Id)
-        && table.Indexes.All(static index => !index.IsDeferrable && (index.IsUnique || index.PlacedBy.Count == 0));
+        && table.Indexes.All(static index => !index.IsCheckedAfterwards && (index.IsUnique || index.PlacedBy.Count == 0));
 
     /// <summary><c>literal_rows</c>: the fast path for <c>insert into t values (1, 'a'), (2, 'b'), ...</c>.</summary>
     /// <remarks>
@@ -123,6 +124,6 @@ internal static class FastPathPlanner
     /// that it has read, or another node cannot evaluate an expression. The rows are then sent as they are.</para>
     /// </remarks>
     private static bool HasPushdown(PlanNode root) => root is TableScanNode only ? only.CanPushFilterDown : root.AndAllBelow().Any(
-        static node => node is TableScanNode { CanPushFilterDown: true } or TableScanNode { CanPushStagesDown: true }
+        static node => node is TableScanNode { CanPushFilterDown: true } or TableScanNode { CanPushStagesDown: true } or InvertedScanNode
             || node.Subplans.Any(subplan => HasPushdown(StackGuard.Descend(subplan))));
 }

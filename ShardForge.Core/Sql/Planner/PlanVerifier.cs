@@ -8,6 +8,7 @@ using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax;
@@ -108,6 +109,8 @@ internal sealed class PlanVerifier
             case TableScanNode scan:
                 Read(node, scan.RangeReads, seed);
                 return Read(node, node.Reads, Fill(node, node.Outputs, seed));
+            case InvertedScanNode search:
+                return Read(node, node.Reads, Visit(search.Fallback, seed));
             case NestedLoopNode:
                 return Visit(inputs[1], Visit(inputs[0], seed));
             case IKeyedJoin join:

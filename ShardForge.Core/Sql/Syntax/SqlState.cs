@@ -63,6 +63,7 @@ internal static class SqlState
     public const string ForeignKeyViolation = "23503";
     public const string UniqueViolation = "23505";
     public const string CheckViolation = "23514";
+    public const string ExclusionViolation = "23P01";
     public const string InvalidCursorState = "24000";
     public const string ActiveTransaction = "25001";
     public const string ReadOnlyTransaction = "25006";

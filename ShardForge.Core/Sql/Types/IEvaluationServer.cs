@@ -11,6 +11,12 @@ internal interface IEvaluationServer
 
     bool HasSchema(string name);
 
+    /// <summary>Returns the value of a setting, or null if there is no such setting.</summary>
+    string? FindSetting(string name);
+
+    /// <summary>Changes a setting that any role may change, as SET does.</summary>
+    void ChangeSetting(string name, string value);
+
     /// <summary>Resolves the text of a value such as <c>'users'::regclass</c>, and throws if no such object exists.</summary>
     uint GetOid(NamedKind kind, string text, EvaluationContext context);
 

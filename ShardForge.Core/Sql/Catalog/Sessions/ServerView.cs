@@ -64,6 +64,10 @@ internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) 
 
     bool IEvaluationServer.HasSchema(string name) => Catalog.HasSchema(name);
 
+    string? IEvaluationServer.FindSetting(string name) => Session.Settings.Find(name);
+
+    void IEvaluationServer.ChangeSetting(string name, string value) => Session.Settings.Set(name, [value], isLocal: false);
+
     uint IEvaluationServer.GetOid(NamedKind kind, string text, EvaluationContext context) => Session.GetOid(kind, text, context);
 
     string? IEvaluationServer.FindName(NamedKind kind, uint oid, EvaluationContext context) => Session.FindName(kind, oid, context);

@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Indexing;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Catalog.Sessions;
@@ -78,6 +79,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["hash_mem_multiplier"] = "2",
         ["xmloption"] = "content",
     }.Concat(FastPathNames.All.Select(static path => KeyValuePair.Create(FastPathNames.SettingOf(path), "on")))
+        .Concat(TrigramFunctions.Defaults)
         .ToImmutableSortedDictionary(StringComparer.Ordinal);
 
     private const int SettingsMax = 10_000;

@@ -3,6 +3,7 @@ using System.Text.RegularExpressions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Indexing;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Catalog.Sessions;
@@ -49,6 +50,9 @@ internal static partial class SettingParser
         "default_transaction_isolation" or "transaction_isolation" => OneOf(key, value, s_levels),
         "createrole_self_grant" => SplitNames(value).All(static word => word is "set" or "inherit") ? value
             : throw new SqlException(SqlState.InvalidParameterValue, $"invalid value for parameter \"{key}\": \"{value}\""),
+        _ when TrigramFunctions.Defaults.ContainsKey(key) =>
+            double.TryParse(value, NumberStyles.Float, CultureInfo.InvariantCulture, out double share) && share is >= 0 and <= 1
+                ? share.ToString(CultureInfo.InvariantCulture) : throw Invalid(key, value),
         "xmloption" => OneOf(key, value, "content", "document"),
 
         // Every commit is already as durable as the strongest of these levels requires.

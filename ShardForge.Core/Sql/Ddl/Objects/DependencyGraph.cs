@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
@@ -146,10 +147,15 @@ internal sealed class DependencyGraph(DdlContext context)
                 WithoutConstraint(item, key.Name));
         foreach (TableIndex index in table.Indexes)
         {
-            yield return new Dependent(item, $"index {SearchPaths.Qualify(table.Schema, index.Name, context.Evaluation)}",
-                index.Expressions.SelectMany(NeedsBeyondColumns),
-                new Drop(0, ObjectKind.Index, [new ObjectName(0, table.Schema, index.Name)], IfExists: true, IsCascade: true));
+            yield return new Dependent(item, index.IsExclusion ? $"constraint {index.Name} on {name}"
+                : $"index {SearchPaths.Qualify(table.Schema, index.Name, context.Evaluation)}",
+                index.Expressions.SelectMany(NeedsBeyondColumns).Concat(ExtensionsOf(index)),
+                index.IsExclusion ? WithoutConstraint(item, index.Name)
+                    : new Drop(0, ObjectKind.Index, [new ObjectName(0, table.Schema, index.Name)], IfExists: true, IsCascade: true));
         }
+
+        IEnumerable<uint> ExtensionsOf(TableIndex index) => index.Method is null ? [] : table.Storage.LayoutOf(index).Classes
+            .Select(each => _catalog.Extensions.OwnerOfOperatorClass(each.Name, each.Method)?.Oid).OfType<uint>();
 
         IEnumerable<uint> Needs(string? text) => text is null ? [] : _texts.Bind(text, table.Columns).Needs;
 

@@ -128,7 +128,9 @@ internal sealed class RowConversion : IScanPushdown
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
         foreach (TableIndex index in Indexes)
         {
-            if (EntryOf(Table.Storage, index, row, _run.TransactionId) is { } entry)
+            if (Table.Storage.InvertedOf(index) is { } inverted)
+                inverted.AddEntries(row, Table.Storage.KeyOf(row), target.Add);
+            else if (EntryOf(Table.Storage, index, row, _run.TransactionId) is { } entry)
                 target.Add(entry.Key, entry.Value);
         }
     }
@@ -181,7 +183,9 @@ internal sealed class RowConversion : IScanPushdown
                 conversion._indexed.Read(key, value, _row);
                 foreach (IndexLayout layout in _layouts)
                 {
-                    if (layout.TryMakeEntry(_row, key, out ReadOnlySpan<byte> entryKey, out ReadOnlySpan<byte> entryValue))
+                    if (layout.Inverted is { } inverted)
+                        inverted.AddEntries(_row, key, Entries.Add);
+                    else if (layout.TryMakeEntry(_row, key, out ReadOnlySpan<byte> entryKey, out ReadOnlySpan<byte> entryValue))
                         Entries.Add(entryKey, entryValue);
                 }
             }

@@ -51,6 +51,13 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
             run.Observer?.NoteInsert(table, rows[i]);
             for (int at = 0; at < table.Indexes.Count; at++)
             {
+                if (storage.InvertedOf(table.Indexes[at]) is { } inverted)
+                {
+                    foreach (StoredEntry token in inverted.EntriesOf(rows[i]))
+                        entries.Add((i, table.Indexes[at], token));
+                    continue;
+                }
+
                 if (RowConversion.EntryOf(storage, table.Indexes[at], rows[i], run.TransactionId) is not { } entry)
                     continue;
                 entries.Add((i, table.Indexes[at], entry));

@@ -2,6 +2,7 @@ using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
+using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
@@ -100,6 +101,12 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
         foreach (TableIndex index in conversion.Indexes.Where(static index => index.IsDeferrable))
             await DeferredKeys.CheckAllAsync(table, index, SnapshotAt(_store.ReadAt), context.Evaluation, _cancellation)
                 .ConfigureAwait(false);
+        foreach (TableIndex index in conversion.Indexes.Where(static index => index.IsExclusion))
+        {
+            await new ExclusionRule(table, index).CheckAllAsync(_store.At(_store.ReadAt), context.Evaluation, _cancellation)
+                .ConfigureAwait(false);
+        }
+
         await _store.SnapshotCatalog.NoteRebuiltAsync(old, table, _cancellation).ConfigureAwait(false);
         await EnterAsync(RebuildPhase.Committing).ConfigureAwait(false);
         return table;

@@ -115,7 +115,7 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
 
     /// <returns>The loader, or null if other transactions know the table, or if a constraint must read the inserted rows.</returns>
     public ITableLoad? FindLoad(Table table) => IsPrivate(table) && !table.ForeignKeys.Any(key => key.ReferencedTable == table.Id)
-        && !table.Indexes.Any(static index => index.IsDeferrable) ? _load ??= new TableLoad(this, store) : null;
+        && !table.Indexes.Any(static index => index.IsCheckedAfterwards) ? _load ??= new TableLoad(this, store) : null;
 
     public ValueTask RebaseAsync(Timestamp before, CancellationToken cancellationToken) => Merge.RebaseAsync(before, cancellationToken);
 

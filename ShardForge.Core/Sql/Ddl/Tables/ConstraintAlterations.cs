@@ -26,6 +26,12 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
                 return await UseIndexAsync(table, key, index).ConfigureAwait(false);
             case KeyConstraint key:
                 return await AddKeyAsync(table, key.Columns.Count > 0 ? key : key with { Columns = [columnName!] }).ConfigureAwait(false);
+            case ExclusionConstraint exclusion:
+                TableIndex own = new IndexBuilder(context).Build(table, exclusion, table.NextPartId);
+                RequireFreeIndex(table, own.Name);
+                RequireFree(table, own.Name);
+                return await change.RebuildAsync(table, table with { Indexes = [.. table.Indexes, own], NextPartId = own.Id + 1 })
+                    .ConfigureAwait(false);
             case ForeignKeyConstraint key:
                 Table changed = _references.Add(table, key, columnName);
                 ForeignKey added = changed.ForeignKeys[^1];

@@ -3,6 +3,7 @@ using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types.Indexing;
 
 namespace ShardForge.Sql.Ddl.Tables;
 
@@ -20,28 +21,7 @@ internal sealed class IndexBuilder(DdlContext context)
             return;
         }
 
-        TableIndex index = new()
-        {
-            Id = await context.Locks.TakeIndexIdAsync(table).ConfigureAwait(false),
-            Name = "",
-            IsUnique = create.IsUnique,
-            IsHash = create.Method == "hash",
-            IsNullsNotDistinct = create.IsNullsNotDistinct,
-            Columns = [.. create.Items.Select(item => ToColumn(table, item))],
-            Included = [.. create.Include.Select(name => Find(table, name, position: 0))],
-            Condition = create.Where is null ? null : context.Write(create.Where, table.Columns),
-            Options = StorageOptions.Read(create.Options),
-        };
-        index = StorageOptions.Place(table, index with
-        {
-            Name = create.Name ?? context.ChooseName(table.Schema, [table.Name, .. index.ColumnNamesIn(table), "idx"], []),
-        });
-        IndexLayout layout = table.Storage.LayoutOf(index);
-        if (layout.Expressions.Append(layout.Condition).Any(static each => each is { UsesRowType: true }))
-            throw SqlException.NotSupported("An index on a whole row or on a table's row type", create.Position);
-        Verify(table, index);
-        if (layout.DependsOnSession)
-            throw RowExpression.NotImmutable(isCondition: layout.Condition is { DependsOnSession: true });
+        TableIndex index = Define(table, create, await context.Locks.TakeIndexIdAsync(table).ConfigureAwait(false));
         if (FindHidden(table, index) is { } hidden && await context.Locks.TryTakeIndexAsync(table, hidden.Id).ConfigureAwait(false))
         {
             // An equal hidden index already exists for a foreign key, so it only gets the name.
@@ -58,6 +38,50 @@ internal sealed class IndexBuilder(DdlContext context)
             .RebuildAsync(table, table with { Indexes = [.. table.Indexes, index], NextPartId = index.Id + 1 })
             .ConfigureAwait(false);
         context.Change.Finish();
+    }
+
+    /// <summary>Builds the index of an exclusion constraint.</summary>
+    public TableIndex Build(Table table, ExclusionConstraint exclusion, int id)
+    {
+        RejectUnsupported(exclusion.Index);
+        SizeLimits.CheckIndexColumns(exclusion.Index.Items.Count + exclusion.Index.Include.Count);
+        return Define(table, exclusion.Index with { Name = exclusion.Name }, id) with
+        {
+            IsConstraint = true,
+            Timing = exclusion.IsInitiallyDeferred ? ConstraintTiming.Deferred
+                : exclusion.IsDeferrable ? ConstraintTiming.Deferrable : ConstraintTiming.Immediate,
+        };
+    }
+
+    private TableIndex Define(Table table, CreateIndex create, int id)
+    {
+        TableIndex index = new()
+        {
+            Id = id,
+            Name = "",
+            IsUnique = create.IsUnique,
+            IsHash = create.Method == "hash",
+            IsNullsNotDistinct = create.IsNullsNotDistinct,
+            Columns = [.. create.Items.Select(item => ToColumn(table, item))],
+            Included = [.. create.Include.Select(name => Find(table, name, position: 0))],
+            Condition = create.Where is null ? null : context.Write(create.Where, table.Columns),
+            Options = StorageOptions.Read(create.Options, create.Method),
+        };
+        if (IndexMethods.IsOther(create.Method) || create.Operators.Count > 0)
+            index = IndexMethods.Complete(context, table, index, create);
+        index = StorageOptions.Place(table, index with
+        {
+            Name = create.Name ?? context.ChooseName(table.Schema,
+                [table.Name, .. index.ColumnNamesIn(table), index.IsExclusion ? "excl" : "idx"],
+                    table.Indexes.Select(static each => each.Name)),
+        });
+        IndexLayout layout = table.Storage.LayoutOf(index);
+        if (layout.Expressions.Append(layout.Condition).Any(static each => each is { UsesRowType: true }))
+            throw SqlException.NotSupported("An index on a whole row or on a table's row type", create.Position);
+        Verify(table, index);
+        if (layout.DependsOnSession)
+            throw RowExpression.NotImmutable(isCondition: layout.Condition is { DependsOnSession: true });
+        return index;
     }
 
     /// <summary>
@@ -95,6 +119,12 @@ internal sealed class IndexBuilder(DdlContext context)
     /// <summary>Binds the index's expressions and checks its key types, so that errors appear now and not with the first row.</summary>
     public static void Verify(Table table, TableIndex index)
     {
+        if (index.Method is not null)
+        {
+            IndexMethods.Verify(table, table.Storage.LayoutOf(index));
+            return;
+        }
+
         foreach (KeyColumn column in table.Storage.KeyColumnsOf(index))
         {
             if (!column.Type.Format.HasOrder)
@@ -120,14 +150,15 @@ internal sealed class IndexBuilder(DdlContext context)
         : throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\"{where} does not exist", position);
 
     private static TableIndex? FindHidden(Table table, TableIndex index) =>
-        index is not { IsUnique: false, Condition: null, Included: [], PlacedBy: [] } ? null : table.Indexes.FirstOrDefault(each =>
+        index is not { IsUnique: false, Condition: null, Included: [], PlacedBy: [], Method: null } ? null
+            : table.Indexes.FirstOrDefault(each =>
             each is { IsHidden: true, IsPrimary: false, Included: [], PlacedBy: [] } && each.Columns.SequenceEqual(index.Columns));
 
     private static void RejectUnsupported(CreateIndex create)
     {
-        if (create.Method is "gin" or "gist" or "spgist" or "brin")
-            throw SqlException.NotSupported($"Index method {create.Method}", create.Position);
-        if (create.Method is not (null or "btree" or "hash"))
+        if (IndexMethods.IsOther(create.Method))
+            IndexMethods.RejectUnsupported(create);
+        else if (create.Method is not (null or "btree" or "hash"))
             throw new SqlException(SqlState.UndefinedObject, $"access method \"{create.Method}\" does not exist");
         string? missing = create switch
         {
@@ -143,6 +174,11 @@ internal sealed class IndexBuilder(DdlContext context)
             throw new SqlException(SqlState.FeatureNotSupported, $"access method \"hash\" does not support {missing}");
         foreach (IndexItem item in create.Items)
         {
+            if (item.ClassOptions.Count > 0 && !IndexMethods.IsOther(create.Method))
+                throw new SqlException(SqlState.InvalidParameterValue, $"operator class {item.OperatorClass} has no options");
+            if (item.OperatorClass is { Name: "gin_trgm_ops" or "gist_trgm_ops" or "jsonb_path_ops" } other
+                && !IndexMethods.IsOther(create.Method))
+                throw OperatorClasses.Missing(create.Method ?? "btree", other.ToString());
             if (item.OperatorClass is { } operators && !operators.Name.EndsWith("_ops", StringComparison.Ordinal))
                 throw SqlException.NotSupported($"Operator class {operators}", item.Position);
             if (item.Collation is { Name: not ("C" or "POSIX" or "default") } collation)

@@ -57,7 +57,7 @@ internal sealed class RenameRunner(DdlContext context)
         TableIndex Change(TableIndex index)
         {
             if (action is not RenameTo rename)
-                return index with { Options = StorageOptions.Change(index.Options, (SetOptions)action) };
+                return index with { Options = StorageOptions.Change(index.Options, (SetOptions)action, index.Method) };
             RequireFree(table.Schema, rename.NewName);
             return index with { Name = rename.NewName };
         }

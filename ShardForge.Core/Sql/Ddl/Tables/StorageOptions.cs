@@ -12,7 +12,8 @@ internal static class StorageOptions
 {
     public const string PlacedBy = "placed_by";
 
-    public static List<string> Read(IEnumerable<OptionItem> options) => [.. options
+    public static List<string> Read(IEnumerable<OptionItem> options, string? method = null) => IndexMethods.IsOther(method)
+        ? [.. options.Select(option => IndexMethods.ReadOption(method!, option))] : [.. options
         .Where(static option => option is not { Name: "oids", Value: "false" or "off" }).Select(static option =>
         option.Name is PlacedBy or "fillfactor" or "deduplicate_items" or "toast_tuple_target" or "parallel_workers" or "vacuum_truncate"
             or "vacuum_index_cleanup" or "user_catalog_table" or "log_autovacuum_min_duration"
@@ -20,12 +21,12 @@ internal static class StorageOptions
             ? $"{option.Name}={option.Value ?? "true"}"
             : throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized parameter \"{option.Name}\""))];
 
-    public static List<string> Change(IReadOnlyList<string> options, SetOptions set) =>
+    public static List<string> Change(IReadOnlyList<string> options, SetOptions set, string? method = null) =>
         set.Options.Any(static option => option.Name == PlacedBy)
             ? throw SqlException.NotSupported($"A change of {PlacedBy}", set.Position) :
         [
             .. options.Where(old => !set.Options.Any(option => old.StartsWith(option.Name + "=", StringComparison.Ordinal))),
-            .. Read(set.Options.Where(static option => option.Value is not null)),
+            .. Read(set.Options.Where(static option => option.Value is not null), method),
         ];
 
     public static List<string> RenameColumn(IReadOnlyList<string> options, string column, string newName) =>

@@ -23,6 +23,7 @@ internal sealed class TableBuilder
     private readonly List<ExtendedStatistics> _statistics = [];
     private readonly long _id;
     private int _nextPartId = TableIndex.PrimaryId + 1;
+    private readonly List<ExclusionConstraint> _exclusions = [];
 
     public TableBuilder(DdlContext context, string schema, string table, long id)
     {
@@ -71,6 +72,12 @@ internal sealed class TableBuilder
             IsUnlogged = create.Persistence == TablePersistence.Unlogged,
             Catalog = _context.Catalog,
         };
+        foreach (ExclusionConstraint exclusion in _exclusions)
+        {
+            TableIndex index = new IndexBuilder(_context).Build(table, exclusion, table.NextPartId);
+            table = table with { Indexes = [.. table.Indexes, index], NextPartId = index.Id + 1 };
+        }
+
         table = StorageOptions.Place(AddForeignKeys(table, create), _context.Change.GetCurrent);
         foreach (ExtendedStatistics copied in _statistics)
             table = table with { Statistics = [.. table.Statistics, StatisticsRunner.WithDefaultName(_context, table, copied)] };
@@ -184,7 +191,8 @@ internal sealed class TableBuilder
             if (index.IsPrimary)
                 RequireNoPrimaryKey(like.Position);
             List<string> names = index.ColumnNamesIn(source);
-            string[] parts = index.IsPrimary ? [_table, "pkey"] : [_table, .. names, index.IsConstraint ? "key" : "idx"];
+            string[] parts = index.IsPrimary ? [_table, "pkey"]
+                : [_table, .. names, index.IsExclusion ? "excl" : index.IsConstraint ? "key" : "idx"];
             _indexes.Add(index with
             {
                 Id = index.IsPrimary ? TableIndex.PrimaryId : _nextPartId++,
@@ -329,6 +337,9 @@ internal sealed class TableBuilder
         {
             case KeyConstraint key:
                 AddKey(key, key.Columns.Count > 0 ? key.Columns : [columnName!]);
+                break;
+            case ExclusionConstraint exclusion:
+                _exclusions.Add(exclusion);
                 break;
             case CheckConstraint check:
                 string condition = ExpressionText.Write(check.Condition);

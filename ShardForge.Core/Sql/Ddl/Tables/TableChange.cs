@@ -31,6 +31,7 @@ internal sealed class TableChange(DdlContext context)
     {
         foreach (TableIndex index in table.Indexes)
             IndexBuilder.Verify(table, index);
+        await IndexMethods.RequireLevelAsync(context, table).ConfigureAwait(false);
         table = await WithDataVersionsAsync(table, index => rewrite is not null || RowConversion.IsNew(old, index)).ConfigureAwait(false);
         table = await new TableRebuild(context, old, table, rewrite).RunAsync().ConfigureAwait(false);
         if (rewrite is not null)

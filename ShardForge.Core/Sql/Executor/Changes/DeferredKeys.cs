@@ -8,7 +8,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Changes;
 
-/// <summary>A pending check: a row has new values in the columns of a deferrable unique constraint.</summary>
+/// <summary>A pending check: a row has new values in the columns of a deferrable unique constraint or an exclusion constraint.</summary>
 internal readonly record struct KeyEvent(Table Table, TableIndex Index, SqlValue[] Row);
 
 /// <summary>Checks deferrable unique constraints, whose indexes can temporarily hold duplicates.</summary>
@@ -33,9 +33,10 @@ internal static class DeferredKeys
         }
     }
 
-    public static async ValueTask CheckAsync(IReadOnlyList<KeyEvent> events, StatementRun run)
+    public static async ValueTask CheckAsync(IReadOnlyList<KeyEvent> events, bool isFinal, StatementRun run)
     {
-        if (events.Count == 0)
+        await ExclusionChecks.CheckAsync(events, isFinal, run).ConfigureAwait(false);
+        if (events.All(static each => each.Index.IsExclusion))
             return;
         await LockAsync(events, LockWait.Wait, run).ConfigureAwait(false);
         StoreView latest = await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false);
@@ -53,7 +54,7 @@ internal static class DeferredKeys
         }
     }
 
-    private static bool IsExempt(KeyEvent each) => IsExempt(each.Table.Storage.LayoutOf(each.Index), each.Row);
+    private static bool IsExempt(KeyEvent each) => each.Index.IsExclusion || IsExempt(each.Table.Storage.LayoutOf(each.Index), each.Row);
 
     /// <summary>Checks a newly built index for duplicates.</summary>
     public static async ValueTask CheckAllAsync(

@@ -39,7 +39,7 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
 
     public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed) => found.TryListLock(locks, s_keepingKeys, run, seed)
         && Table.ForeignKeys.All(key => key.Columns.All(id => Values[Table.IndexOfColumn(id)] is null))
-        && !Table.Indexes.Any(static index => index.IsDeferrable);
+        && !Table.Indexes.Any(static index => index.IsCheckedAfterwards);
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {

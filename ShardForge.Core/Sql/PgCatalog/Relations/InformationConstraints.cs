@@ -98,8 +98,9 @@ internal static class InformationConstraints
     };
 
     /// <summary>Returns the columns that each constraint uses. For a foreign key, these are the referenced columns.</summary>
-    private static IEnumerable<Part> UsedColumns(ServerView server) => server.Objects.Constraints.SelectMany(static rule =>
-        (rule.Referenced is null ? rule.Columns : rule.ReferencedColumns).Select(number =>
+    private static IEnumerable<Part> UsedColumns(ServerView server) => server.Objects.Constraints
+        .Where(static rule => rule.Kind != 'x').SelectMany(static rule =>
+            (rule.Referenced is null ? rule.Columns : rule.ReferencedColumns).Select(number =>
             new Part(rule.Referenced ?? rule.Relation, rule, (rule.Referenced ?? rule.Relation).Columns[number - 1])));
 
     private static int PlaceIn(RelationEntry index, int number)
@@ -109,7 +110,8 @@ internal static class InformationConstraints
     }
 
     private static IEnumerable<Part> Whole(ServerView server) =>
-        server.Objects.Constraints.Select(static rule => new Part(rule.Relation, rule, Column: null));
+        server.Objects.Constraints.Where(static rule => rule.Kind != 'x')
+            .Select(static rule => new Part(rule.Relation, rule, Column: null));
 
     private static IEnumerable<Part> NotNull(ServerView server) => server.Objects.Relations.Where(static relation => relation.Kind == 'r')
         .SelectMany(static table =>

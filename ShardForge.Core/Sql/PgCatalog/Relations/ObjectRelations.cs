@@ -13,7 +13,6 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 internal static class ObjectRelations
 {
     private const int HeapMethod = 2;
-    private const int HashMethod = 405;
     public const int BtreeMethod = 403;
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
@@ -36,8 +35,8 @@ internal static class ObjectRelations
             ["relowner"] = static relation => Number(relation.Role),
             ["relacl"] = static relation => Access(relation.Access),
             ["relam"] = static relation => Number(
-                relation.Index is { } index ? index.IsHash ? HashMethod : BtreeMethod : relation.Table is not null || relation.Kind == 'r'
-                    ? HeapMethod : 0),
+                relation.Index is { } index ? TypeRelations.OidOfMethod(index.MethodName)
+                    : relation.Table is not null || relation.Kind == 'r' ? HeapMethod : 0),
             ["reloptions"] = static relation => (relation.Index?.Options ?? relation.Table?.Options)
                 ?.Where(static option => !option.StartsWith("toast.", StringComparison.Ordinal)).ToArray() is [_, ..] options
                 ? Cell.Array(SqlTypes.Text, options.Select(Text)) : SqlValue.Null,
@@ -110,7 +109,8 @@ internal static class ObjectRelations
                 string.Join(", ", index.Index!.Columns.Select(static part => part.Expression).OfType<string>()) is [_, ..] list
                     ? $"{DefinitionText.List}({list})" : null),
             ["indisprimary"] = static index => Flag(index.Index!.IsPrimary),
-            ["indimmediate"] = static index => Flag(!index.Index!.IsDeferrable),
+            ["indimmediate"] = static index => Flag(index.Index!.Timing == ConstraintTiming.Immediate),
+            ["indisexclusion"] = static index => Flag(index.Index!.IsExclusion),
             ["indisvalid"] = static index => Flag(index.Owner!.Table?.Storage.IsOutdated(index.Index!) != true),
             ["indisclustered"] = static index => Flag(index.Index!.Marks.HasFlag(IndexMarks.Clustered)),
             ["indisreplident"] = static index => Flag(index.Index!.Marks.HasFlag(IndexMarks.ReplicaIdentity)),
@@ -121,8 +121,7 @@ internal static class ObjectRelations
                     .Select(id => Number(index.Owner!.FindColumn(id)?.Number ?? 0))),
             ["indcollation"] = static index => Vector(SqlTypes.Oid,
                 index.Columns.Take(index.Index!.Columns.Count).Select(static column => Number(BaseType.Of(column.Type).Collation))),
-            ["indclass"] = static index => Vector(SqlTypes.Oid,
-                index.Columns.Take(index.Index!.Columns.Count).Select(static column => Number(BaseType.Of(column.Type).OperatorClass))),
+            ["indclass"] = static index => Vector(SqlTypes.Oid, OperatorClassRelations.OidsOf(index).Select(static oid => Number(oid))),
             ["indoption"] = static index => Vector(SqlTypes.Int2,
                 index.Index!.Columns.Select(static part => Number((part.IsDescending ? 1 : 0) + (part.IsNullsFirst ? 2 : 0)))),
         },

@@ -7,7 +7,7 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 /// <summary>The <c>pg_catalog</c> relations that describe built-in types, functions, access methods and operator classes.</summary>
 internal static class TypeRelations
 {
-    private const uint PgCatalogOid = 11;
+    public const uint PgCatalogOid = 11;
     private const uint InternalLanguage = 12;
 
     private sealed record Method(uint Oid, string Name, string Handler, char Kind);

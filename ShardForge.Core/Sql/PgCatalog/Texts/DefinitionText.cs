@@ -21,6 +21,8 @@ internal static class DefinitionText
         if (constraint.Check is { } check)
             return $"CHECK ({OfExpression(check.Condition, constraint.Relation, isPretty, context)}){(check.IsValidated ? "" : " NOT VALID")}";
 
+        if (constraint.Kind == 'x')
+            return IndexText.OfExclusion(constraint.Relation.Table!, constraint.Index!.Index!, isPretty, context);
         string columns = ListOf(constraint.Relation, constraint.Columns);
         return constraint.ForeignKey is { } key ? OfForeignKey(constraint, key, columns, context)
             : IndexText.OfConstraint(constraint.Relation.Table!, constraint.Index!.Index!, columns);

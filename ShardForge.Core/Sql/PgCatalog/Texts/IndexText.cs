@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Planner.Printing;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -12,26 +13,48 @@ internal static class IndexText
     public static string Of(RelationEntry entry, bool hidesSchema, bool isPretty, EvaluationContext context)
     {
         (Table table, TableIndex index) = (entry.Table!, entry.Index!);
-        IEnumerable<string> columns = index.Columns.Select(column =>
-            OfColumn(table, column, isPretty, context) + (column.OperatorClass is { } name ? $" {name}" : "") + OrderOf(column));
+        return string.Concat(
+            $"CREATE {(index.IsUnique || index.IsDeferrable ? "UNIQUE " : "")}INDEX {Identifiers.Quote(entry.Name)} ON ",
+            hidesSchema ? Identifiers.Quote(table.Name) : DefinitionText.NameOf(entry.Owner!),
+            OfBody(table, index, isPretty, context, isConstraint: false));
+    }
+
+    public static string OfExclusion(Table table, TableIndex index, bool isPretty, EvaluationContext context) =>
+        $"EXCLUDE{OfBody(table, index, isPretty, context, isConstraint: true)}{TimingOf(index)}";
+
+    private static string OfBody(Table table, TableIndex index, bool isPretty, EvaluationContext context, bool isConstraint)
+    {
+        IEnumerable<string> columns = index.Columns.Select((column, i) => OfColumn(table, column, isPretty, context)
+            + ClassOf(table, index, column, context) + OrderOf(column) + (isConstraint ? $" WITH {index.Operators[i]}" : ""));
+        string? condition = index.Condition is null ? null : StoredExpression.WriteOfIndex(table, index.Condition, isPretty, context);
         IEnumerable<string> options = index.Options.Select(static option => option.Split('=', 2)).Select(static parts =>
             Identifiers.Quote(parts[1]) == parts[1] ? $"{parts[0]}={parts[1]}"
             : $"{parts[0]}='{parts[1].Replace("'", "''", StringComparison.Ordinal)}'");
         return string.Concat(
-            $"CREATE {(index.IsUnique || index.IsDeferrable ? "UNIQUE " : "")}INDEX {Identifiers.Quote(entry.Name)} ON ",
-            hidesSchema ? Identifiers.Quote(table.Name) : DefinitionText.NameOf(entry.Owner!),
-            $" USING {(index.IsHash ? "hash" : "btree")} ({string.Join(", ", columns)})",
+            $" USING {index.MethodName} ({string.Join(", ", columns)})",
             IncludedOf(table, index),
             index.IsNullsNotDistinct ? " NULLS NOT DISTINCT" : "",
             index.Options.Count == 0 ? "" : $" WITH ({string.Join(", ", options)})",
-            index.Condition is null ? "" : $" WHERE {StoredExpression.WriteOfIndex(table, index.Condition, isPretty, context)}");
+            condition is null ? "" : isConstraint ? $" WHERE ({condition})" : $" WHERE {condition}");
     }
 
     public static string OfConstraint(Table table, TableIndex index, string columns) => string.Concat(
         index.IsPrimary ? "PRIMARY KEY" : index.IsNullsNotDistinct ? "UNIQUE NULLS NOT DISTINCT" : "UNIQUE",
         $" ({columns}){IncludedOf(table, index)}",
-        index.IsDeferrable ? " DEFERRABLE" : "",
-        index.Timing == ConstraintTiming.Deferred ? " INITIALLY DEFERRED" : "");
+        TimingOf(index));
+
+    private static string TimingOf(TableIndex index) => index.Timing switch
+    {
+        ConstraintTiming.Deferrable => " DEFERRABLE",
+        ConstraintTiming.Deferred => " DEFERRABLE INITIALLY DEFERRED",
+        _ => "",
+    };
+
+    private static string ClassOf(Table table, TableIndex index, IndexColumn column, EvaluationContext context) =>
+        column.OperatorClass is not { } name ? ""
+        : (context.Server?.Catalog ?? table.Catalog)?.Extensions.OwnerOfOperatorClass(name, index.MethodName) is { } owner
+            && !context.SearchPath.Contains(owner.Schema)
+                ? $" {Identifiers.Quote(owner.Schema)}.{column.ClassText}" : $" {column.ClassText}";
 
     /// <summary>Formats a key column: a name, a function call, or another expression in parentheses.</summary>
     public static string OfColumn(Table table, IndexColumn column, bool isPretty, EvaluationContext context) =>

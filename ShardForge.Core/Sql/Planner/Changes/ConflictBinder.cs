@@ -27,6 +27,9 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
             };
         }
 
+        if (indexes?.Exists(static index => index.IsExclusion)
+            ?? (clause.Assignments is null && table.Indexes.Any(static index => index.IsExclusion)))
+            throw SqlException.NotSupported("ON CONFLICT with an exclusion constraint as an arbiter", clause.Position);
         if (clause.Assignments is null)
             return new ConflictAction(indexes, Excluded: null, Update: null);
         if (indexes is null)

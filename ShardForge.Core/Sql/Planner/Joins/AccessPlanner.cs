@@ -4,6 +4,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
@@ -77,9 +78,10 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     private AccessPath ChooseIndex(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order, out List<BoundExpression> used)
     {
         BoundExpression[] known = [.. conditions, .. conditions.SelectMany(new ImpliedBounds(plan, item).Of)];
-        IndexPath[] paths = [.. item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true)
+        IndexMatch[] matches = [.. item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true)
             .Select(index => new IndexMatch(item, index))
-            .Where(match => match.Layout is { IsOutdated: false, DependsOnSession: false } && match.HoldsAllRowsOf(conditions))
+            .Where(match => match.Layout is { IsOutdated: false, DependsOnSession: false } && match.HoldsAllRowsOf(conditions))];
+        IndexPath[] paths = [.. matches.Where(static match => match.Layout.Inverted is null)
             .Select(match => new IndexPath(item, match, known, order)).Where(static path => path.IsUseful)];
         IndexPath best = paths.MinBy(path => (!path.IsOrdered, CostOf(path), -path.Used.Count))!;
         plan.Estimates.AffectPlan |= paths.Length > 1 && !best.IsOneRow;
@@ -93,10 +95,43 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
             KeySlot = item.KeySlot,
             ValueSlot = item.ValueSlot,
         };
-        return new AccessPath(scan, best.IsOneRow ? 1 : Math.Max(_rows * _selectivity.Of(conditions), 1), CostOf(best))
+        AccessPath ordinary = new(scan, best.IsOneRow ? 1 : Math.Max(_rows * _selectivity.Of(conditions), 1), CostOf(best))
         {
             IsOrdered = best.IsOrdered,
             UsesRange = best.Used.Exists(condition => !item.IsOwn(condition) && condition is not FunctionValue { Function.Name: "=" }),
+        };
+        return best.IsOneRow || Array.TrueForAll(matches, static match => match.Layout.Inverted is null) ? ordinary
+            : TrySearch(matches, conditions, order, best, ordinary) ?? ordinary;
+    }
+
+    /// <summary>Returns the best search of an inverted index, or null if the path through an ordered index is better.</summary>
+    private AccessPath? TrySearch(
+        IndexMatch[] matches, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order, IndexPath path, AccessPath ordinary)
+    {
+        if (matches.Where(static match => match.Layout.Inverted is not null)
+            .Select(match => new InvertedPath(plan, item, match, conditions))
+            .Where(static each => each.Used.Count > 0).MinBy(static each => each.Fraction) is not { } best)
+        {
+            return null;
+        }
+
+        plan.Estimates.AffectPlan |= !path.Range.Index.IsPrimary || path.Used.Count > 0;
+        double cost = CostModel.ScanOfAllShards + (plan.Estimates.Shards.Remote * CostModel.RemoteRequest)
+            + (Math.Max(_rows, ScannedRowsMin) * Math.Min(best.Fraction, DoubtfulFractionMax) * (1 + CostModel.KeyRead));
+
+        // A scan that only gives the order reads the whole table if few rows match, so it does not compete.
+        if (cost >= ordinary.Cost && path.Used.Count > 0)
+            return null;
+        bool isOrdered = path.IsOrdered
+            && new IndexPath(item, new IndexMatch(item, item.Table.PrimaryKey), [], order) is { IsOrdered: true, IsReverse: false };
+        InvertedScanNode search = new(item.Table, item.Names, best.Match.Layout.Index, best.Conditions, (TableScanNode)ordinary.Node)
+        {
+            PromisedOrder = isOrdered ? order : [],
+        };
+        return new AccessPath(search, Math.Clamp(_rows * best.Fraction, 1, ordinary.Rows), cost)
+        {
+            IsOrdered = isOrdered,
+            UsesRange = best.Used.Exists(condition => !item.IsOwn(condition)),
         };
     }
 

@@ -248,7 +248,8 @@ internal sealed class CatalogBuilder
                 (int)numbers[2 * i].Integer, (numbers[(2 * i) + 1].Integer & 1) != 0, (numbers[(2 * i) + 1].Integer & 2) != 0)
             {
                 Expression = row[8].Array.Elements[i] is { IsNull: false } expression ? expression.Text : null,
-                OperatorClass = row[9].Array.Elements[i] is { IsNull: false } operators ? operators.Text : null,
+                OperatorClass = row[9].Array.Elements[i].Text?.Split(' ')[0],
+                ClassOptions = row[9].Array.Elements[i].Text?.Split(' ', 2).ElementAtOrDefault(1),
             })],
             StorageId = row[7].Integer,
             Included = Numbers(row[10]),
@@ -260,6 +261,8 @@ internal sealed class CatalogBuilder
             Options = [.. row[16].Array.Elements.Select(static option => option.Text)],
             DataVersion = row[17].IsNull ? null : row[17].Text,
             Marks = (IndexMarks)row[18].Integer,
+            Method = row[19].IsNull ? null : row[19].Text,
+            Operators = row[20].IsNull ? [] : [.. row[20].Array.Elements.Select(static symbol => symbol.Text)],
         };
     }
 

@@ -81,10 +81,10 @@ internal static class CatalogRows
         SystemTables.Indexes, SqlValue.From(table), SqlValue.From((long)index.Id), Text(index.Name), SqlValue.From(index.IsUnique),
         SqlValue.From(index.IsConstraint), SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. index.Columns.SelectMany(ToNumbers)])),
         SqlValue.From(index.Oid), SqlValue.From(index.StorageId), Texts(index.Columns.Select(static column => column.Expression)),
-        Texts(index.Columns.Select(static column => column.OperatorClass)), Numbers(index.Included), Text(index.Condition),
+        Texts(index.Columns.Select(static column => column.ClassText)), Numbers(index.Included), Text(index.Condition),
         Numbers(index.PlacedBy), SqlValue.From((long)index.Timing), SqlValue.From(index.IsNullsNotDistinct),
         SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion),
-        SqlValue.From((long)index.Marks));
+        SqlValue.From((long)index.Marks), Text(index.Method), index.IsExclusion ? Texts(index.Operators) : SqlValue.Null);
 
     private static SqlValue Numbers(IReadOnlyList<int> numbers) =>
         SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. numbers.Select(static number => SqlValue.From((long)number))]));

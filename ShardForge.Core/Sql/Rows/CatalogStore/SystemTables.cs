@@ -56,7 +56,7 @@ internal static class SystemTables
         ("expressions", SqlTypes.Text.Array), ("classes", SqlTypes.Text.Array), ("included", SqlTypes.Int4.Array),
         ("condition", SqlTypes.Text), ("placed_by", SqlTypes.Int4.Array), ("timing", SqlTypes.Int2),
         ("is_nulls_not_distinct", SqlTypes.Boolean), ("is_hash", SqlTypes.Boolean), ("options", SqlTypes.Text.Array),
-        ("data_version", SqlTypes.Text), ("marks", SqlTypes.Int4));
+        ("data_version", SqlTypes.Text), ("marks", SqlTypes.Int4), ("method", SqlTypes.Text), ("operators", SqlTypes.Text.Array));
 
     public static readonly Table Constraints = Define(
         6, "constraints", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("condition", SqlTypes.Text),

@@ -22,13 +22,13 @@ internal static class DuplicateKey
             ConstraintName = index.Name,
         };
 
-    private static string Describe(Table table, TableIndex index, SqlValue[] row, EvaluationContext context)
+    public static string Describe(Table table, TableIndex index, SqlValue[] row, EvaluationContext context, string word = "Key")
     {
         IndexLayout layout = table.Storage.LayoutOf(index);
         IEnumerable<string> names = layout.Expressions.Select(
             (expression, i) => expression?.Print(context) ?? Identifiers.Quote(table.Columns[layout.Ordinals[i]].Name));
         IEnumerable<string> values = layout.Columns.Select(
             (column, i) => layout.ValueOf(i, row) is { IsNull: false } value ? column.Type.Format.Format(value, context) : "null");
-        return $"Key ({string.Join(", ", names)})=({string.Join(", ", values)})";
+        return $"{word} ({string.Join(", ", names)})=({string.Join(", ", values)})";
     }
 }

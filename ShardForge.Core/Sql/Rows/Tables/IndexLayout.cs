@@ -5,7 +5,9 @@ using ShardForge.Mvcc;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Indexing;
 
 namespace ShardForge.Sql.Rows.Tables;
 
@@ -49,7 +51,9 @@ internal sealed class IndexLayout
         Condition = index.Condition is { } condition ? RowExpression.Bind(table, condition, isCondition: true) : null;
         Columns = [.. index.Columns.Select((column, i) =>
             new KeyColumn(Expressions[i]?.Type ?? table.Columns[Ordinals[i]].Type, column.IsDescending, column.IsNullsFirst))];
-        DataVersion = IndexDataVersion.Of([.. Expressions, Condition]);
+        Classes = index.Method is not { } method ? []
+            : [.. index.Columns.Select((column, i) => OperatorClasses.Get(method, column.OperatorClass, Columns[i].Type))];
+        DataVersion = IndexDataVersion.Of([.. Expressions, Condition], Classes.Any(static each => each.Tokens == TokenScheme.Trigrams));
         DependsOnSession = Expressions.Append(Condition).Any(static each => each is { DependsOnSession: true } or { UsesRowType: true });
         Prefix = PrefixOf(table, index);
         _head = NamespaceKey.Prefix(KeyNamespace.Tables, Prefix).Start.ToArray();
@@ -67,6 +71,7 @@ internal sealed class IndexLayout
             : [.. index.Included.Select(table.IndexOfColumn).Union(lossy).OrderBy(ordinal => table.Columns[ordinal].Id)];
         _storedIds = Array.ConvertAll(_storedOrdinals, ordinal => table.Columns[ordinal].Id);
         _storedTypes = Array.ConvertAll(_storedOrdinals, ordinal => table.Columns[ordinal].Type);
+        Inverted = index.Method is null ? null : InvertedLayout.TryCreate(table, this, _primary);
     }
 
     public TableIndex Index { get; }
@@ -81,6 +86,12 @@ internal sealed class IndexLayout
     public RowExpression? Condition { get; }
 
     public KeyColumn[] Columns { get; }
+
+    /// <summary>The operator class of each key column, or none for a B-tree or hash index.</summary>
+    public OperatorClass[] Classes { get; }
+
+    /// <summary>The layout that replaces this one's entries in an inverted index, or null if a row has at most one entry.</summary>
+    public InvertedLayout? Inverted { get; }
 
     /// <summary>The Unicode and time zone data with which this node computes entries, or null if it needs none.</summary>
     public string? DataVersion { get; }
@@ -109,6 +120,9 @@ internal sealed class IndexLayout
     public SqlValue ValueOf(int position, SqlValue[] row) =>
         Ordinals[position] is >= 0 and int ordinal ? row[ordinal] : Expressions[position]!.Evaluate(row);
 
+    /// <summary>Whether a row satisfies the predicate, if there is one.</summary>
+    public bool Includes(SqlValue[] row) => Condition?.Evaluate(row) is null or { IsNull: false, Boolean: true };
+
     /// <summary>Returns a row's storage key. Valid only for the primary key's layout.</summary>
     public byte[] KeyOfRow(ReadOnlySpan<SqlValue> row)
     {
@@ -130,7 +144,8 @@ internal sealed class IndexLayout
     public bool TryMakeEntry(SqlValue[] row, ReadOnlySpan<byte> rowKey, out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value)
     {
         key = value = default;
-        if (Condition?.Evaluate(row) is { } holds && (holds.IsNull || !holds.Boolean))
+        Invariant.Check(Inverted is null);
+        if (!Includes(row))
             return false;
         ArrayBufferWriter<byte> entry = BeginKey();
         bool hasNull = false;
@@ -271,7 +286,8 @@ internal sealed class IndexLayout
     // ---- from an entry
 
     /// <summary>Returns the key of the row that an entry points to. For a unique index only the entry's value is needed.</summary>
-    public byte[] RowKeyOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => _primary.KeyOf(PrimaryKeyIn(key, value));
+    public byte[] RowKeyOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
+        Inverted?.RowKeyOf(key) ?? _primary.KeyOf(PrimaryKeyIn(key, value));
 
     /// <summary>Adds the key of the row that an entry points to to a read batch.</summary>
     public void AddRowKey(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, ReadBatch batch)

@@ -2,6 +2,7 @@ using System.Buffers;
 using System.Runtime.CompilerServices;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Tables;
@@ -61,7 +62,7 @@ internal sealed class TableStorage
 
     public TableIndex[] OutdatedUniqueIndexes => field ??= Array.FindAll(UniqueIndexes, IsOutdated);
 
-    public bool IsOutdated(TableIndex index) => index.Expressions.Any() && LayoutOf(index).IsOutdated;
+    public bool IsOutdated(TableIndex index) => index.IsComputed && LayoutOf(index).IsOutdated;
 
     /// <summary>Returns an index's layout. It is created on first use, when the catalog that its expressions need is complete.</summary>
     public IndexLayout LayoutOf(TableIndex index)
@@ -138,6 +139,13 @@ internal sealed class TableStorage
 
     /// <summary>Returns a row's index entry, or null if a partial index excludes the row.</summary>
     public StoredEntry? EntryOf(TableIndex index, SqlValue[] row) => LayoutOf(index).EntryOf(row);
+
+    /// <summary>Returns the layout of an inverted index, or null for any other index.</summary>
+    public InvertedLayout? InvertedOf(TableIndex index) => index.Method is null ? null : LayoutOf(index).Inverted;
+
+    /// <summary>Returns a row's entries in an index of any kind.</summary>
+    public List<StoredEntry> EntriesOf(TableIndex index, SqlValue[] row) =>
+        InvertedOf(index)?.EntriesOf(row) ?? (EntryOf(index, row) is { } entry ? [entry] : []);
 
     /// <summary>
     /// Computes the index maintenance for replacing a row. The old row is null for an insert, and the new row is null for a delete.

@@ -1,6 +1,7 @@
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Transactions;
@@ -74,7 +75,9 @@ internal sealed class TableWriter
         PutRow(row.Key, row.Values);
         for (int i = 0; i < _table.Indexes.Count; i++)
         {
-            if (!_table.Indexes[i].IsPrimary && Keys.EntryOf(_table.Indexes[i], row.Values) is { } entry)
+            if (Storage.InvertedOf(_table.Indexes[i]) is { } inverted)
+                PutEntries(inverted, row.Key, row.Values, deletes: false);
+            else if (!_table.Indexes[i].IsPrimary && Keys.EntryOf(_table.Indexes[i], row.Values) is { } entry)
                 Put(_table.Indexes[i], entry.Key, entry.Value);
         }
     }
@@ -102,7 +105,9 @@ internal sealed class TableWriter
             PutRow(key, row: null);
             for (int i = 0; i < _table.Indexes.Count; i++)
             {
-                if (_table.Indexes[i] is { IsPrimary: false } index && Storage.EntryOf(index, row) is { } entry)
+                if (Storage.InvertedOf(_table.Indexes[i]) is { } inverted)
+                    PutEntries(inverted, key, row, deletes: true);
+                else if (_table.Indexes[i] is { IsPrimary: false } index && Storage.EntryOf(index, row) is { } entry)
                     Put(index, entry.Key, value: null);
             }
         }
@@ -148,12 +153,25 @@ internal sealed class TableWriter
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
         foreach (TableIndex index in _table.Indexes)
         {
+            if (Storage.InvertedOf(index) is { } inverted)
+            {
+                foreach (StoredEntry change in inverted.ChangesOf(row, key))
+                    _store.WriteDerived(change.Key, change.Value);
+                continue;
+            }
+
             (byte[]? gone, StoredEntry? written) = index.IsPrimary ? default : Storage.ChangeOf(index, row.Old, row.New);
             if (gone is not null)
                 Put(index, gone, value: null);
             if (written is { } entry)
                 Put(index, entry.Key, entry.Value);
         }
+    }
+
+    private void PutEntries(InvertedLayout index, byte[] rowKey, SqlValue[] row, bool deletes)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
+        index.AddEntries(row, rowKey, (key, value) => _store.WriteDerived(key.ToArray(), deletes ? null : value.ToArray()));
     }
 
     private void PutRow(byte[] key, SqlValue[]? row, long keyUpdates = 0)

@@ -51,7 +51,8 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
     private (Table, TableIndex)[] FindAll(CatalogImage catalog)
     {
         IEnumerable<long> tables = _upToDate?.Defined.IsKeptBy(catalog.Defined) == true
-            ? CatalogDifference.OfObjects(_upToDate, catalog).Order() : catalog.Links.With(CatalogMark.ComputedIndex);
+            ? CatalogDifference.OfObjects(_upToDate, catalog).Order()
+            : catalog.Links.With(CatalogMark.ComputedIndex).Union(catalog.Links.With(CatalogMark.InvertedIndex));
         (Table, TableIndex)[] outdated =
         [
             .. from table in tables.Select(catalog.FindTable).OfType<Table>()

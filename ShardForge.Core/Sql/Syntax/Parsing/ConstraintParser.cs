@@ -105,9 +105,9 @@ internal sealed class ConstraintParser(Grammar grammar)
         {
             constraint = ParseKey(position, name, ofTable: true);
         }
-        else if (_tokens.Is("exclude"))
+        else if (_tokens.Accept("exclude"))
         {
-            throw SqlException.NotSupported("EXCLUDE", _tokens.Position);
+            constraint = new ExclusionConstraint(position, name, ParseExclusion(position));
         }
         else
         {
@@ -116,6 +116,34 @@ internal sealed class ConstraintParser(Grammar grammar)
         }
 
         return ParseAttributes(constraint, ofTable: true);
+    }
+
+    private CreateIndex ParseExclusion(int position)
+    {
+        string? method = _tokens.Accept("using") ? _tokens.Name() : null;
+        List<string> operators = [];
+        List<IndexItem> items = _tokens.ListInBrackets(() =>
+        {
+            IndexItem item = _grammar.Definitions.ParseIndexItem();
+            _tokens.Expect("with");
+            operators.Add(_grammar.Expressions.ParseOperatorName().Symbol);
+            return item;
+        });
+        CreateIndex index = new(position, Name: null, new ObjectName(position, null, ""), items)
+        {
+            Method = method,
+            Operators = operators,
+            Include = _tokens.Accept("include") ? _tokens.NamesInBrackets() : [],
+            Options = _tokens.Accept("with") ? _grammar.Options.ParseAssigned() : [],
+        };
+        if (_tokens.Accept("using", "index"))
+            ParseTablespace();
+        if (!_tokens.Accept("where"))
+            return index;
+        _tokens.Expect("(");
+        index = index with { Where = _grammar.Expressions.Parse() };
+        _tokens.Expect(")");
+        return index;
     }
 
     private CheckConstraint ParseCheck(int position, string? name)
@@ -264,7 +292,7 @@ internal sealed class ConstraintParser(Grammar grammar)
                 return constraint;
             }
 
-            if (constraint is not (KeyConstraint or ForeignKeyConstraint) && constraint.IsDeferrable)
+            if (constraint is not (KeyConstraint or ForeignKeyConstraint or ExclusionConstraint) && constraint.IsDeferrable)
                 throw new SqlException(SqlState.FeatureNotSupported, $"{NameOf(constraint)} constraints cannot be marked DEFERRABLE",
                     position);
         }
@@ -280,6 +308,7 @@ internal sealed class ConstraintParser(Grammar grammar)
         CheckConstraint => "CHECK",
         KeyConstraint { IsPrimary: true } => "PRIMARY KEY",
         KeyConstraint => "UNIQUE",
+        ExclusionConstraint => "EXCLUDE",
         NullConstraint => "NOT NULL",
         _ => "such",
     };

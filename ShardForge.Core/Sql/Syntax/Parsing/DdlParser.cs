@@ -253,11 +253,13 @@ internal sealed class DdlParser(Grammar grammar)
 
         ObjectName? collation = _tokens.Accept("collate") ? _tokens.ObjectName() : null;
         ObjectName? operatorClass = TokenReader.IsName(_tokens.Current) && !_tokens.Is("nulls") ? _tokens.ObjectName() : null;
+        List<OptionItem> classOptions = operatorClass is not null && _tokens.Is("(") ? _grammar.Options.ParseAssigned() : [];
         bool isDescending = _grammar.Queries.ParseDescending();
         return new IndexItem(position, value, isDescending, _grammar.Queries.ParseNullsFirst())
         {
             Collation = collation,
             OperatorClass = operatorClass,
+            ClassOptions = classOptions,
         };
     }
 

@@ -170,7 +170,13 @@ internal sealed record CreateIndex(int Position, string? Name, ObjectName Table,
     public IReadOnlyList<OptionItem> Options { get; init; } = [];
 
     public Expression? Where { get; init; }
+
+    /// <summary>For the index of an exclusion constraint, the operator of each key column.</summary>
+    internal IReadOnlyList<string> Operators { get; init; } = [];
 }
+
+/// <summary>EXCLUDE. The index has no name and no table yet.</summary>
+internal sealed record ExclusionConstraint(int Position, string? Name, CreateIndex Index) : Constraint(Position, Name);
 
 /// <summary>A key column of an index. <paramref name="Value"/> is a column, a function call or a parenthesized expression.</summary>
 internal sealed record IndexItem(int Position, Expression Value, bool IsDescending, bool? IsNullsFirst) : SyntaxNode(Position)
@@ -178,6 +184,8 @@ internal sealed record IndexItem(int Position, Expression Value, bool IsDescendi
     public ObjectName? Collation { get; init; }
 
     public ObjectName? OperatorClass { get; init; }
+
+    internal IReadOnlyList<OptionItem> ClassOptions { get; init; } = [];
 }
 
 /// <summary>

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Types.Functions;
+using ShardForge.Sql.Types.Indexing;
 
 namespace ShardForge.Sql.Types.Contrib;
 
@@ -13,6 +14,9 @@ internal static class BuiltInExtensions
         ExtensionFunctions.Crypto,
         ExtensionFunctions.Statements,
         Citext.Extension,
+        TrigramFunctions.Extension,
+        OperatorClasses.BtreeGin,
+        OperatorClasses.BtreeGist,
     ];
 
     private static readonly SqlType[] s_types = [.. All.SelectMany(static each => each.Types)];

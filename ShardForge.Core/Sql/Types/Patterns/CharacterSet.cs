@@ -57,6 +57,12 @@ internal sealed class CharacterSet(bool ignoresCase)
         return this;
     }
 
+    /// <summary>Returns the members, or null if they may be more than <paramref name="countMax"/>.</summary>
+    public int[]? TryList(int countMax) =>
+        IsNegated || _classes.Count > 0 || _ranges.Sum(static range => range.Last - range.First + 1L) > countMax ? null
+            : [.. _ranges.SelectMany(static range => Enumerable.Range(range.First, range.Last - range.First + 1)).Union(_otherCases)
+                .Where(Rune.IsValid)];
+
     public bool Contains(Rune character) => IsNegated != (_otherCases.Contains(character.Value)
         || _ranges.Exists(range => character.Value >= range.First && character.Value <= range.Last)
         || _classes.Exists(members => members(character)));

@@ -29,10 +29,10 @@ internal sealed class DeferredConstraints : IDeferredChecks
 
     public async ValueTask CheckOrDeferAsync(List<KeyEvent> events, StatementRun run)
     {
-        List<KeyEvent> later = events.FindAll(IsDeferred);
+        List<KeyEvent> later = events.FindAll(IsCheckedAtCommit);
         _keys = _keys.AddRange(later);
         await DeferredKeys.LockAsync(later, LockWait.SkipLocked, run).ConfigureAwait(false);
-        await DeferredKeys.CheckAsync(events.FindAll(each => !IsDeferred(each)), run).ConfigureAwait(false);
+        await DeferredKeys.CheckAsync(events.FindAll(each => !IsDeferred(each)), isFinal: false, run).ConfigureAwait(false);
     }
 
     /// <summary>Returns whether a change to the table's own rows has a pending check, which keeps DDL off the table.</summary>
@@ -43,9 +43,10 @@ internal sealed class DeferredConstraints : IDeferredChecks
             return true;
         try
         {
-            await DeferredKeys.CheckAsync([.. Refresh(_keys.Where(each => each.Table.Id == table), catalog)], run).ConfigureAwait(false);
+            await DeferredKeys.CheckAsync([.. Refresh(_keys.Where(each => each.Table.Id == table), catalog)], isFinal: true, run)
+                .ConfigureAwait(false);
         }
-        catch (SqlException error) when (error.SqlState == SqlState.UniqueViolation)
+        catch (SqlException error) when (error.SqlState is SqlState.UniqueViolation or SqlState.ExclusionViolation)
         {
             return true;
         }
@@ -75,6 +76,8 @@ internal sealed class DeferredConstraints : IDeferredChecks
         || then.Columns.Select(static column => column.Id).SequenceEqual(now.Columns.Select(static column => column.Id));
 
     public bool IsDeferred(ForeignKey key, long table) => IsDeferred(table, key.Id, key.Timing);
+
+    private bool IsCheckedAtCommit(KeyEvent each) => each.Index.IsExclusion || IsDeferred(each);
 
     private bool IsDeferred(KeyEvent each) => IsDeferred(each.Table.Id, each.Index.Id, each.Index.Timing);
 
@@ -121,8 +124,9 @@ internal sealed class DeferredConstraints : IDeferredChecks
     {
         ForeignKeyEvent[] due = [.. _events.Where(each => isCommit || !IsDeferred(each.Link.Key, each.Link.Table.Id))];
         _events = isCommit ? [] : _events.FindAll(each => IsDeferred(each.Link.Key, each.Link.Table.Id));
-        await DeferredKeys.CheckAsync([.. Refresh(_keys.Where(each => isCommit || !IsDeferred(each)), catalog)], run).ConfigureAwait(false);
-        _keys = isCommit ? [] : _keys.FindAll(IsDeferred);
+        await DeferredKeys.CheckAsync([.. Refresh(_keys.Where(each => isCommit || !IsDeferred(each)), catalog)], isCommit, run)
+            .ConfigureAwait(false);
+        _keys = isCommit ? [] : _keys.FindAll(IsCheckedAtCommit);
         foreach (IGrouping<(ForeignKeyLink Link, bool IsOfTarget), ForeignKeyEvent> group
             in due.GroupBy(static each => (each.Link, each.IsParentEvent)))
         {

@@ -85,7 +85,7 @@ internal sealed class ForeignKeyLink
     public static TableIndex? FindIndex(Table table, IReadOnlyList<int> columns)
     {
         HashSet<int> wanted = [.. columns];
-        return table.Indexes.FirstOrDefault(index => index.Condition is null && index.Columns.Count >= wanted.Count
+        return table.Indexes.FirstOrDefault(index => index is { Condition: null, Method: null } && index.Columns.Count >= wanted.Count
             && wanted.SetEquals(index.Columns.Take(wanted.Count).Select(static column => column.ColumnId)));
     }
 

@@ -61,7 +61,11 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         TableForeignKeys references = _catalog.GetReferences(table);
         foreach (TableIndex index in references.Deferrable)
         {
-            if (!table.Storage.GuardKeyOf(index, old).AsSpan().SequenceEqual(table.Storage.GuardKeyOf(index, row)))
+            bool isKept = index.IsExclusion
+                ? table.Storage.InvertedOf(index)!.IsUntouched(old, row)
+                    && UniqueKeys.IsSame(table.Storage.KeyOf(old), table.Storage.KeyOf(row))
+                : table.Storage.GuardKeyOf(index, old).AsSpan().SequenceEqual(table.Storage.GuardKeyOf(index, row));
+            if (!isKept)
                 (_keys ??= []).Add(new KeyEvent(table, index, row));
         }
 

@@ -11,7 +11,7 @@ internal sealed class TableForeignKeys
             new ForeignKeyLink(catalog, new Reference(table, key), catalog.GetTable(key.ReferencedTable)))];
         Incoming = [.. catalog.ReferencesTo(table.Id).Select(reference => new ForeignKeyLink(catalog, reference, table))];
         Guarded = [.. Incoming.Select(link => link.Key.FindTarget(table)).Distinct()];
-        Deferrable = [.. table.Indexes.Where(static index => index.IsDeferrable)];
+        Deferrable = [.. table.Indexes.Where(static index => index.IsCheckedAfterwards)];
     }
 
     public ForeignKeyLink[] Outgoing { get; }
@@ -21,6 +21,6 @@ internal sealed class TableForeignKeys
     /// <summary>The unique indexes that foreign keys reference.</summary>
     public TableIndex[] Guarded { get; }
 
-    /// <summary>The deferrable unique constraints, which are checked at the same time as foreign keys.</summary>
+    /// <summary>The deferrable unique and the exclusion constraints, which are checked at the same time as foreign keys.</summary>
     public TableIndex[] Deferrable { get; }
 }

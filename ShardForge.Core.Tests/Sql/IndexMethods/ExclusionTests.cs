@@ -1,0 +1,67 @@
+using ShardForge.Sql;
+using ShardForge.Testing;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.IndexMethods;
+
+public sealed class ExclusionTests
+{
+    private const string Bookings = """
+        create extension btree_gist;
+        create table bookings (id int primary key, room int, during int4range, exclude using gist (room with =, during with &&))
+        """;
+
+    [Test]
+    public async Task Of_two_open_transactions_the_second_to_commit_fails_only_if_their_rows_conflict(
+        [Values("read committed", "repeatable read", "serializable")] string level, [Values] bool overlaps)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync(Bookings);
+        await using ShardForgeConnection first =
+            await node.OpenAsync($"begin isolation level {level}; insert into bookings values (1, 1, '[1,5)')");
+        await using ShardForgeConnection second =
+            await node.OpenAsync($"begin isolation level {level}; insert into bookings values (2, 1, '[{(overlaps ? 4 : 5)},9)')");
+
+        await first.RunAsync("commit");
+
+        Assert.That(await second.RunAsync("commit").StateAsync(), Is.EqualTo(overlaps ? "23P01" : "done"));
+    }
+
+    [Test]
+    public async Task On_conflict_is_refused_where_the_constraint_would_be_an_arbiter()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync(Bookings);
+
+        Assert.That(await node.RunAsync("insert into bookings values (1, 1, '[1,5)') on conflict do nothing").StateAsync(),
+            Is.EqualTo("0A000"));
+    }
+
+    [Test]
+    [Category("Slow")]
+    public async Task Sessions_on_three_nodes_that_race_for_the_same_times_book_each_once()
+    {
+        const int Times = 30, Sessions = 6;
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 3, ShardCount = 3 });
+        await cluster[0].RunAsync(Bookings);
+
+        string[][] states = await Task.WhenAll(Enumerable.Range(0, Sessions).Select(session => Task.Run(async () =>
+        {
+            await using ShardForgeConnection connection = await cluster[session % 3].Sql.OpenConnectionAsync();
+            string[] own = new string[Times];
+            for (int time = 0; time < Times; time++)
+            {
+                // Each statement books two rooms, and the sessions name them in different orders.
+                (int id, string during) = (2 * ((time * Sessions) + session), $"int4range({(10 * time) + session}, {(10 * time) + 9})");
+                own[time] = await connection.RunAsync(
+                    $"insert into bookings values ({id}, {session % 2}, {during}), ({id + 1}, {1 - (session % 2)}, {during})").StateAsync();
+            }
+
+            return own;
+        })));
+
+        Assert.That(states.SelectMany(static own => own), Has.All.AnyOf("done", "23P01"));
+        Assert.That(await cluster[1].RunAsync("select count(*), count(distinct (room, upper(during))) from bookings"),
+            Is.EqualTo($"{2 * Times}|{2 * Times}"));
+    }
+}

@@ -1,0 +1,82 @@
+using ShardForge.Mvcc;
+using ShardForge.Replication.Protocol;
+using ShardForge.Storage;
+
+namespace ShardForge.Replication.Reads;
+
+/// <summary>Serves the reads of a search from one engine snapshot. It must not be held across an await.</summary>
+/// <remarks>Ranges without locks share one cursor, because a seek is much cheaper than a new iterator.</remarks>
+internal sealed class SearchReader(ScanReads scans, IStorageEngine engine, ShardShape shape, ScanRequest request)
+    : IShardReader, IDisposable
+{
+    private MvccCursor? _cursor;
+
+    public required KeyRange Reach { get; init; }
+
+    /// <summary>The staged transactions and the locked keys, both fetched before the snapshot was taken.</summary>
+    public required (StagedTransaction[] Staged, SortedMap Keys) Locks { get; init; }
+
+    public required IStorageSnapshot Snapshot { get; init; }
+
+    public required VacantRange[] Vacant { get; init; }
+
+    /// <summary>The undecided lock that a read has met, or null.</summary>
+    public (byte[] Key, LockRecord Lock)? Blocker { get; private set; }
+
+    public byte[]? UnknownVacancy => _cursor?.UnknownVacancy;
+
+    public bool TryScan(KeyRange range, IScanResult result)
+    {
+        if (Locks.Staged.Length > 0 || Locks.Keys.HasAny(range))
+            return TryScanThroughLocks(range, result);
+        _cursor ??= new MvccCursor(engine, Reach, request.ReadAt, reverse: false, Snapshot, Vacant);
+        _cursor.Seek(range.Start.Span);
+        ReadOnlySpan<byte> end = range.End.Span;
+        while (!result.IsFull && _cursor.MoveNext(out ReadOnlySpan<byte> value) && _cursor.Key.SequenceCompareTo(end) < 0)
+        {
+            if (!shape.Hides(_cursor.Key))
+                result.Add(_cursor.Key, value);
+        }
+
+        return true;
+    }
+
+    public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value)
+    {
+        if (Locks.Staged.Length == 0 && !Locks.Keys.TryGet(key, out _))
+        {
+            value = MvccReader.Read(engine, key, request.ReadAt, Snapshot).Value;
+            return true;
+        }
+
+        OneValue found = new();
+        bool isRead = TryScanThroughLocks(KeyRange.Between(key.ToArray(), (byte[])[.. key, 0]), found);
+        value = found.Value;
+        return isRead;
+    }
+
+    public void Dispose() => _cursor?.Dispose();
+
+    private bool TryScanThroughLocks(KeyRange range, IScanResult result)
+    {
+        ScanRequest part = request with { Range = range, Program = new Feed(result), EntriesMax = int.MaxValue, BytesMax = int.MaxValue };
+        using MvccCursor versions = new(engine, range, request.ReadAt, reverse: false, Snapshot, Vacant);
+        using LockCursor locks = new(engine, Locks.Keys, range, reverse: false, request.ReadAt, Snapshot, Locks.Staged);
+        if (scans.MergeLocks(shape, new ScanPage(part), versions, locks, part) || result.IsFull)
+            return true;
+        Blocker = (locks.Key, locks.Lock!.WithoutValue());
+        return false;
+    }
+
+    private sealed class Feed(IScanResult result) : IScanPushdown
+    {
+        public IScanResult Begin() => result;
+    }
+
+    private sealed class OneValue : IScanResult
+    {
+        public byte[]? Value { get; private set; }
+
+        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Value = value.ToArray();
+    }
+}

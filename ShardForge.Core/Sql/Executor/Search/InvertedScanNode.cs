@@ -1,0 +1,210 @@
+using ShardForge.Replication.Reads;
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Inverted;
+using ShardForge.Sql.Rows.Monitoring;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor.Search;
+
+/// <summary>Reads the rows of a table that an inverted index finds, in primary key order.</summary>
+/// <remarks><code>
+/// the arguments give no tokens, as in like '%a%'       the table is scanned instead
+/// own writes, or reads that the commit validates       posting lists ─► this node ─► rows (InvertedScan)
+/// otherwise                                            each shard searches, rechecks and reduces its own rows (SearchProgram)
+/// </code></remarks>
+/// <param name="table">The table to read.</param>
+/// <param name="names">The columns that are used, and their slots.</param>
+/// <param name="index">The index to search.</param>
+/// <param name="conditions">All conditions on the table, each with its term if the index serves it.</param>
+/// <param name="fallback">A scan that returns the same rows without the index.</param>
+internal sealed class InvertedScanNode(
+    Table table, ScopeTable names, TableIndex index, (BoundExpression Condition, SearchTerm? Term)[] conditions, TableScanNode fallback)
+    : PlanNode
+{
+    // Each step of a merge asks all lists of an OR, so beyond this many a scan with a hashed condition is faster.
+    private const int TokensMax = 4_096;
+
+    private readonly InvertedLayout _layout = table.Storage.LayoutOf(index).Inverted!;
+    private readonly UsageKey _scanned = new(table.Id, index.Id);
+
+    public TableScanNode Fallback => fallback;
+
+    public IReadOnlyList<SortKey> PromisedOrder { get; init; } = [];
+
+    public override IReadOnlyList<SortKey> Order => PromisedOrder;
+
+    public override IEnumerable<BoundExpression?> Reads => conditions.Select(static each => each.Condition).Concat(fallback.Reads);
+
+    public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(names);
+
+    // Computed lazily, because the used columns are known only after the whole statement is planned.
+    private RowDecoder Decoder => field ??= table.Storage.CreateDecoder(
+        [.. names.Columns.Take(table.Columns.Count).Select(static column => column.FilledSlot)]) with
+    { XminSlot = names.TransactionSlot };
+
+    public override string Describe() =>
+        $"Inverted Index Scan using {index.Name} on {(names.Name == table.Name ? table.Name : $"{table.Name} {names.Name}")}";
+
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        Prepare(run, seed) is { } search ? ReadAsync(search, run, seed) : fallback.ReadAsync(run, seed);
+
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
+    {
+        if (Prepare(run, seed) is not { } search)
+            return fallback.ReadThroughAsync(stage, run, seed);
+        if (stage is TopNStage top)
+            stage = top with { Keys = [.. top.Keys.Select(key => key with { Value = Fold(key.Value, run, seed) })] };
+        if (!stage.Reduces || Order.Count > 0 || fallback.KeySlot >= 0 || !PureExpressions.AreStable(search.Filter)
+            || TryPushDown(search, Decoder, stage, run, seed) is not { } pages)
+        {
+            return stage.ApplyAsync(ReadAsync(search, run, seed), run);
+        }
+
+        return FinishAsync(pages, run);
+    }
+
+    /// <summary>Evaluates the arguments. Returns null if the index cannot help with them.</summary>
+    private Prepared? Prepare(StatementRun run, SqlValue[] seed)
+    {
+        if (run.Store is StoreView view && view.FindOldRows(table, table.PrimaryKey) is not null)
+            return null;
+        TokenQuery[] parts;
+        try
+        {
+            using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
+            parts = Array.ConvertAll(conditions, each => each.Term?.Evaluate(seed, run) ?? TokenQuery.All);
+        }
+        catch (SqlException)
+        {
+            return null;        // the scan raises the error itself if a row gets that far
+        }
+
+        TokenQuery query = TokenQuery.And(JoinBounds(parts));
+        if (query.IsAll || query.Size > TokensMax)
+            return null;
+        run.Tally?.Of(_scanned).Scans += 1;
+        run.Work += CostModel.ScanOfAllShards * (1 + query.Size);
+        BoundExpression[] filter = Array.ConvertAll(conditions, each => Fold(each.Condition, run, seed));
+        return new Prepared(query, filter, [.. filter.Where((_, i) => !parts[i].IsExact)]);
+    }
+
+    // A scalar has one token, so the two bounds of a BETWEEN are one range of tokens.
+    private IEnumerable<TokenQuery> JoinBounds(TokenQuery[] parts) => parts
+        .GroupBy(part => part is TokenRange { Start: [byte column, ..] } && _layout.Columns[column].Tokenizer is ScalarTokenizer
+            ? column : -1)
+        .SelectMany(static group => group.Key < 0 ? group.AsEnumerable() : [Intersect([.. group.Cast<TokenRange>()])]);
+
+    private static TokenQuery Intersect(TokenRange[] ranges)
+    {
+        byte[] start = ranges.Select(static range => range.Start).Max(ByteOrder.Instance)!;
+        byte[] end = ranges.Select(static range => range.End).Min(ByteOrder.Instance)!;
+        return start.AsSpan().SequenceCompareTo(end) < 0 ? new TokenRange(start, end) : TokenQuery.None;
+    }
+
+    /// <summary>Evaluates the parts that do not depend on the row, so that a query text is parsed once and on this node.</summary>
+    private BoundExpression Fold(BoundExpression expression, StatementRun run, SqlValue[] seed)
+    {
+        if (expression is ConstantValue)
+            return expression;
+        if (SlotFinder.Any(expression, Decoder.Fills) || VolatilityCheck.IsVolatile(expression))
+        {
+            return expression is not (FunctionValue or CastValue or LogicValue or NotValue or ArrayComparisonValue) ? expression
+                : SlotFinder.Rebuild(expression, [.. expression.Operands.Select(operand => Fold(operand, run, seed))])!;
+        }
+
+        try
+        {
+            return new ConstantValue(expression.Type, expression.Evaluate(seed, run), expression.Modifier);
+        }
+        catch (SqlException)
+        {
+            return expression;      // the error is raised if a row gets this far
+        }
+    }
+
+    private IAsyncEnumerable<IScanResult>? TryPushDown(
+        Prepared search, RowDecoder decoder, RowStage? stage, StatementRun run, SqlValue[] seed)
+    {
+        KeyRange rows = KeyRange.Prefix(_layout.RowHead);
+        if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || search.Query.IsNone || run.Store is not StoreView view
+            || !view.CanBeReadDirectly(rows) || !view.CanBeReadDirectly(KeyRange.Prefix(_layout.Head)))
+        {
+            return null;
+        }
+
+        view.Instruments.Count(FastPaths.Pushdown);
+        return view.TryPushDown(rows, new SearchProgram(_layout.Head, _layout.RowHead, RowSnapshot.RangeOf(table.Storage.TablePrefix).Keys,
+            search.Query, new PushdownProgram(decoder, search.Recheck, stage, seed, run))
+        {
+            Scan = new PushdownProgram(Decoder, search.Filter, stage, seed, run),
+        }, run.Cancellation);
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> FinishAsync(IAsyncEnumerable<IScanResult> pages, StatementRun run)
+    {
+        await foreach (PushdownProgram.Page page in pages.Cast<PushdownProgram.Page>().ConfigureAwait(false))
+        {
+            run.Work += page.Count * CostModel.KeyRead;
+            run.Tally?.Of(_scanned).RowsRead += page.Count + page.RemoteCount;
+            foreach (List<SqlValue[]> rows in page.Finish())
+            {
+                await run.YieldIfDue(rows.Count);
+                yield return rows;
+            }
+        }
+    }
+
+    private IAsyncEnumerable<List<SqlValue[]>> ReadAsync(Prepared search, StatementRun run, SqlValue[] seed)
+    {
+        // The conditions keep their order, so the shards get those before the first that needs the session.
+        BoundExpression[] filter = [.. search.Filter.TakeWhile(PureExpressions.IsStable)];
+        Prepared pushed = new(search.Query, filter, [.. search.Recheck.Where(filter.Contains)]);
+        RowDecoder decoder = Decoder with
+        {
+            Stored = Array.FindAll(Decoder.Stored, stored => SlotFinder.All(pushed.Recheck).Contains(stored.Slot)),
+        };
+        return OrderCheck.Apply(TryPushDown(pushed, decoder, stage: null, run, seed) is { } pages
+            ? DecodeAsync(PushdownScans.InKeyOrderAsync(pages, run, _scanned), search.Filter[filter.Length..], run, seed)
+            : DecodeAsync(InvertedScan.RunAsync(run.Store.Freeze() ?? run.Store, _layout, search.Query, run.Cancellation), search.Recheck,
+                run, seed), Order, run);
+    }
+
+    private async IAsyncEnumerable<List<SqlValue[]>> DecodeAsync(
+        IAsyncEnumerable<KeyValuePair<byte[], byte[]>> stored, BoundExpression[] filter, StatementRun run, SqlValue[] seed)
+    {
+        List<SqlValue[]> rows = [];
+        (int batchRows, long bytes) = (1, 0);
+        await foreach ((byte[] key, byte[] value) in stored.ConfigureAwait(false))
+        {
+            await run.YieldIfDue(1);
+            run.Work += CostModel.KeyRead;
+            run.Tally?.Of(_scanned).RowsRead += 1;
+            SqlValue[] row = Copy(seed);
+            Decoder.Read(key, value, row);
+            if (fallback.KeySlot >= 0)
+                (row[fallback.KeySlot], row[fallback.ValueSlot]) = (SqlValue.From(key), SqlValue.From(value));
+            if (!FilterNode.Holds(filter, row, run))
+                continue;
+            rows.Add(row);
+            if ((bytes += value.Length) < BatchBytesMax && rows.Count < batchRows)
+                continue;
+            yield return rows;
+            (rows, batchRows, bytes) = ([], Math.Min(4 * batchRows, BatchRowsMax), 0);
+        }
+
+        if (rows.Count > 0)
+            yield return rows;
+    }
+
+    /// <summary>One execution's query, all its conditions, and those that the query does not guarantee.</summary>
+    private sealed record Prepared(TokenQuery Query, BoundExpression[] Filter, BoundExpression[] Recheck);
+}

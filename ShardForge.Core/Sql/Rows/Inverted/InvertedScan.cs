@@ -1,0 +1,68 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Common;
+
+namespace ShardForge.Sql.Rows.Inverted;
+
+/// <summary>Searches an inverted index from the session's node, through a transaction's view.</summary>
+/// <remarks>
+/// This is the general path. The view merges in the transaction's own entries, and a serializable one notes the parts of the posting lists
+/// and the rows that were read. They decide the result, so validating them covers the search.
+/// </remarks>
+internal static class InvertedScan
+{
+    private const int BlockMin = 128, FirstBatchRows = 16, BatchRowsMax = 256, BatchBytesMax = 1024 * 1024;
+
+    /// <summary>Returns the stored rows that satisfy a query, in key order.</summary>
+    public static async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> RunAsync(
+        IRowStore store, InvertedLayout layout, TokenQuery query, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        PostingMerge merge = new(query, layout.Head, layout.RowHead.Length, layout.RowHead, BlockMin, cancellationToken);
+        List<byte[]> keys = [];
+        TimeSlice turn = new(unwatchedSteps: 64);
+        long batchRows = FirstBatchRows;
+        for (MergeOutcome outcome = MergeOutcome.Moved; outcome != MergeOutcome.End;)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            await new ThreadPoolYield(waits: turn.IsOver());
+            outcome = merge.Step();
+            if (outcome == MergeOutcome.Starved)
+                await LoadAsync(merge, store, cancellationToken).ConfigureAwait(false);
+            if (outcome == MergeOutcome.Match)
+            {
+                keys.Add(merge.RowKey.ToArray());
+                merge.Pass();
+            }
+
+            if (keys.Count < (outcome == MergeOutcome.End ? 1 : batchRows))
+                continue;
+            byte[]?[] values = await store.GetManyAsync(keys.ConvertAll(static key => (ReadOnlyMemory<byte>)key), cancellationToken)
+                .ConfigureAwait(false);
+            long bytes = 1;
+            for (int i = 0; i < values.Length; i++)
+            {
+                if (values[i] is not { } value)
+                    continue;
+                bytes += value.Length;
+                yield return new(keys[i], value);
+            }
+
+            batchRows = Math.Clamp((long)BatchBytesMax * keys.Count / bytes, 1, Math.Min(4 * batchRows, BatchRowsMax));
+            keys.Clear();
+        }
+    }
+
+    private static async ValueTask LoadAsync(PostingMerge merge, IRowStore store, CancellationToken cancellationToken)
+    {
+        foreach (PostingList list in merge.Starved)
+        {
+            PlacedRange range = new(list.BeginBlock(merge.Row), SlotRange.All);
+            await foreach ((byte[] key, byte[] value) in
+                store.ScanAsync(range, new ScanOptions { Limit = list.Wanted }, cancellationToken).ConfigureAwait(false))
+            {
+                list.Add(key, value);
+            }
+
+            list.EndBlock();
+        }
+    }
+}
