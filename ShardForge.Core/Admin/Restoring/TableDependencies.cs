@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Admin.Restoring;
 
@@ -52,6 +53,8 @@ internal sealed class TableDependencies
             if (item is UserType type)
                 Add(type.Parts.Select(static part => part.Type),
                     [type.Extension, type.Default, .. type.Checks.Select(static check => check.Condition)]);
+            else if (item is TextSearchObject)
+                Add((item as TextSearchConfiguration)?.Dictionaries ?? [], [(item as TextSearchDictionary)?.Template]);
             else if (item is Routine routine)
                 Add(TypesOf(routine), [routine.Body, routine.Extension, .. routine.Parameters.Select(static each => each.Default)]);
             else

@@ -1,3 +1,4 @@
+using System.Collections.Immutable;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -5,6 +6,7 @@ using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Admin.Restoring;
 
@@ -80,6 +82,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     {
         _ when there.Name != item.Name => false,
         (Extension, Extension) => true,
+        (TextSearchObject, _) => there.GetType() == item.GetType() && there.Schema == item.Schema,
         (UserType, UserType) => there.Schema == item.Schema,
         (Routine ours, Routine theirs) => there.Schema == item.Schema && ours.InputTypes.Select(TypeOf).SequenceEqual(theirs.InputTypes),
         _ => false,
@@ -92,6 +95,8 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             && ours.Labels.All(label => theirs.Labels.Any(other => (other.Name, other.Order) == (label.Name, label.Order)))
             && ours.Parts.Select(part => part with { Type = TypeOf(part.Type) }).SequenceEqual(theirs.Parts)
             && theirs.Checks.All(check => !check.IsValidated || ours.Checks.Any(other => other.Condition == check.Condition)),
+        (TextSearchObject, _) => ObjectTables.RowOf(Renumber(item) with { Id = there.Id }).Value.AsSpan()
+            .SequenceEqual(ObjectTables.RowOf(there).Value),
         (Routine ours, Routine theirs) => ours.Body == theirs.Body
             && (TypeOf(ours.Result), ours.IsStrict, ours.Volatility) == (theirs.Result, theirs.IsStrict, theirs.Volatility),
         _ => true,
@@ -104,6 +109,11 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             Labels = [.. type.Labels.Select(label => label with { Id = _change.TakeId() })],
             Parts = [.. type.Parts.Select(part => part with { Type = TypeOf(part.Type) })],
             Checks = [.. type.Checks.Select(check => check with { Id = IdOf(check.Id) })],
+        },
+        TextSearchConfiguration configuration => configuration with
+        {
+            Mappings = configuration.Mappings.ToImmutableSortedDictionary(static each => each.Key, each => Array.ConvertAll(each.Value,
+                oid => source.Defined.Find(oid) is { } dictionary ? FindInTarget(dictionary)?.Oid ?? Oids.Of(IdOf(dictionary.Id)) : oid)),
         },
         Routine routine => routine with
         {

@@ -397,7 +397,7 @@ internal sealed class ExpressionBinder
         if (array.Type == SqlTypes.Unknown)
         {
             // The operator decides the type where it is not the left operand's, as for path ~ any ('{a.*}').
-            SqlType wanted = left.Type.Template is null ? left.Type
+            SqlType wanted = left.Type.Template is null && comparison.Operator.Symbol is not ("@@" or "@@@") ? left.Type
                 : ExtensionResolver.ResolveOperator(_plan, comparison.Operator, left.Type, SqlTypes.Unknown).Arguments[1];
             array = Types.CastImplicitly(array, (wanted == SqlTypes.Unknown ? SqlTypes.Text : wanted).Array, comparison.Array.Position);
         }

@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Binder;
 
@@ -32,6 +33,8 @@ internal sealed class ObjectFinder(BindContext plan)
             ObjectKind.Extension when InstalledExtensions.PlPgSql is var builtIn && name.Name == builtIn.Name =>
                 new NamedObject(kind, builtIn.Oid, builtIn.Schema, builtIn.Name),
             ObjectKind.Extension => plan.Catalog.Extensions.Find(name.Name) is { } extension ? NamedObject.Of(extension) : null,
+            ObjectKind.TextSearchConfiguration => FindTextSearch<TextSearchConfiguration>(name),
+            ObjectKind.TextSearchDictionary => FindTextSearch<TextSearchDictionary>(name),
             ObjectKind.Type or ObjectKind.Domain => FindType(name),
             ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine => FindRoutine(kind, name),
             _ => plan.Catalog.Objects.FindRelation(name.Schema is null
@@ -43,6 +46,10 @@ internal sealed class ObjectFinder(BindContext plan)
 
     public static SqlException WrongKind(ObjectKind kind, ObjectName name) =>
         new(SqlState.WrongObjectType, $"\"{name}\" is not {(kind == ObjectKind.Index ? "an" : "a")} {NamedObject.WordOf(kind)}");
+
+    private NamedObject? FindTextSearch<T>(ObjectName name)
+        where T : TextSearchObject =>
+        plan.Catalog.Defined.TextSearch.Find<T>(name.Schema, name.Name, plan.Evaluation) is { } found ? NamedObject.Of(found) : null;
 
     private NamedObject? FindType(ObjectName name) => plan.Catalog.Types.Find(name, plan.SchemasOf(name)) switch
     {
@@ -84,6 +91,7 @@ internal sealed class ObjectFinder(BindContext plan)
             ObjectKind.Schema => (SqlState.UndefinedSchema, "schema"),
             ObjectKind.Database => (SqlState.UndefinedDatabase, "database"),
             ObjectKind.Type or ObjectKind.Domain => (SqlState.UndefinedObject, "type"),
+            ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary => (SqlState.UndefinedObject, NamedObject.WordOf(kind)),
             ObjectKind.Role or ObjectKind.Extension => (SqlState.UndefinedObject, NamedObject.WordOf(kind)),
             ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine => (SqlState.UndefinedFunction, NamedObject.WordOf(kind)),
             _ => (SqlState.UndefinedTable, "relation"),

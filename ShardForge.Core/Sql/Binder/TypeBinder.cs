@@ -14,7 +14,8 @@ internal sealed class TypeBinder(BindContext plan)
     /// <summary>Whether a literal such as 'today' was converted to a value, which makes the plan valid for this execution only.</summary>
     public bool HasReadClock { get; private set; }
 
-    private EvaluationContext ForLiterals => field ??= plan.Evaluation with { OnLiteralReadsClock = () => HasReadClock = true };
+    private EvaluationContext ForLiterals => field ??=
+        plan.Evaluation with { OnLiteralReadsClock = () => HasReadClock = true, TextSearch = plan.Catalog.Defined.TextSearch };
 
     public DomainBinder Domains => field ??= new DomainBinder(plan);
 
@@ -166,6 +167,11 @@ internal sealed class TypeBinder(BindContext plan)
         {
             plan.Objects.Add(
                 new UsedObject(CatalogTypes.SourceOf(other.Oid), other.Schema, other.Name, literal.Position) { LiteralType = type });
+        }
+        else if ((type == SqlTypes.RegConfig || type == SqlTypes.RegDictionary)
+            && plan.Catalog.Defined.TextSearch.Find((uint)value.Integer) is { IsBuiltIn: false } item)
+        {
+            plan.Objects.Add(new UsedObject(item.Oid, item.Schema, item.Name, literal.Position) { LiteralType = type });
         }
         else if (type == SqlTypes.RegProc && plan.Catalog.Defined.Routines.TryGetValue((uint)value.Integer, out Routine? routine))
         {

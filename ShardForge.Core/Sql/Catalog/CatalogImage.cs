@@ -304,6 +304,7 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
 
     /// <summary>Whether both are plain versions with the same roles and extensions, on which every plan is taken to depend.</summary>
     public bool HasBasisOf(CatalogImage other) => IsPlain && other.IsPlain && Database == other.Database && Security.HasRolesOf(other.Security)
+        && Defined.TextSearch == other.Defined.TextSearch
         && ReferenceEquals(Defined.Extensions, other.Defined.Extensions);
 
     /// <summary>Whether a lookup has the same result in another version. Versions share the instances of unchanged definitions.</summary>

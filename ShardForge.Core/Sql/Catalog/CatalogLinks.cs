@@ -3,6 +3,7 @@ using System.IO.Hashing;
 using System.Runtime.InteropServices;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Catalog;
 
@@ -135,6 +136,7 @@ internal sealed class CatalogLinks
             .. TypeKeys(routine.Parameters.Select(static each => each.Type).Append(routine.Result)),
             .. MarkIf(FunctionCatalog.BuiltIn.GetFunctions(routine.Name).Count > 0, CatalogMark.BuiltInName),
         ],
+        TextSearchObject item => [KeyOf(Kind.Schema, item.Schema)],
         Extension extension => [KeyOf(Kind.Schema, extension.Schema)],
         _ => [],
     };

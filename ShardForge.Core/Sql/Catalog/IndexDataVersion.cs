@@ -22,6 +22,7 @@ internal static class IndexDataVersion
     // The body of a user-defined function may call anything.
     private static bool NeedsUnicode(SqlFunction function) => function.Schema is not null
         || function.Arguments.Contains(SqlTypes.JsonPath) || function.Name.Contains("regex", StringComparison.Ordinal)
+        || function.Arguments.Contains(SqlTypes.RegConfig)
         || function.Name.Contains("iclike", StringComparison.Ordinal)
         || (function.Arguments is [{ IsString: true }, ..] && function.Name switch
         {

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Catalog;
 
@@ -11,7 +12,8 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
     public SchemaObject? Definition { get; private init; }
 
     /// <summary>The name of the extension that the object is a member of, or null.</summary>
-    public string? Extension => (Definition as Routine)?.Extension ?? (Definition as UserType)?.Extension;
+    public string? Extension => (Definition as Routine)?.Extension ?? (Definition as UserType)?.Extension
+        ?? (Definition as TextSearchDictionary)?.Extension;
 
     /// <summary>The name of the <c>pg_catalog</c> table that lists objects of this kind.</summary>
     public string Class => Kind switch
@@ -19,6 +21,8 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
         ObjectKind.Schema => "pg_namespace",
         ObjectKind.Type or ObjectKind.Domain => "pg_type",
         ObjectKind.Function or ObjectKind.Procedure => "pg_proc",
+        ObjectKind.TextSearchConfiguration => "pg_ts_config",
+        ObjectKind.TextSearchDictionary => "pg_ts_dict",
         ObjectKind.Extension => "pg_extension",
         ObjectKind.Database => "pg_database",
         ObjectKind.Role => "pg_authid",
@@ -28,7 +32,9 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
     public override string ToString() => $"{WordOf(Kind)} {Name}";
 
     public static string WordOf(ObjectKind kind) =>
-        kind == ObjectKind.MaterializedView ? "materialized view" : kind.ToString().ToLowerInvariant();
+        kind == ObjectKind.TextSearchConfiguration ? "text search configuration"
+        : kind == ObjectKind.TextSearchDictionary ? "text search dictionary"
+        : kind == ObjectKind.MaterializedView ? "materialized view" : kind.ToString().ToLowerInvariant();
 
     public static NamedObject Database(DatabaseId id, string name) => new(ObjectKind.Database, id.Oid, Schema: null, name);
 
@@ -54,6 +60,8 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
         {
             UserType type => type.Kind == UserTypeKind.Domain ? ObjectKind.Domain : ObjectKind.Type,
             Routine routine => routine.IsProcedure ? ObjectKind.Procedure : ObjectKind.Function,
+            TextSearchConfiguration => ObjectKind.TextSearchConfiguration,
+            TextSearchDictionary => ObjectKind.TextSearchDictionary,
             _ => ObjectKind.Extension,
         };
         return new NamedObject(kind, defined.Oid, defined.Schema, defined.Name) { Definition = defined };

@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Catalog;
 
@@ -24,13 +25,16 @@ internal sealed record ObjectImage
 
     public IReadOnlyList<Extension> Extensions { get; init; } = [];
 
+    public TextSearchCatalog TextSearch { get; private init; } = TextSearchCatalog.BuiltIn;
+
     /// <summary>Maps each temporary schema to the lease of the node whose session owns it.</summary>
     public ImmutableDictionary<string, Guid> TemporarySchemas { get; init; } = ImmutableDictionary<string, Guid>.Empty;
 
     /// <summary>An instance that is replaced whenever a type or routine is changed or dropped, but not when one is added.</summary>
     public object Generation { get; private init; } = new();
 
-    public IEnumerable<SchemaObject> All => Types.Definitions.Concat<SchemaObject>(Routines.Values).Concat(Extensions);
+    public IEnumerable<SchemaObject> All => Types.Definitions.Concat<SchemaObject>(Routines.Values).Concat(Extensions)
+        .Concat(TextSearch.Defined);
 
     public IEnumerable<KeyValuePair<CommentKey, string>> Comments => CommentsByOid.Values.SelectMany(static comments => comments);
 
@@ -42,6 +46,7 @@ internal sealed record ObjectImage
         ImmutableSortedDictionary<uint, ImmutableSortedDictionary<CommentKey, string>>.Empty;
 
     public SchemaObject? Find(uint oid) => Routines.GetValueOrDefault(oid) ?? (SchemaObject?)Types.Find(oid)?.Definition
+        ?? (oid >= Oids.FirstUserOid ? (SchemaObject?)TextSearch.Find(oid) : null)
         ?? Extensions.FirstOrDefault(each => each.Oid == oid);
 
     /// <summary>Returns all overloads of a routine, in the order of the given schemas.</summary>
@@ -90,6 +95,8 @@ internal sealed record ObjectImage
             Generation = old is null ? Generation : new object(),
         };
     }
+
+    public ObjectImage With(TextSearchCatalog textSearch) => this with { TextSearch = textSearch, Generation = new object() };
 
     public ObjectImage With(CommentKey key, string? text) => this with
     {

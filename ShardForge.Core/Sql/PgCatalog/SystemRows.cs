@@ -21,6 +21,7 @@ internal abstract class SystemRows
             RuleRelations.All, StatisticsRelations.All, ActivityRelations.All,
             ExtensionRelations.All,
             OperatorClassRelations.All,
+            TextSearchRelations.All,
         ]);
 
     private Func<object, EvaluationContext, SqlValue>[] _cells = [];

@@ -5,6 +5,7 @@ using ShardForge.Sql.Planner.Printing;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Planner;
 
@@ -39,10 +40,10 @@ internal sealed class BoundRowExpression : RowExpression
         UsesRowType = plan.Names.Columns.Exists(static used => used.Column is null)
             || plan.Objects.Exists(static used => (used.Oid & CatalogTypes.RowBit) != 0);
         Routines = plan.CalledRoutines;
-        if (Routines.Count > 0)
+        if (Routines.Count > 0 || plan.Catalog.Defined.TextSearch != TextSearchCatalog.BuiltIn)
         {
             string owner = plan.Catalog.Security.GetOwner(Oids.Of(table.Id)).Name;
-            _run = EvaluationRun.Of(plan.Evaluation with { UserName = owner });
+            _run = EvaluationRun.Of(plan.Evaluation with { UserName = owner, TextSearch = plan.Catalog.Defined.TextSearch });
         }
 
         if (scope.Subqueries.Count > 0 || plan.Types.HasReadClock || !IsImmutable(Value))

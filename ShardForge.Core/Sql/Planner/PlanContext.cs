@@ -104,5 +104,7 @@ internal sealed class PlanContext : BindContext
 
     public override BoundExpression? TryBindWaitingCall(FunctionCall call, BoundExpression[] arguments, Scope scope) =>
         SequenceCall.IsSequenceFunction(call.Name.Name) ? SequenceCall.Bind(this, call, arguments, scope)
+        : call.Name.Name == TextSearchQueryNode.Rewrite && arguments.Length == 2
+            ? TextSearchQueryNode.Bind(this, call.Name.Name, new CallBinder(this, Expressions).BindArguments(call, arguments).Arguments, scope)
         : SessionCall.IsSessionFunction(call.Name.Name) ? SessionCall.Bind(this, call, arguments, scope) : null;
 }

@@ -220,6 +220,8 @@ internal sealed class TableFunctionBinder(PlanContext plan)
                 FunctionCatalog.BuiltIn, name, Array.ConvertAll(arguments, static argument => argument.Type), function.Position);
             arguments = [.. arguments.Select(
                 (argument, i) => plan.Types.CastImplicitly(argument, resolved.Arguments[i], function.Position))];
+            if (name == TextSearchQueryNode.Statistics)
+                arguments = [TextSearchQueryNode.Bind(plan, name, arguments, scope)];
             IReadOnlyList<(string Name, SqlType Type)> columns =
                 resolved.Function.Columns.Count > 0 ? resolved.Function.Columns : [(name, resolved.Result)];
             SetFunctionBody body = resolved.Function.BindRows!(resolved.Arguments);

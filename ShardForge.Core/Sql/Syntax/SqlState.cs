@@ -24,6 +24,7 @@ internal static class SqlState
     public const string DateTimeOverflow = "22008";
     public const string InvalidTimeZoneOffset = "22009";
     public const string InvalidUseOfEscape = "2200C";
+    public const string EmptyString = "2200F";
     public const string SequenceLimit = "2200H";
     public const string SubstringError = "22011";
     public const string DivisionByZero = "22012";

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Types.TextSearch;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types;
@@ -66,6 +67,12 @@ internal sealed record EvaluationContext
 
     /// <summary>The catalog and the session, or null outside a statement. The later stages read it as <c>Server</c>.</summary>
     public IEvaluationServer? Host { get; init; }
+
+    /// <summary>The text search objects. They are set only for stored expressions, which are computed without a session.</summary>
+    public TextSearchCatalog TextSearch { get => field ?? Host?.TextSearch ?? TextSearchCatalog.BuiltIn; init; }
+
+    /// <summary>The value of <c>default_text_search_config</c>.</summary>
+    public string TextSearchConfiguration { get; init; } = TextSearchCatalog.DefaultConfiguration;
 
     /// <summary>The schemas that are searched for unqualified names.</summary>
     public IReadOnlyList<string> SearchPath { get; init; } = ["public"];

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Types;
 
@@ -16,6 +17,11 @@ internal interface IEvaluationServer
 
     /// <summary>Changes a setting that any role may change, as SET does.</summary>
     void ChangeSetting(string name, string value);
+
+    TextSearchCatalog TextSearch { get; }
+
+    /// <summary>Sends a notice, unless the statement has sent it already. A function may call this on any thread.</summary>
+    void NoticeOnce(string sqlState, string message);
 
     /// <summary>Resolves the text of a value such as <c>'users'::regclass</c>, and throws if no such object exists.</summary>
     uint GetOid(NamedKind kind, string text, EvaluationContext context);

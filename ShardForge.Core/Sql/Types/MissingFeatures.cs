@@ -10,7 +10,7 @@ internal static class MissingFeatures
 {
     private static readonly HashSet<string> s_types =
     [
-        "money", "xml", "tsvector", "tsquery", "regconfig", "regdictionary", "point", "line", "lseg", "box", "path", "polygon", "circle",
+        "money", "xml", "point", "line", "lseg", "box", "path", "polygon", "circle",
         "macaddr", "macaddr8", "pg_lsn", "cid", "regoper", "regoperator",
         "int4multirange", "int8multirange", "nummultirange", "tsmultirange", "tstzmultirange", "datemultirange", "anymultirange",
         "anycompatiblenonarray", "anycompatiblerange", "anycompatiblemultirange", "cstring", "internal",
@@ -18,11 +18,10 @@ internal static class MissingFeatures
 
     private static readonly HashSet<string> s_functions =
     [
-        "to_tsvector", "to_tsquery", "plainto_tsquery", "phraseto_tsquery", "websearch_to_tsquery", "ts_headline", "ts_debug",
-        "array_to_tsvector", "json_to_tsvector", "jsonb_to_tsvector", "range_agg", "multirange", "xpath", "xpath_exists", "xmlcomment",
+        "range_agg", "multirange", "xpath", "xpath_exists", "xmlcomment",
         "query_to_xml", "table_to_xml", "lo_create", "lo_creat", "lo_open", "lo_get", "lo_from_bytea", "lo_import", "lo_unlink",
         "crypt", "gen_salt", "encrypt", "decrypt", "pgp_sym_encrypt", "pgp_sym_decrypt", "pgp_pub_encrypt", "pgp_pub_decrypt",
-        "setweight", "strip", "ts_rank", "ts_rank_cd", "ts_rewrite", "ts_stat", "tsvector_to_array", "range_intersect_agg", "aclexplode",
+        "range_intersect_agg", "aclexplode",
         "makeaclitem", "current_query", "has_parameter_privilege", "pg_collation_for", "pg_column_size", "pg_column_compression",
         "pg_export_snapshot", "pg_current_wal_lsn", "pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_wal_lsn_diff",
         "pg_switch_wal", "pg_backup_start", "pg_backup_stop", "pg_create_logical_replication_slot", "pg_create_physical_replication_slot",

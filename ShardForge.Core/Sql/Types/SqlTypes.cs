@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Types;
 
@@ -150,6 +151,13 @@ internal static class SqlTypes
     public static readonly SqlType RegCollation = Of("regcollation", 4191, 4192, TypeCategory.Numeric,
         new ObjectNameFormat(NamedKind.Collation), length: 4);
 
+    public static readonly SqlType TsVector = Of("tsvector", 3614, 3643, TypeCategory.User, new TsVectorFormat());
+    public static readonly SqlType TsQuery = Of("tsquery", 3615, 3645, TypeCategory.User, new TsQueryFormat());
+    public static readonly SqlType RegConfig = Of("regconfig", 3734, 3735, TypeCategory.Numeric,
+        new TextSearchNameFormat<TextSearchConfiguration>("regconfig"), length: 4);
+    public static readonly SqlType RegDictionary = Of("regdictionary", 3769, 3770, TypeCategory.Numeric,
+        new TextSearchNameFormat<TextSearchDictionary>("regdictionary"), length: 4);
+
     public static readonly SqlType Int4Range = Range("int4range", 3904, 3905, Int4);
     public static readonly SqlType NumRange = Range("numrange", 3906, 3907, Numeric);
     public static readonly SqlType TsRange = Range("tsrange", 3908, 3909, Timestamp);
@@ -182,6 +190,7 @@ internal static class SqlTypes
             Time,
         Timestamp, TimestampTz, Interval, TimeTz, Bit, VarBit, Numeric, RegClass, RegType, Uuid, Jsonb, JsonPath, RegNamespace, RegRole,
         RegProcedure, RegCollation, Int2Vector, OidVector, NodeTree, AclItem, Xid8, Snapshot, TxidSnapshot, Tid,
+        TsVector, TsQuery, RegConfig, RegDictionary,
         Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr,
         RefCursor, Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
     ];

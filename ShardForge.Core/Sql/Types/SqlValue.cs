@@ -3,6 +3,7 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.JsonPaths;
 using ShardForge.Sql.Types.Ranges;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Types;
 
@@ -81,6 +82,7 @@ internal readonly struct SqlValue
         SqlArray array => 120 + BytesOf(array.AsSpan()),
         SqlRecord record => 80 + BytesOf(record.Values),
         JsonValue json => BytesOf(json),
+        TsQuery query => 64 * (query.Root?.Size ?? 1),
         _ => 16,
     };
 

@@ -21,23 +21,30 @@ internal static class PureExpressions
     /// formatting settings.
     /// </summary>
     public static bool IsStable(BoundExpression expression) =>
-        (IsPureNode(expression) || IsStableNode(expression)) && AreStable(expression.Operands);
+        (IsPureNode(expression) || IsStableNode(expression) || IsTextSearchOfSession(expression)) && AreStable(expression.Operands);
 
     /// <summary>
     /// Returns whether a stable expression, ignoring its operands, needs the session's settings. A remote node without them could compute a
     /// different result.
     /// </summary>
-    public static bool NeedsSettings(BoundExpression expression) => !IsPureNode(expression) && TypesOf(expression).Any(IsTime);
+    public static bool NeedsSettings(BoundExpression expression) =>
+        IsTextSearchOfSession(expression) || (!IsPureNode(expression) && TypesOf(expression).Any(IsTime));
 
     private static bool IsPureNode(BoundExpression expression) => expression switch
     {
         ArrayComparisonValue any => any.Comparison.Volatility == Volatility.Immutable,
-        FunctionValue call => call.Function is { Volatility: Volatility.Immutable, IsNative: true },
+        FunctionValue call => call.Function is { Volatility: Volatility.Immutable, IsNative: true } && !call.ReadsTextSearchCatalog,
         CastValue cast => cast.Cast.Volatility == Volatility.Immutable,
         _ => expression is ConstantValue or ParameterValue or SlotValue or LogicValue or NotValue or NullTestValue or BooleanTestValue
             or DistinctTestValue or CaseValue or CoalesceValue or GreatestLeastValue or NullIfValue or ArrayValue or ArrayElementValue
             or PatternBound,
     };
+
+    // These read default_text_search_config or the text search objects, which are immutable parts of the context.
+    private static bool IsTextSearchOfSession(BoundExpression expression) => expression is FunctionValue { Function.Schema: null } call
+        && (call.Function.Volatility == Volatility.Immutable ? call.ReadsTextSearchCatalog
+            : call.Function.Volatility == Volatility.Stable && (call.Type == SqlTypes.TsQuery || call.Type == SqlTypes.TsVector)
+                && call.Function.Name.Contains("to_ts", StringComparison.Ordinal));
 
     // Other stable functions, and text conversions of other types, may query the session about the server.
     private static bool IsStableNode(BoundExpression expression) => expression switch

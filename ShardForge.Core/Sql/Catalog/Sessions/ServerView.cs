@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Catalog.Sessions;
 
@@ -67,6 +68,10 @@ internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) 
     string? IEvaluationServer.FindSetting(string name) => Session.Settings.Find(name);
 
     void IEvaluationServer.ChangeSetting(string name, string value) => Session.Settings.Set(name, [value], isLocal: false);
+
+    TextSearchCatalog IEvaluationServer.TextSearch => Catalog.Defined.TextSearch;
+
+    void IEvaluationServer.NoticeOnce(string sqlState, string message) => Session.Notices.AddOnce(sqlState, message);
 
     uint IEvaluationServer.GetOid(NamedKind kind, string text, EvaluationContext context) => Session.GetOid(kind, text, context);
 

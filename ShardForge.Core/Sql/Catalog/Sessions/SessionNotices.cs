@@ -11,6 +11,9 @@ internal sealed class SessionNotices(SessionSettings settings)
 
     private List<ShardForgeNotice>? _waiting;
 
+    // The notices of functions, which the threads of a pushed-down scan may call for each row.
+    private ShardForgeNotice[] _ofFunctions = [];
+
     /// <summary>The callback that delivers notices, or null if the client does not want any.</summary>
     public Action<ShardForgeNotice>? Receiver { get; set; }
 
@@ -28,12 +31,21 @@ internal sealed class SessionNotices(SessionSettings settings)
             Deliver();
     }
 
-    public void Discard() => _waiting = null;
+    /// <summary>Buffers a NOTICE, unless it is buffered already. Unlike the other members, this one may be called on any thread.</summary>
+    public void AddOnce(string sqlState, string message)
+    {
+        ShardForgeNotice[] known = _ofFunctions;
+        if (known.Length < WaitingMax && !Array.Exists(known, each => each.Message == message)
+            && RankOf("NOTICE") >= RankOf(settings.Get("client_min_messages")))
+            Interlocked.CompareExchange(ref _ofFunctions, [.. known, new ShardForgeNotice("NOTICE", sqlState, message)], known);
+    }
+
+    public void Discard() => (_waiting, _ofFunctions) = (null, []);
 
     public void Deliver()
     {
-        List<ShardForgeNotice>? waiting = _waiting;
-        _waiting = null;
+        List<ShardForgeNotice>? waiting = _ofFunctions.Length == 0 ? _waiting : [.. _waiting ?? [], .. _ofFunctions];
+        Discard();
         if (Receiver is not null)
             waiting?.ForEach(Receiver);
     }

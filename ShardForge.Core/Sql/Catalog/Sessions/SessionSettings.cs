@@ -5,6 +5,7 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Indexing;
+using ShardForge.Sql.Types.TextSearch;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Catalog.Sessions;
@@ -27,6 +28,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["datestyle"] = "ISO, MDY",
         ["default_table_access_method"] = "heap",
         ["default_tablespace"] = "",
+        ["default_text_search_config"] = TextSearchCatalog.DefaultConfiguration,
         ["default_transaction_isolation"] = "read committed",
         ["default_transaction_read_only"] = "off",
         ["default_with_oids"] = "off",
@@ -312,6 +314,8 @@ internal sealed record SettingsView(
     /// <summary>The value of <c>plpgsql.variable_conflict</c>, or null if it was never set.</summary>
     public string? VariableConflict { get; private init; }
 
+    public string TextSearchConfiguration { get; private init; } = TextSearchCatalog.DefaultConfiguration;
+
     public FastPaths DisabledFastPaths { get; private init; }
 
     private string[] FindPath(CatalogImage catalog) =>
@@ -357,6 +361,7 @@ internal sealed record SettingsView(
             DateStyle = Enum.Parse<DateStyle>(dateStyle.Split(',')[0], ignoreCase: true),
             VariableConflict = values.GetValueOrDefault("plpgsql.variable_conflict"),
             DisabledFastPaths = disabled,
+            TextSearchConfiguration = values["default_text_search_config"],
             DefaultLevel = SettingParser.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
             LockTimeout = ParseTime(values, "lock_timeout"),

@@ -4,6 +4,7 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Indexing;
+using ShardForge.Sql.Types.TextSearch;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Catalog.Sessions;
@@ -53,6 +54,7 @@ internal static partial class SettingParser
         _ when TrigramFunctions.Defaults.ContainsKey(key) =>
             double.TryParse(value, NumberStyles.Float, CultureInfo.InvariantCulture, out double share) && share is >= 0 and <= 1
                 ? share.ToString(CultureInfo.InvariantCulture) : throw Invalid(key, value),
+        "default_text_search_config" => TextSearchCatalog.NormalizeDefault(value),
         "xmloption" => OneOf(key, value, "content", "document"),
 
         // Every commit is already as durable as the strongest of these levels requires.

@@ -153,7 +153,8 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
 
         if (used.Time is { } time)
             return ExpressionText.Write(new StringLiteral(0, type.Format.Format(time, EvaluationContext.Default)));
-        if (type != SqlTypes.RegClass && type != SqlTypes.RegType && type != SqlTypes.RegProc)
+        if (type != SqlTypes.RegClass && type != SqlTypes.RegType && type != SqlTypes.RegProc
+            && type != SqlTypes.RegConfig && type != SqlTypes.RegDictionary)
             return null;
         NewName now = NewName.Find(moved, used.Oid) ?? new(0, used.Schema, used.Name);
         return ExpressionText.Write(new StringLiteral(0, Join(now.Schema, now.Name))) + (tokens[at + 1].Is("::") ? "" : $"::{type.Name}");

@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Ddl.Objects;
 
@@ -59,7 +60,7 @@ internal sealed class DependencyGraph(DdlContext context)
         long id = Oids.IdOf(source.Oid);
 
         // A literal can have a type whose name the text does not contain.
-        return source.Definition is UserType or Extension ? _allUsers ??= Index(TextUsers.All(_catalog))
+        return source.Definition is UserType or Extension or TextSearchObject ? _allUsers ??= Index(TextUsers.All(_catalog))
             : Index(source.Kind == ObjectKind.Schema ? _catalog.Links.In(source.Name)
                 : TextUsers.Of(_catalog, id, source.Name).Union(_catalog.Links.ChildrenOf(id)).Order());
 
@@ -85,6 +86,7 @@ internal sealed class DependencyGraph(DdlContext context)
             return [];
         IEnumerable<uint> needs = item switch
         {
+            { Definition: TextSearchObject defined } => TextSearchDefinitions.NeedsOf(defined, _catalog),
             { Definition: Routine routine } => NeedsOf(routine),
             { Definition: UserType { Kind: UserTypeKind.Domain } domain } =>
                 [domain.Parts[0].Type, .. domain.Default is null ? [] : _texts.Bind(domain.Default, domain, isDefault: true).Needs],

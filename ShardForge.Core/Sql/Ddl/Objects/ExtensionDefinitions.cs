@@ -42,6 +42,8 @@ internal sealed class ExtensionDefinitions(DdlContext context)
         context.Change.Put(extension);
         StoredEntry comment = ObjectTables.RowOf(new CommentKey("pg_extension", extension.Oid), code.Comment);
         context.Store.Put(comment.Key, comment.Value);
+        if (code == Unaccent.Extension)
+            Put(Unaccent.CreateDictionary(context.Change.TakeId(), extension.Schema));
         Dictionary<SqlType, uint> types = [];
         foreach (SqlType template in code.Types)
         {

@@ -5,6 +5,7 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Ddl.Objects;
 
@@ -26,6 +27,7 @@ internal sealed class ObjectRunner(DdlContext context)
 
     private static bool IsSchemaObject(ObjectKind kind) =>
         kind is ObjectKind.Type or ObjectKind.Domain or ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine
+            or ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary
             or ObjectKind.Extension;
 
     /// <returns>The command tag for the client.</returns>
@@ -68,6 +70,9 @@ internal sealed class ObjectRunner(DdlContext context)
             case CreateRoutine create:
                 await new RoutineDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 return create.IsProcedure ? "CREATE PROCEDURE" : "CREATE FUNCTION";
+            case CreateTextSearch create:
+                await new TextSearchDefinitions(context).CreateAsync(create).ConfigureAwait(false);
+                return $"CREATE {NamedObject.WordOf(create.Kind).ToUpperInvariant()}";
             case CreateExtension create:
                 await new ExtensionDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 context.Change.Finish();
@@ -125,6 +130,8 @@ internal sealed class ObjectRunner(DdlContext context)
     {
         if (defined is Routine routine && RoutineDefinitions.FindSame(context.Catalog, routine) is not null)
             throw RoutineDefinitions.Duplicate(routine);
+        if (defined is TextSearchObject item)
+            new TextSearchDefinitions(context).RequireFree(item);
         if (defined is UserType && context.Catalog.Types.Find(defined.Schema, defined.Name) is not null)
             throw new SqlException(SqlState.DuplicateObject, $"type \"{defined.Name}\" already exists");
         if (defined is UserType { Kind: UserTypeKind.Composite } && context.Catalog.IsTaken(defined.Schema, defined.Name))
@@ -142,6 +149,8 @@ internal sealed class ObjectRunner(DdlContext context)
             case (_, var action) when target.Kind == ObjectKind.Extension:
                 await new ExtensionDefinitions(context).AlterAsync(target, action).ConfigureAwait(false);
                 return;
+            case (TextSearchObject { IsBuiltIn: true } or TextSearchDictionary { Extension: not null }, _):
+                throw SqlException.NotSupported($"Altering the built-in {target}", alter.Position);
             case (_, SetOwner set):
                 new Ownership(context).Give(target, set.Owner);
                 break;
@@ -158,6 +167,9 @@ internal sealed class ObjectRunner(DdlContext context)
                 return;
             case (null, var action):
                 new ViewBuilder(context).Alter(target.Relation!, action);
+                break;
+            case (TextSearchObject, var action):
+                new TextSearchDefinitions(context).Alter(target, action);
                 break;
             case (Routine routine, SetOptions set):
                 await new RoutineDefinitions(context).AlterAsync(routine, set.Options).ConfigureAwait(false);

@@ -1,5 +1,6 @@
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
@@ -26,6 +27,7 @@ internal static class DdlCompletion
                 .RequireAsync(FeatureLevels.Locks, context.Cancellation, $"Objects that use the type {added}").ConfigureAwait(false);
         }
 
+        await new TextSearchDefinitions(context).RequireFeatureAsync().ConfigureAwait(false);
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         foreach (Table table in change.Tables.Where(table => table.StorageId >= context.Catalog.NextId).ToArray())
         {

@@ -93,7 +93,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
             return;
         Write(expression.Type);
         Writer.Int32(expression.Modifier);
-        Write(expression.Operands);
+        Write(kind == Kind.Constant ? [] : expression.Operands);
         Writer.Byte((byte)kind);
         if (kind == Kind.Constant)
             Write(expression.Type, expression.Evaluate(seed, run));
@@ -109,6 +109,8 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
     {
         SlotValue place when filled[place.Slot] is not null => Kind.Place,
         SlotValue or ConstantValue or ParameterValue => Kind.Constant,
+        FunctionValue call when call.Type == SqlTypes.TsQuery && PureExpressions.NeedsSettings(call)
+            && call.Operands.All(each => KindOf(each) == Kind.Constant) => Kind.Constant,
         _ when PureExpressions.NeedsSettings(expression) => Kind.None,
         FunctionValue call when !call.Function.Arguments.Any(static type => type.IsPseudo) => Kind.Call,
         CastValue { Modifier: < 0 } cast when cast.Cast.Source == cast.Operand.Type => Kind.Cast,

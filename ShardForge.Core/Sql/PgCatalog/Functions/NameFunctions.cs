@@ -37,6 +37,7 @@ internal static class NameFunctions
                 ? ServerRelations.Utf8 : -1),
             Volatility.Stable);
         AddVisibility(catalog);
+        TextSearchRelations.AddTo(catalog);
         AddSearch(catalog);
     }
 
@@ -58,7 +59,7 @@ internal static class NameFunctions
                 ? Flag(context.SearchPath.Contains(routine.Schema))
             : BuiltInFunction.Find(OidOf(arguments[0])) is null ? SqlValue.Null : Flag(true));
         foreach (string kind in (
-            string[])["operator", "opclass", "opfamily", "collation", "conversion", "statistics_obj", "ts_config", "ts_dict",
+            string[])["operator", "opclass", "opfamily", "collation", "conversion", "statistics_obj",
             "ts_parser", "ts_template"])
             AddConstant(catalog, $"pg_{kind}_is_visible(oid) bool", Flag(true));
     }

@@ -4,6 +4,7 @@ using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.TextSearch;
 using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.PgCatalog.Relations;
@@ -92,11 +93,12 @@ internal static class DependencyRelations
         || (part is { Removal: Alter { Actions: [DropConstraint constraint] }, Whole.Relation.Table: { } table }
             && table.ForeignKeys.Any(key => key.Name == constraint.Constraint));
 
-    private static uint ClassOf(NamedObject item) => item switch
+    public static uint ClassOf(NamedObject item) => item switch
     {
         { Kind: ObjectKind.Schema } => SchemaClass,
         { Definition: UserType } => TypeClass,
         { Definition: Routine } => ProcClass,
+        { Definition: TextSearchObject defined } => TextSearchRelations.ClassOf(defined),
         { Definition: Extension } => ExtensionClass,
         _ => ObjectRelations.ClassOid,
     };

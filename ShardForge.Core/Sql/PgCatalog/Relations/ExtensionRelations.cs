@@ -10,7 +10,7 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 /// <summary>Extensions and their members in <c>pg_catalog</c>. pg_dump leaves out what <c>pg_depend</c> lists as a member.</summary>
 internal static class ExtensionRelations
 {
-    private const uint TypeClass = 1_247, ProcClass = 1_255, OperatorClassClass = 2_616, ExtensionClass = 3_079;
+    private const uint OperatorClassClass = 2_616, ExtensionClass = 3_079;
 
     private static readonly BuiltInExtension s_plPgSql = new("plpgsql", "1.0", "PL/pgSQL procedural language", static _ => { });
 
@@ -67,7 +67,7 @@ internal static class ExtensionRelations
     private static IEnumerable<Member> MembersOf(ServerView server) =>
     [
         .. server.Objects.Defined.Select(NamedObject.Of).Where(static each => each.Extension is not null).Select(each =>
-            new Member(each.Definition is Routine ? ProcClass : TypeClass, each.Oid, server.Catalog.Extensions.Find(each.Extension!)!.Oid)),
+            new Member(DependencyRelations.ClassOf(each), each.Oid, server.Catalog.Extensions.Find(each.Extension!)!.Oid)),
         .. server.Catalog.Extensions.OperatorClasses.Select(static each => new Member(OperatorClassClass, each.Oid, each.Owner.Oid)),
     ];
 }

@@ -6,6 +6,7 @@ using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.TextSearch;
 using ShardForge.Storage;
 
 namespace ShardForge.Sql.Rows.CatalogStore;
@@ -150,6 +151,8 @@ internal sealed class CatalogBuilder
             defined = defined with { TemporarySchemas = exists ? schemas.SetItem(row[0].Text, row[1].Uuid) : schemas.Remove(row[0].Text) };
         }
 
+        if (_changed.Contains(TextSearchTables.Objects.Id))
+            defined = defined.With(new TextSearchCatalog(RowsOf(TextSearchTables.Objects).Select(TextSearchTables.ToObject)));
         return !_changed.Contains(ObjectTables.Extensions.Id) ? defined : defined with
         {
             Extensions = [.. RowsOf(ObjectTables.Extensions).Select(static row => new Extension(row[0].Integer, row[1].Text, row[2].Text))],

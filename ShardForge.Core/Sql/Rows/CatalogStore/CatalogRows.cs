@@ -14,6 +14,7 @@ internal static class CatalogRows
     public static IReadOnlyList<PlacedRange> Ranges { get; } =
         [
             SystemTables.Everything, SecurityTables.Everything, SystemTables.RangeOf(ObjectTables.All[0].Id, ObjectTables.All[^1].Id),
+            SystemTables.RangeOf(TextSearchTables.Objects.Id, TextSearchTables.Objects.Id),
             DatabaseTables.Everything,
         ];
 

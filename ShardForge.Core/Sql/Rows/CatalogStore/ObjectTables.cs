@@ -4,6 +4,7 @@ using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Overloads;
+using ShardForge.Sql.Types.TextSearch;
 using static ShardForge.Sql.Catalog.StoredLists;
 using static ShardForge.Sql.Types.Cell;
 
@@ -68,6 +69,7 @@ internal static class ObjectTables
             SqlValue.From(routine.Cost), SqlValue.From(routine.Rows), Flag(routine.IsLeakproof), Text(routine.Extension),
             routine.IsProcedural ? Flag(true) : SqlValue.Null,
             routine.Settings.Count == 0 ? SqlValue.Null : Pack(routine.Settings, static each => [Text(each.Name), Text(each.Value)])),
+        TextSearchObject item => TextSearchTables.RowOf(item),
         _ => Row(Extensions, defined),
     };
 

@@ -5,6 +5,7 @@ using ShardForge.Common;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Json;
+using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Rows.Encodings;
 
@@ -19,6 +20,7 @@ namespace ShardForge.Sql.Rows.Encodings;
 /// enum                              the sort position of its label, as an integer
 /// composite, user-defined arrays    see StoredContainer
 /// jsonb                             its text
+/// tsvector                          see TsVector
 /// others                            PostgreSQL's binary form: UTF-8, raw bytes, 8 bytes of a double …
 /// </code></remarks>
 internal static class StoredValue
@@ -37,6 +39,9 @@ internal static class StoredValue
                 break;
             case JsonbFormat:
                 output.Write(Texts.ToUtf8(value.Json.ToString()));
+                break;
+            case TsVectorFormat:
+                output.Write(value.Bytes);
                 break;
             case EnumFormat:
                 WriteInteger(output, value.Integer);
@@ -62,6 +67,8 @@ internal static class StoredValue
                 return SqlValue.From(System.Text.Encoding.UTF8.GetString(bytes));
             case JsonbFormat:
                 return SqlValue.From(JsonValue.FromCanonicalText(System.Text.Encoding.UTF8.GetString(bytes)));
+            case TsVectorFormat:
+                return SqlValue.From(bytes.ToArray());
             case EnumFormat labels:
                 return labels.FromOrder(Read(bytes, SqlTypes.Int8).Integer);
             case RowTypeFormat or ArrayFormat when type.IsUserDefined:

@@ -60,6 +60,8 @@ internal sealed class DdlParser(Grammar grammar)
             case "type":
                 _tokens.Take();
                 return ParseType(position);
+            case "text":
+                return new TextSearchParser(_grammar).ParseCreate(position);
             case "domain":
                 _tokens.Take();
                 return _grammar.Objects.ParseDomain(position);
@@ -434,6 +436,8 @@ internal sealed class DdlParser(Grammar grammar)
     /// <summary>Parses an object type such as TABLE. Returns null and consumes nothing if the next word is not a supported type.</summary>
     public ObjectKind? ParseKind()
     {
+        if (_tokens.Is("text", "search"))
+            return new TextSearchParser(_grammar).ParseKind();
         if (_tokens.Accept("materialized", "view"))
             return ObjectKind.MaterializedView;
         ObjectKind? kind = _tokens.Current.Kind != TokenKind.Keyword ? null : _tokens.Current.Text switch

@@ -34,6 +34,7 @@ internal sealed class ObjectParser(Grammar grammar)
             return null;
         return kind switch
         {
+            ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary => [new TextSearchParser(grammar).ParseAction(kind)],
             ObjectKind.Domain => [ParseDomainAction(_tokens.Position)],
             ObjectKind.Type when _tokens.Peek().Is("attribute") => _tokens.List(ParseFieldAction),
             ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine =>

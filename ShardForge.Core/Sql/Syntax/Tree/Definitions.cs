@@ -22,6 +22,8 @@ internal enum ObjectKind
     Database,
     Role,
     Extension,
+    TextSearchConfiguration,
+    TextSearchDictionary,
     Function,
     Procedure,
     Routine,

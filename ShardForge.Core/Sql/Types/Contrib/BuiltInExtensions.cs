@@ -17,6 +17,7 @@ internal static class BuiltInExtensions
         TrigramFunctions.Extension,
         OperatorClasses.BtreeGin,
         OperatorClasses.BtreeGist,
+        Unaccent.Extension,
     ];
 
     private static readonly SqlType[] s_types = [.. All.SelectMany(static each => each.Types)];

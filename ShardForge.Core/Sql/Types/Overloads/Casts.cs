@@ -162,7 +162,7 @@ internal static class Casts
         SqlType[] names =
         [
             SqlTypes.RegProc, SqlTypes.RegProcedure, SqlTypes.RegClass, SqlTypes.RegType, SqlTypes.RegNamespace, SqlTypes.RegRole,
-            SqlTypes.RegCollation,
+            SqlTypes.RegCollation, SqlTypes.RegConfig, SqlTypes.RegDictionary,
         ];
         foreach (SqlType type in names)
         {

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Json;
+using ShardForge.Sql.Types.TextSearch.Functions;
 
 namespace ShardForge.Sql.Types.Overloads;
 
@@ -37,6 +38,7 @@ internal sealed class FunctionCatalog
         JsonRecords.AddTo(this);
         JsonPathFunctions.AddTo(this);
         SetFunctions.AddTo(this);
+        DocumentFunctions.AddTo(this);
         AggregateFunctions.AddTo(this);
         AddServerFunctions(this);
 

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Writes the three tables beside this file from the Unicode Character Database and from RFC 3454.
+"""Writes the tables beside this file from the Unicode Character Database, CLDR and RFC 3454.
 
-    python3 generate.py /usr/share/unicode        # the folder of Debian's package unicode-data
+    python3 generate.py /usr/share/unicode        # the folder of Debian's packages unicode-data and unicode-cldr-core
 
 Indexes on expressions such as lower(name) record the version in the first table, and are rebuilt when it changes.
 """
-import pathlib, re, stringprep, sys
+import html, pathlib, re, stringprep, sys
 
 source, target = pathlib.Path(sys.argv[1]), pathlib.Path(__file__).parent
 
@@ -66,6 +66,30 @@ write("Normalization.txt",
       compatibility=[":".join([f"{code:X}", *(part.lstrip("0") for part in parts[1:])])
                      for code, parts in decompositions.items() if parts[0][0] == "<"],
       not_composed=boundaries(with_property("DerivedNormalizationProps.txt", "Full_Composition_Exclusion")))
+
+
+def without_accents(code):
+    """The Latin or Greek letter that a character is, apart from its marks, or None."""
+    if re.fullmatch("[A-Za-z\u0391-\u03a9\u03b1-\u03c9]", chr(code)):
+        return chr(code)
+    base, *rest = [int(part, 16) for part in decompositions.get(code, ["0"]) if part[0] != "<"]
+    return without_accents(base) if any(category[part][0] == "M" for part in rest) else None
+
+
+# The table of the extension unaccent: accents go, ligatures are spelled out, and CLDR has the spellings of other letters and symbols.
+plain = {code: "" for code in [*range(0x300, 0x363), *range(0x20DD, 0x20E1), *range(0x20E2, 0x20E5)]}
+for code, parts in decompositions.items():
+    letters = [without_accents(int(part, 16)) for part in parts if part[0] != "<"]
+    if category[code][0] == "L" and len(letters) > 1 and (without_accents(code) or all(letters)):
+        plain[code] = without_accents(code) or "".join(letters)
+for line in html.unescape((source / "cldr/common/transforms/Latin-ASCII.xml").read_text(encoding="utf-8")).splitlines():
+    if rule := re.match(r"(\S|\\u[0-9A-Fa-f]{4}) → (.+?) ;", line):
+        code = int(rule[1][2:], 16) if len(rule[1]) > 1 else ord(rule[1])
+        spelling = re.sub(r"\\(['\"])", r"\1", re.sub("^'(.+)'$", r"\1", rule[2])).strip()
+        if spelling and not chr(code).isspace():
+            plain[code] = spelling
+plain |= {ord("Ё"): "Е", ord("ё"): "е", ord("℃"): "°C", ord("℉"): "°F"}
+write("Accents.txt", plain=[":".join(f"{ord(each):X}" for each in chr(code) + text) for code, text in sorted(plain.items())])
 
 
 def in_tables(*names):

@@ -1,0 +1,93 @@
+using Npgsql;
+using NpgsqlTypes;
+using ShardForge.Sql;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.TextSearch;
+using ShardForge.Tests.Sql.Execution;
+using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Tests.Sql.Wire;
+
+namespace ShardForge.Tests.Sql.TextSearch;
+
+/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again. They are those of version 16.</remarks>
+public sealed class TextSearchTests
+{
+    [TestCase("Values.txt")]
+    [TestCase("Documents.txt")]
+    [TestCase("Configurations.txt")]
+    public async Task Statements_match_PostgreSQL(string file)
+    {
+        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
+        {
+            using PostgresServer? postgres = PostgresServer.TryStart();
+            if (postgres is null)
+                Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
+            GoldenCases.Check(file, postgres!.Answer);
+            return;
+        }
+
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        GoldenCases.Check(file, statement => SqlAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
+    }
+
+    [Test]
+    public async Task Npgsql_reads_and_writes_vectors_and_queries_in_binary_form()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using NpgsqlDataSource source = NpgsqlDataSource.Create(node.ConnectionString());
+        await using NpgsqlCommand read = source.CreateCommand("select 'é:3 fat:2,4A bare'::tsvector, 'fat:*A <2> !rat | é & b'::tsquery");
+        await using NpgsqlDataReader values = await read.ExecuteReaderAsync();
+        await values.ReadAsync();
+        await using NpgsqlCommand write = source.CreateCommand("select $1::text || ' / ' || $2::text");
+        write.Parameters.Add(new NpgsqlParameter { Value = await values.GetFieldValueAsync<NpgsqlTsVector>(0) });
+        write.Parameters.Add(new NpgsqlParameter { Value = await values.GetFieldValueAsync<NpgsqlTsQuery>(1) });
+
+        Assert.That(await write.ExecuteScalarAsync(), Is.EqualTo("'bare' 'fat':2,4A 'é':3 / 'fat':*A <2> !'rat' | 'é' & 'b'"));
+    }
+
+    [Test]
+    public void The_stored_form_of_a_vector_does_not_change() =>
+        Assert.That(Convert.ToHexString(Parse(SqlTypes.TsVector, "cat:3 fat:2,4A").Bytes), Is.EqualTo("0405000B00636174000C66617400080B"));
+
+    [Test]
+    public void Matching_and_ranking_do_not_allocate()
+    {
+        byte[] vector = Parse(SqlTypes.TsVector, "fat:1,4,9 cat:2A,8 ate:3 rat:5B rats:12").Bytes;
+        TsQuery query = TsQuery.Of(Parse(SqlTypes.TsQuery, "fat <-> (cat:A | dog) & ra:* & !cow"));
+        long allocated = long.MaxValue;
+
+        // The first round creates the thread's working memory.
+        for (int round = 0; round < 5; round++)
+        {
+            long before = GC.GetAllocatedBytesForCurrentThread();
+            bool isFound = TsMatch.Matches(new(vector), query)
+                && TsRank.Rank(new(vector), query, TsRank.DefaultWeights, RankNormalization.Length) > 0
+                && CoverDensity.Rank(new(vector), query, TsRank.DefaultWeights, RankNormalization.Length) > 0;
+            allocated = Math.Min(allocated, GC.GetAllocatedBytesForCurrentThread() - before);
+            Assert.That(isFound, Is.True);
+        }
+
+        Assert.That(allocated, Is.Zero);
+    }
+
+    [TestCase("select to_tsvector('german', 'Häuser')", "0A000")]
+    [TestCase("create text search dictionary d (template = ispell, dictfile = x, afffile = x)", "0A000")]
+    [TestCase("create text search parser p (start = a)", "0A000")]
+    [TestCase("alter text search configuration english drop mapping for email", "0A000")]
+    [TestCase("alter text search configuration own drop mapping for email", "0A000")]
+    [TestCase("select repeat('(', 1000000)::tsquery", "54001")]
+    [TestCase("select 'a'::tsvector @@ websearch_to_tsquery(repeat('-', 1000000) || 'cat')", "54001")]
+    [TestCase("with recursive r(q) as (select 'a'::tsquery union all select q && q from r) select count(*) from r", "54000")]
+    [TestCase("select * from ts_stat('delete from t returning to_tsvector(body)')", "0A000")]
+    public async Task What_cannot_be_done_is_refused(string statement, string state)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection connection = await node.OpenAsync(
+            "create text search configuration own (copy = simple); create table t (body text); create index on t (to_tsvector('own', body))");
+
+        Assert.That(await SqlAnswers.AnswerAsync(connection, statement), Does.StartWith($"ERROR {state}"));
+    }
+
+    private static SqlValue Parse(SqlType type, string text) => type.Format.Parse(text, EvaluationContext.Default);
+}
