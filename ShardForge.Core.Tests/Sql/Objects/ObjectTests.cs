@@ -34,7 +34,8 @@ public sealed class ObjectTests
 
     [Test]
     public async Task Schema_objects_match_PostgreSQL(
-        [Values("Blocks", "ColumnNotation", "Domains", "Enums", "Functions", "Rights", "Temporary", "Values", "Views")] string name)
+        [Values("Blocks", "ColumnNotation", "Domains", "Enums", "Functions", "Rights", "Temporary", "Triggers", "Values", "Views")]
+        string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

@@ -18,7 +18,7 @@ public sealed class PrivilegeTests
 {
     [Test]
     public async Task Roles_and_owners_behave_as_in_PostgreSQL(
-        [Values("RoleGrants", "Owners", "SchemaUsage", "UnreadRelations")] string name)
+        [Values("RoleGrants", "Owners", "RowSecurity", "SchemaUsage", "UnreadRelations")] string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {
@@ -209,7 +209,7 @@ public sealed class PrivilegeTests
 
     [TestCase("", "", "55000")]
     [TestCase("", "where secret::int = 1", "55000")]
-    [TestCase("with (security_barrier)", "", "0A000")]
+    [TestCase("with (security_barrier)", "where secret::int = 1", "55000")]
     public async Task An_upsert_through_a_view_does_not_reach_a_hidden_row(string options, string where, string state)
     {
         await using WireNode node = await WireNode.OpenAsync();
@@ -221,7 +221,6 @@ public sealed class PrivilegeTests
         await using NpgsqlConnection kim = await node.Cluster.ConnectAsync("Username=kim");
         string upsert = $"on conflict (id) do update set owner = 'kim' {where.Replace("secret", "v.secret", StringComparison.Ordinal)}";
         Assert.That(await kim.AskAsync($"insert into v values (1, 'kim', '') {upsert}").StateAsync(), Is.EqualTo(state));
-        Assert.That(await kim.AskAsync($"insert into v values (2, 'kim', '') {upsert}").StateAsync(), state == "0A000" ? Is.Not.Null
-            : Is.Null);
+        Assert.That(await kim.AskAsync($"insert into v values (2, 'kim', '') {upsert}").StateAsync(), Is.Null);
     }
 }

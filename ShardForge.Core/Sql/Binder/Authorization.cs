@@ -21,10 +21,16 @@ internal static class Authorization
     /// <summary>
     /// Returns the role to check for a relation access, or null. Inside a view that is the view's owner, even if a superuser queries it.
     /// </summary>
-    private static Role? ReaderOf(BindContext plan) => plan.Evaluation.OnlyDescribes ? null
-        : plan.View is not { } view || view.Has("security_invoker") ? UserOf(plan.Evaluation)
+    public static Role? ReaderOf(BindContext plan) => plan.Evaluation.OnlyDescribes ? null
+        : (plan.View is { IsCondition: true } ? plan.View.Around : plan.View) is not { } view
+            || view.Has("security_invoker") ? UserOf(plan.Evaluation)
         : !plan.Evaluation.SkipsPrivilegeChecks && plan.Catalog.Security.GetOwner(Oids.Of(view.Id)) is { IsSuperuser: false } owner
             ? owner : null;
+
+    /// <summary>Returns whether a table's row-level security policies apply to a role.</summary>
+    public static bool HasRowSecurity(CatalogImage catalog, long table, Role role, bool isReferentialAction = false) =>
+        catalog.FindRules(table) is { HasRowSecurity: true } rules && !role.Has(RoleAttributes.Superuser | RoleAttributes.BypassRowSecurity)
+        && ((rules.ForcesRowSecurity && !isReferentialAction) || !catalog.Security.Owns(role, Oids.Of(table)));
 
     /// <summary>
     /// Plans a statement for PREPARE or Describe, which need only USAGE on its schemas. Other privileges are checked at execution.
@@ -226,8 +232,9 @@ internal static class Authorization
             : key.Referenced is { } parent && error.Message.StartsWith("update or delete", StringComparison.Ordinal)
                 ? parent.Columns.Where(column => key.ReferencedColumns.Contains(column.Number))
             : table.Columns.Where(column => key.Columns.Contains(column.Number));
-        return shown.All(column => evaluation.Server!.Catalog.Security.May(user, NamedObject.Of(column.Relation), Privileges.Select,
-            column.Id)) ? error : error.WithoutDetail();
+        CatalogImage catalog = evaluation.Server!.Catalog;
+        return shown.All(column => catalog.Security.May(user, NamedObject.Of(column.Relation), Privileges.Select, column.Id)
+            && !HasRowSecurity(catalog, Oids.IdOf(column.Relation.Oid), user)) ? error : error.WithoutDetail();
     }
 
     public static SqlException Denied(NamedObject item) => AccessErrors.Denied($"permission denied for {item}");

@@ -163,7 +163,7 @@ internal abstract class BindContext
     {
         if (!(_openViews ??= []).Add(view.Id))
             throw new SqlException(SqlState.InvalidObjectDefinition,
-                $"infinite recursion detected in rules for relation \"{view.Name}\"");
+                $"infinite recursion detected in {(view.IsCondition ? "policy" : "rules")} for relation \"{view.Name}\"");
         if (++_viewCount > ViewsMax)
             throw new SqlException(SqlState.StatementTooComplex, $"the statement expands more than {ViewsMax} views");
         (View? outer, View) = (View, view);

@@ -186,6 +186,9 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
 
     public InsertedRows? Inserted { get; set; }
 
+    /// <summary>Whether this is the row that the condition of a policy or trigger is about.</summary>
+    public bool IsOfCondition { get; init; }
+
     /// <summary>Whether this is a function that returns a scalar, so that the table's name refers to that value.</summary>
     public bool IsScalar { get; set; }
 

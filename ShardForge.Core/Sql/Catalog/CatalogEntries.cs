@@ -62,7 +62,7 @@ internal sealed record RelationEntry(uint Oid, string Name, SchemaEntry Schema, 
         ?? throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" of relation \"{Name}\" does not exist");
 
     /// <returns>The column with that id, or null if it is hidden or was dropped.</returns>
-    public ColumnEntry? FindColumn(int id) => Columns.FirstOrDefault(column => column.Column!.Id == id);
+    public ColumnEntry? FindColumn(int id) => Columns.FirstOrDefault(column => column.Id == id);
 }
 
 /// <summary>

@@ -31,6 +31,8 @@ internal sealed record CatalogContents
 
     public ImmutableSortedDictionary<long, Sequence> Sequences { get; init; } = ImmutableSortedDictionary<long, Sequence>.Empty;
 
+    public ImmutableSortedDictionary<long, RowRules> Rules { get; init; } = ImmutableSortedDictionary<long, RowRules>.Empty;
+
     public SecurityImage Security { get; init; } = SecurityImage.Empty;
 
     public ObjectImage Defined { get; init; } = ObjectImage.Empty;
@@ -43,7 +45,8 @@ internal sealed record CatalogContents
 
     // A materialized view is a table and a view with the same id.
     private object?[] DefinitionsOf(long id) =>
-        [Tables.GetValueOrDefault(id), Views.GetValueOrDefault(id), Sequences.GetValueOrDefault(id), Defined.Find(Oids.Of(id))];
+        [Tables.GetValueOrDefault(id), Views.GetValueOrDefault(id), Sequences.GetValueOrDefault(id), Defined.Find(Oids.Of(id)),
+            Rules.GetValueOrDefault(id)];
 }
 
 /// <summary>
@@ -129,14 +132,17 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
 
     public IEnumerable<Sequence> Sequences => Contents.Sequences.Values;
 
-    /// <summary>Returns this catalog's definitions combined with the roles, owners and privileges of a later catalog.</summary>
+    /// <summary>Returns this catalog's definitions combined with the roles, owners, privileges and policies of a later catalog.</summary>
     /// <remarks>An object that has been dropped since can still be read at the snapshot, and keeps the privileges that it had.</remarks>
     public CatalogImage WithPrivilegesOf(CatalogImage later)
     {
         if (_withLaterPrivileges is { } known && known.Item1 == later.Version)
             return known.Item2;
         SecurityImage security = later.Security.WithObjectsOf(Security, OidsOf(this).Except(OidsOf(later)));
-        CatalogImage merged = new(Version, NextId, _contents with { Security = security }) { Snapshot = this, Cluster = Cluster };
+        ImmutableSortedDictionary<long, RowRules> rules = _contents.Rules
+            .RemoveRange(_contents.Rules.Keys.Where(later._contents.Tables.ContainsKey)).SetItems(later._contents.Rules);
+        CatalogImage merged =
+            new(Version, NextId, _contents with { Security = security, Rules = rules }) { Snapshot = this, Cluster = Cluster };
         _withLaterPrivileges = new(later.Version, merged);
         return merged;
 
@@ -178,6 +184,9 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
 
     /// <summary>The materialized view whose rows a table holds, if any.</summary>
     public View? FindMaterialized(long table) => FindView(table) is { IsMaterialized: true } view ? view : null;
+
+    /// <summary>Finds the triggers and policies of a table or view.</summary>
+    public RowRules? FindRules(long relation) => Find(_contents.Rules, relation);
 
     public Sequence? FindSequence(long id) => Find(_contents.Sequences, id);
 
@@ -328,5 +337,5 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     };
 
     private object?[] DefinitionsOf(long id) =>
-        [_contents.Tables.GetValueOrDefault(id), FindView(id), FindSequence(id), Defined.Types.Find(Oids.Of(id))];
+        [_contents.Tables.GetValueOrDefault(id), FindView(id), FindSequence(id), Defined.Types.Find(Oids.Of(id)), FindRules(id)];
 }

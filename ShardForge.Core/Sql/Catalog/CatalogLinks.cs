@@ -137,6 +137,13 @@ internal sealed class CatalogLinks
             .. MarkIf(FunctionCatalog.BuiltIn.GetFunctions(routine.Name).Count > 0, CatalogMark.BuiltInName),
         ],
         TextSearchObject item => [KeyOf(Kind.Schema, item.Schema)],
+        RowRules rules =>
+        [
+            .. rules.All.SelectMany(static rule => PartKeys(rule.Id, rule.Name)),
+            .. rules.All.SelectMany(static rule => rule.Conditions).SelectMany(static condition => WordKeys(condition.Text)),
+            .. rules.Triggers.SelectMany(static trigger => TypeKeys([trigger.Function])
+                .Append(UseOf(trigger.Referenced)).Append(KeyOf(Kind.Part, trigger.Constraint))),
+        ],
         Extension extension => [KeyOf(Kind.Schema, extension.Schema)],
         _ => [],
     };

@@ -40,6 +40,12 @@ internal sealed record View
 
     public bool IsPopulated { get; init; } = true;
 
+    /// <summary>Whether this only stands for the condition of a policy or trigger, while that is bound.</summary>
+    public bool IsCondition { get; init; }
+
+    /// <summary>For such a condition, the view that names its table. The privileges of that view's owner apply.</summary>
+    public View? Around { get; init; }
+
     public Query Query => s_parsed.GetValue(Text, static text => (Query)SqlParser.Parse(text)[0].Statement);
 
     /// <summary>The view's CHECK OPTION: <c>local</c>, <c>cascaded</c>, or null for none.</summary>

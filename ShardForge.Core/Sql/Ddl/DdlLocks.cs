@@ -143,6 +143,9 @@ internal sealed class DdlLocks(DdlContext context)
         AlterSequence alter => [(Find(alter.Name), TableLockMode.ShareRowExclusive)],
         CreateStatistics create => [(Find(create.Table), TableLockMode.ShareUpdateExclusive)],
         ClusterTable { Table: { } name } => [(Find(name), TableLockMode.AccessExclusive)],
+        RowRuleStatement rule =>
+            [(Find(rule.Table), rule is CreateTrigger ? TableLockMode.ShareRowExclusive : TableLockMode.AccessExclusive)],
+        Comment { Kind: ObjectKind.Trigger or ObjectKind.Policy } comment => [(Find(comment.Name), TableLockMode.AccessShare)],
         Drop drop when IsRelation(drop.Kind) =>
             drop.Names.Select(name => (Find(name), drop.IsConcurrent ? TableLockMode.ShareUpdateExclusive : TableLockMode.AccessExclusive)),
         Truncate truncate => truncate.Tables.Select(table => (Find(table.Name), TableLockMode.AccessExclusive)),
@@ -159,7 +162,7 @@ internal sealed class DdlLocks(DdlContext context)
     {
         ValidateConstraint or SetColumnOption or SetOptions or SetClusterIndex or SetColumnSetting { Setting.Name: "statistics" } =>
             TableLockMode.ShareUpdateExclusive,
-        AddConstraint { Constraint: ForeignKeyConstraint } => TableLockMode.ShareRowExclusive,
+        AddConstraint { Constraint: ForeignKeyConstraint } or SetTriggerMode => TableLockMode.ShareRowExclusive,
         _ => TableLockMode.AccessExclusive,
     };
 
@@ -186,7 +189,7 @@ internal sealed class DdlLocks(DdlContext context)
 
     private bool MayLock(long relation) => context.Evaluation.Server!.User is var user
         && (Catalog.Security.Owns(user, Oids.Of(relation)) || (Catalog.Objects.GetRelation(relation) is var entry
-            && Catalog.Security.May(user, NamedObject.Of(entry), Privileges.Truncate | Privileges.References)));
+            && Catalog.Security.May(user, NamedObject.Of(entry), Privileges.Truncate | Privileges.References | Privileges.Trigger)));
 
     /// <summary>Locks the objects that a finished catalog change has touched, and the names that it has created.</summary>
     /// <exception cref="StatementOutdatedException">The catalog has changed, so the statement must restart.</exception>

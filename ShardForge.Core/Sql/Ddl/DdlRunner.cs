@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Ddl.Security;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -50,6 +51,8 @@ internal sealed class DdlRunner(DdlContext context)
             return "ALTER TABLE";
         }
 
+        if (statement is RowRuleStatement rule)
+            return await new RowRuleRunner(context).RunAsync(rule).ConfigureAwait(false);
         if (statement is StatisticsStatement ofStatistics)
             return await new StatisticsRunner(context).RunAsync(ofStatistics).ConfigureAwait(false);
         if (statement is ClusterTable cluster)
@@ -95,7 +98,7 @@ internal sealed class DdlRunner(DdlContext context)
                 await new AlterRunner(context).RunAsync(alter).ConfigureAwait(false);
                 return isMaterialized ? "ALTER MATERIALIZED VIEW" : "ALTER TABLE";
             case Truncate truncate:
-                new TruncateRunner(context).Run(truncate);
+                await new TruncateRunner(context).RunAsync(truncate).ConfigureAwait(false);
                 return "TRUNCATE TABLE";
             case Drop drop:
                 new DropRunner(context).Run(drop);

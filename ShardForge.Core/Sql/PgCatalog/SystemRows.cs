@@ -18,7 +18,7 @@ internal abstract class SystemRows
             ObjectRelations.All, TypeRelations.All, ServerRelations.All, DefinitionViews.All, InformationTables.All,
             InformationConstraints.All, InformationOthers.All, CommentRelations.All, UserTypeRelations.All,
             RoutineRelations.All, PrivilegeRelations.All, SessionRelations.All, DependencyRelations.All, DependencyRelations.OfDefaults,
-            RuleRelations.All, StatisticsRelations.All, ActivityRelations.All,
+            RuleRelations.All, RowRuleRelations.All, StatisticsRelations.All, ActivityRelations.All,
             ExtensionRelations.All,
             OperatorClassRelations.All,
             TextSearchRelations.All,

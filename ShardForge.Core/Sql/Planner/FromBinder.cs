@@ -72,6 +72,8 @@ internal sealed class FromBinder(PlanContext plan)
             throw SqlException.NotSupported("TABLESAMPLE", source.Position);
         if (source.Name.Schema is null && scope.FindCte(source.Name.Name, source.Position) is CteEntry common)
             return common.Refer(plan, source);
+        if (new TriggerPlanner(plan).TryBindTransition(source) is { } transition)
+            return transition;
         if (TryBindSystemRelation(plan, source) is { } system)
         {
             plan.ReadsSystemRelation = true;
@@ -85,6 +87,7 @@ internal sealed class FromBinder(PlanContext plan)
         TableItem item = BindTarget(source, Privileges.Select);
         for (int i = 0; Branch is not null && i < item.Names.Columns.Count; i++)
             item.Names.Columns[i].Branch = Branch;
+        RowSecurityPlanner.For(plan, item)?.Restrict(PolicyCommand.Select);
         return item;
     }
 

@@ -49,6 +49,11 @@ internal sealed class PlanContext : BindContext
     /// </summary>
     public bool ReadsWhileWriting { get; set; }
 
+    public bool FiresTriggers { get; set; }
+
+    /// <summary>Whether a trigger or policy runs between the statement's writes. See <see cref="StatementPlan.KeepsSnapshot"/>.</summary>
+    public bool KeepsSnapshot { get; set; }
+
     /// <summary>The query of the cursor being declared, or null for other statements.</summary>
     public Query? CursorQuery { get; init; }
 

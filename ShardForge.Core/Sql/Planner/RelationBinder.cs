@@ -46,7 +46,8 @@ internal sealed class RelationBinder(PlanContext plan)
     /// </summary>
     public ScopeColumn[] BindColumns(NamedTable source, long relation, string schema, IReadOnlyList<Column> columns, Privileges needed)
     {
-        ViewSource[]? known = relation == plan.RefreshedView ? null : plan.View?.Reads.Where(each => each.Relation == relation).ToArray();
+        ViewSource[]? known = relation == plan.RefreshedView || plan.View is { IsCondition: true } ? null
+            : plan.View?.Reads.Where(each => each.Relation == relation).ToArray();
         IReadOnlyList<string> aliases = source.Alias?.Columns ?? [];
         FromBinder.CheckAliases(source.Alias, known?.Length ?? columns.Count(static column => !column.IsHidden), source.Alias?.Name
             ?? source.Name.Name);

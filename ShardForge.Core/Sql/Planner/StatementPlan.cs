@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Costs;
@@ -52,6 +53,14 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     /// Whether the statement's reads must be shielded from the writes of the statement and of the functions that it calls.
     /// </summary>
     public bool ReadsWhileWriting { get; private init; }
+
+    public bool FiresTriggers { get; private init; }
+
+    /// <summary>
+    /// Whether the statement needs a view of its own, because the statements of its triggers move the transaction's snapshot and write. A
+    /// single row that is locked before its trigger runs needs none.
+    /// </summary>
+    public bool KeepsSnapshot { get; private init; }
 
     /// <summary>The fast paths that executions of this plan may take. <see cref="FastPathPlanner"/> has chosen them.</summary>
     public FastPaths FastPaths { get; private set; }
@@ -120,6 +129,8 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             Writes = statement is not Query reading || !reading.OnlyReads() || plan.LocksRows,
             CallsVolatileRoutine = plan.CallsVolatileRoutine,
             ReadsWhileWriting = plan.ReadsWhileWriting || plan.ModifyingCtes.Count > 0 || plan.CallsVolatileRoutine,
+            FiresTriggers = plan.FiresTriggers,
+            KeepsSnapshot = plan.KeepsSnapshot && query.Node is not IRowChange { IsSingleRow: true, NeedsNoSnapshot: true },
             TableLocks = [.. plan.TableLocks],
             MayEndTransaction = tag == "CALL"
                 && plan.CalledRoutines.Exists(static each => each is { IsProcedure: true, IsProcedural: true }
@@ -143,6 +154,8 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         Writes = true,
         CallsVolatileRoutine = plan.CallsVolatileRoutine,
         ReadsWhileWriting = plan.CallsVolatileRoutine,
+        FiresTriggers = plan.FiresTriggers,
+        KeepsSnapshot = plan.KeepsSnapshot,
         TableLocks = [.. plan.TableLocks],
     };
 

@@ -23,11 +23,12 @@ internal static class ViewExpander
         return new DerivedItem(query with { Columns = [.. query.Columns.Take(view.Columns.Count)] }, names);
     }
 
+    public static Column[] ColumnsOf(PlanContext plan, View view) => [.. view.Columns.Select((column, i) =>
+        new Column { Id = i + 1, Name = column.Name, Type = plan.Catalog.Types.Get(column.TypeOid), Modifier = column.Modifier })];
+
     public static ScopeTable BindNames(PlanContext plan, View view, NamedTable source, Privileges needed)
     {
-        Column[] columns =
-            [.. view.Columns.Select((column, i) =>
-            new Column { Id = i + 1, Name = column.Name, Type = plan.Catalog.Types.Get(column.TypeOid), Modifier = column.Modifier })];
+        Column[] columns = ColumnsOf(plan, view);
         return new ScopeTable(source.Alias?.Name
             ?? view.Name, new RelationBinder(plan).BindColumns(source, view.Id, view.Schema, columns, needed))
         {

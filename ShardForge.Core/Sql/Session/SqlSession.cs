@@ -552,7 +552,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             store.Tables!.BeginStatement();
             await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
             CatalogImage catalog = await store.ReadCatalogAsync(Engine.Catalogs, onlyReads: false, cancellationToken).ConfigureAwait(false);
-            StatementRun run = CreateRun(catalog, store, CreateContext(catalog), cancellationToken);
+            StatementRun run = CreateRun(catalog, store, CreateContext(catalog).WithCancellation(cancellationToken), cancellationToken);
             await store.Deferred.CompleteAsync(catalog, run, isCommit: true).ConfigureAwait(false);
         }
 

@@ -82,6 +82,7 @@ internal static class SqlState
     public const string FunctionExecutedNoReturn = "2F005";
     public const string UndefinedCursor = "34000";
     public const string ExternalRoutineError = "39000";
+    public const string TriggerProtocolViolated = "39P01";
     public const string InvalidSavepoint = "3B001";
     public const string UndefinedDatabase = "3D000";
     public const string UndefinedSchema = "3F000";

@@ -27,7 +27,7 @@ internal static class MissingFeatures
         "pg_switch_wal", "pg_backup_start", "pg_backup_stop", "pg_create_logical_replication_slot", "pg_create_physical_replication_slot",
         "pg_drop_replication_slot", "pg_identify_object", "pg_notification_queue_usage", "pg_partition_root", "pg_partition_tree",
         "pg_read_file", "pg_read_binary_file", "pg_ls_dir", "pg_reload_conf", "pg_sequence_parameters",
-        "pg_sleep_for", "pg_sleep_until", "pg_stat_reset", "pg_trigger_depth", "to_regoper", "to_regoperator",
+        "pg_sleep_for", "pg_sleep_until", "pg_stat_reset",  "to_regoper", "to_regoperator",
     ];
 
     public static bool IsType(ObjectName name) => name.Schema is null or "pg_catalog" && s_types.Contains(name.Name);

@@ -298,6 +298,12 @@ internal sealed record SettingsView(
 
     public bool IsReadOnlyByDefault { get; private init; }
 
+    /// <summary>Whether <c>session_replication_role</c> is <c>replica</c>, which turns off ordinary triggers and foreign keys.</summary>
+    public bool IsReplica { get; private init; }
+
+    /// <summary>Whether <c>row_security</c> is off, so that a statement fails instead of applying a policy.</summary>
+    public bool RefusesRowSecurity { get; private init; }
+
     /// <summary>
     /// Whether the default transaction modes are not the standard ones, so that even a single statement needs a full transaction.
     /// </summary>
@@ -354,7 +360,7 @@ internal sealed record SettingsView(
         FastPaths disabled = FastPathNames.All.Where(each => values[FastPathNames.SettingOf(each)] == "off")
             .Aggregate(FastPaths.None, static (all, each) => all | each);
         return new SettingsView(
-            $"{values["timezone"]}|{order}|{style}|{(int)disabled}|{values["search_path"]}",
+            $"{values["timezone"]}|{order}|{style}|{(int)disabled}|{values["row_security"]}|{values["search_path"]}",
                 SqlTimeZone.FindForSession(values["timezone"]), order, style,
             path, ParseTime(values, "statement_timeout"))
         {
@@ -362,6 +368,8 @@ internal sealed record SettingsView(
             VariableConflict = values.GetValueOrDefault("plpgsql.variable_conflict"),
             DisabledFastPaths = disabled,
             TextSearchConfiguration = values["default_text_search_config"],
+            IsReplica = values["session_replication_role"] == "replica",
+            RefusesRowSecurity = values["row_security"] == "off",
             DefaultLevel = SettingParser.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
             LockTimeout = ParseTime(values, "lock_timeout"),

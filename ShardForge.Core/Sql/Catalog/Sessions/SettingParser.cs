@@ -61,7 +61,7 @@ internal static partial class SettingParser
         "synchronous_commit" when value is "local" or "remote_write" or "remote_apply" => value,
         "check_function_bodies" or "default_transaction_read_only" or "escape_string_warning" or "jit" or "row_security"
             or "synchronize_seqscans" or "synchronous_commit" or "transaction_read_only" => ToFlag(key, value),
-        "session_replication_role" => RequireDefault(key, OneOf(key, value, "origin", "replica", "local")),
+        "session_replication_role" => OneOf(key, value, "origin", "replica", "local"),
         "standard_conforming_strings" or "array_nulls" or "default_with_oids" or "transform_null_equals" or "quote_all_identifiers" =>
             RequireDefault(key, ToFlag(key, value)),
         "bytea_output" => RequireDefault(key, OneOf(key, value, "hex", "escape")),

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -99,7 +100,7 @@ internal sealed class DependencyGraph(DdlContext context)
         Dependent whole =
             new(item, Describe(item), [_catalog.Objects.FindSchema(item.Schema)!.Oid, .. needs]);
         return [whole, .. item.Definition is UserType type ? PartsOf(item, type) : item.Relation?.Table is { } table
-            ? PartsOf(item, table) : []];
+            ? PartsOf(item, table) : [], .. new RuleConditions(context).PartsOf(item, whole.Description)];
     }
 
     private IEnumerable<uint> NeedsOf(Routine routine) =>

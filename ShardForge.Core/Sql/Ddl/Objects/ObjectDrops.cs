@@ -20,7 +20,7 @@ internal sealed class ObjectDrops(DdlContext context)
     public static bool IsNeeded(Drop drop, DdlContext context) => !context.Evaluation.SkipsPrivilegeChecks
         && drop.Kind is ObjectKind.Table or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence or ObjectKind.Schema
         && (drop.Kind is ObjectKind.MaterializedView or ObjectKind.Sequence || context.Catalog.Defined.All.Any()
-            || context.Catalog.Links.With(CatalogMark.MaterializedView).Any()
+            || context.Catalog.Links.With(CatalogMark.MaterializedView).Any() || !context.Catalog.Contents.Rules.IsEmpty
             || context.Catalog.Links.Mentioning(SqlTypes.RegClass.Name)!.Any()
             || drop.Names.Any(name => IsInTextOfTable(name.Name, context.Catalog)));
 

@@ -49,7 +49,8 @@ internal sealed class SchemaDefinitions(DdlContext context)
         CreateSequence => 0,
         CreateTable => 1,
         CreateView or CreateIndex => 2,
-        Grant => 3,
+        CreateTrigger => 3,
+        Grant => 4,
         _ => throw new SqlException(SqlState.SyntaxError, "this statement cannot be part of CREATE SCHEMA", element.Position),
     };
 }

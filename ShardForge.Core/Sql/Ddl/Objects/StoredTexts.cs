@@ -5,6 +5,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
@@ -51,6 +52,13 @@ internal sealed class StoredTexts(DdlContext context)
     {
         PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
         return Collect(view.Text, plan, () => ViewExpander.Plan(plan, view));
+    }
+
+    public BoundText Bind(RuleCondition condition, RelationEntry relation)
+    {
+        PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
+        return Collect(condition.Text, plan,
+            () => RuleBinder.Bind(plan, relation, condition, RuleBinder.CreateScope(plan, relation, condition.Alias)));
     }
 
     /// <summary>Returns the tables whose primary key the view's GROUP BY relies on. See <see cref="BindContext.GroupedByKey"/>.</summary>
@@ -224,6 +232,14 @@ internal sealed class StoredTexts(DdlContext context)
     {
         foreach (Table table in objects.Select(_catalog.FindTable).OfType<Table>())
             Rewrite(table, change, changeValue);
+        foreach (RowRules rules in objects.Select(_catalog.FindRules).OfType<RowRules>())
+        {
+            RelationEntry relation = _catalog.Objects.GetRelation(rules.Relation);
+            RowRules changed = rules.With(rules.All.Select(rule => rule.WithTexts(condition => change(Bind(condition, relation)))));
+            if (!changed.All.SequenceEqual(rules.All))
+                context.Change.Put(changed);
+        }
+
         foreach (View view in objects.Select(_catalog.FindView).OfType<View>())
         {
             if (change(Bind(view)) is var text && (text != view.Text || view.Schema == _renamed.Old))

@@ -48,7 +48,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         {
             using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
             run.InsertedRow = shown[i];
-            run.Observer?.NoteInsert(table, rows[i]);
+            run.Observer?.NoteInsert(table, rows[i], run.Transaction);
             for (int at = 0; at < table.Indexes.Count; at++)
             {
                 if (storage.InvertedOf(table.Indexes[at]) is { } inverted)

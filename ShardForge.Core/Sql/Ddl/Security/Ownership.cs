@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -60,6 +61,7 @@ internal sealed class Ownership(DdlContext context)
         RoleGrants memberships = new(context);
         memberships.RemoveAll(each => roles.Contains(each.Grantor));
         memberships.Save();
+        new RowRuleRunner(context).RemoveRoles(roles);
         foreach (((uint oid, int column), IReadOnlyList<PrivilegeGrant> grants) in _security.Grants)
         {
             List<PrivilegeGrant> kept = Revoke(oid, grants, column == 0 ? [] : Revoke(oid, _security.GrantsOn(oid) ?? [], []));

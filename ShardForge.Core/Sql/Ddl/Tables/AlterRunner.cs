@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
@@ -62,6 +63,7 @@ internal sealed class AlterRunner(DdlContext context)
         AlterSteps steps = new(actions);
         RowTypeUsers expressions = new(context, table.Id);
         Array.ForEach(actions, expressions.Follow);
+        Array.ForEach(actions, action => new RuleConditions(context).Follow(table.Id, action));
         if (actions is [RenameColumn])
             table = context.Change.GetCurrent(table.Id);
         if (actions is [RenameColumn renamed])
@@ -112,6 +114,9 @@ internal sealed class AlterRunner(DdlContext context)
                 return await new ColumnTypeChange(context, _change).RunAsync(table, steps.TypeChanges).ConfigureAwait(false);
             case DropExpression drop:
                 return DropGenerated(table, drop);
+            case SetTriggerMode or SetRowSecurity:
+                await new RowRuleRunner(context).AlterAsync(table, action).ConfigureAwait(false);
+                return table;
             case SetPersistence or SetColumnOption or SetColumnSetting or SetReplicaIdentity or SetClusterIndex:
                 return Replace(table, new SettingAlterations(context).Apply(table, action));
             case SetOptions set:

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -13,7 +14,23 @@ namespace ShardForge.Sql.Ddl.Tables;
 /// </remarks>
 internal sealed class TruncateRunner(DdlContext context)
 {
-    public void Run(Truncate truncate)
+    public async ValueTask RunAsync(Truncate truncate)
+    {
+        // A step that another statement implies, such as ON COMMIT DELETE ROWS, fires no triggers.
+        List<Table> tables = FindTables(truncate);
+        if (context.Evaluation.SkipsPrivilegeChecks || !TruncateTriggers.AreOn(context.Catalog, tables))
+        {
+            Empty(tables, truncate);
+            return;
+        }
+
+        DdlContext next = await TruncateTriggers.FireAsync(context, tables, isAfter: false).ConfigureAwait(false);
+        TruncateRunner current = new(next);
+        current.Empty(current.FindTables(truncate), truncate);
+        await TruncateTriggers.FireAsync(await next.ReloadAsync().ConfigureAwait(false), tables, isAfter: true).ConfigureAwait(false);
+    }
+
+    private List<Table> FindTables(Truncate truncate)
     {
         List<Table> tables = [];
         foreach (NamedTable name in truncate.Tables)
@@ -36,6 +53,11 @@ internal sealed class TruncateRunner(DdlContext context)
             }
         }
 
+        return tables;
+    }
+
+    private void Empty(List<Table> tables, Truncate truncate)
+    {
         foreach (Table table in tables)
             Empty(table, truncate.RestartsIdentity);
         context.Change.Finish();

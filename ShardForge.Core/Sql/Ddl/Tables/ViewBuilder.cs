@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Syntax;
@@ -42,7 +43,7 @@ internal sealed class ViewBuilder(DdlContext context)
     public View Build(ObjectName name, IReadOnlyList<string> names, string text)
     {
         // Privileges on the underlying relations are checked each time the view is read, not now.
-        PlanContext plan = context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator));
+        PlanContext plan = context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator) with { OnlyDescribes = true });
         UsedNames bound = plan.Names = new UsedNames();
         QueryPlan query = plan.Queries.Plan((Query)SqlParser.Parse(text)[0].Statement, outer: null);
         foreach (string schema in plan.Relations.Select(static used => used.Schema)
@@ -144,6 +145,7 @@ internal sealed class ViewBuilder(DdlContext context)
         if (action is RenameColumn renamed)
             new RoutineColumns(context, view.Id).Follow(renamed.Column, renamed.NewName);
         new RowTypeUsers(context, view.Id).Follow(action);
+        new RuleConditions(context).Follow(view.Id, action);
         context.Change.Put(action is RenameColumn rename && relation.GetColumn(rename.Column).Name is var name
             ? view with
             {

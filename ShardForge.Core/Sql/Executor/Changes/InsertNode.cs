@@ -3,6 +3,7 @@ using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
+using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Rows;
@@ -38,6 +39,10 @@ internal sealed class InsertNode : PlanNode, IRowChange
     /// <summary>The ON CONFLICT clause, or null if a duplicate key is an error.</summary>
     public ConflictAction? OnConflict { get; init; }
 
+    public TriggerSet? Triggers { get; init; }
+
+    public PolicyCheck? Policies { get; init; }
+
     /// <summary>
     /// Whether the source neither writes nor locks, so that it can be streamed from a frozen view while rows are inserted.
     /// </summary>
@@ -52,9 +57,13 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public bool IsSingleRow => Source is ValuesNode { Rows.Count: 1 };
 
-    public bool ReadsOnlyItsKeys => Checks is null && OnConflict is null && NextValues.Length == 0;
+    public bool ReadsOnlyItsKeys => NeedsNoSnapshot && OnConflict is null && NextValues.Length == 0;
 
-    public bool NeedsNoSnapshot => Checks is null && OnConflict?.Update?.Steps is null;
+    public bool NeedsNoSnapshot => Checks is null && Triggers?.NeedsSnapshot != true && Policies?.ReadsTables != true
+        && OnConflict?.Update is null or { Steps: null, NeedsSnapshot: false };
+
+    // Nothing but the table's own rules is involved in writing a row.
+    private bool IsPlain => Checks is null && OnConflict is null && Triggers is null && Policies is null;
 
     /// <summary>Whether an autocommit execution has to take its locks from the start (R52).</summary>
     /// <remarks>A single row gets the same numbers in a retry. An upsert that always writes its primary key is validated there.</remarks>
@@ -65,7 +74,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
     public IReadOnlyList<Sequence>? NumbersToList => CanListLocks ? Drawn : null;
 
     // The row is computed for the list and again when the statement runs, so it must be the same both times.
-    private bool CanListLocks => _canListLocks ??= Checks is null && OnConflict is null
+    private bool CanListLocks => _canListLocks ??= IsPlain
         && PureExpressions.AreStable(((ValuesNode)Source).Rows[0].Concat(Values.OfType<BoundExpression>()));
 
     // The sequences from which every row draws a value, and their OIDs.
@@ -118,7 +127,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
     }
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
-        Checks is null && OnConflict is null && run.Transaction.Schema?.FindLoad(Table) is { } load
+        IsPlain && run.Transaction.Schema?.FindLoad(Table) is { } load
             ? LoadAsync(load, run, seed) : InsertAsync(run, seed);
 
     /// <summary>Bulk loads any number of rows, a batch at a time, into a table that only this transaction can see.</summary>
@@ -151,7 +160,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
                 await load.InsertAsync(Table, rows, shown, run).ConfigureAwait(false);
                 run.Tally?.Of(UsageKey.Of(Table)).Inserted += rows.Count;
-                if (run.References is { } references)
+                if (run.References is { HasTriggers: false } references)
                     await references.CompleteAsync(run).ConfigureAwait(false);
                 yield return shown;
             }
@@ -168,7 +177,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
         IAsyncEnumerable<List<SqlValue[]>> source =
             run.IsRowByRow ? Source.ReadAsync(run, seed) : RowBuffer.ReadAllFirstAsync(Source.ReadAsync(run, seed), run);
         Upsert? upsert = CreateUpsert(run);
-        int batchRows = run.IsRowByRow ? 1 : BatchRowsMax;
+        bool firesEarly = Triggers?.HasBeforeRow == true || OnConflict?.Update?.Triggers?.HasBeforeRow == true;
+        int batchRows = run.IsRowByRow || firesEarly ? 1 : BatchRowsMax;
         await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
             for (int first = 0; first < rows.Count; first += batchRows)
@@ -180,7 +190,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
         }
     }
 
-    private Upsert? CreateUpsert(StatementRun run) => OnConflict is null ? null : new Upsert(Table, OnConflict, Rules, run);
+    private Upsert? CreateUpsert(StatementRun run) =>
+        OnConflict is null ? null : new Upsert(Table, OnConflict, Rules, Triggers, run);
 
     private async ValueTask<List<SqlValue[]>> WriteAsync(List<SqlValue[]> shown, Upsert? upsert, StatementRun run)
     {
@@ -194,7 +205,16 @@ internal sealed class InsertNode : PlanNode, IRowChange
             foreach (SqlValue[] source in shown)
             {
                 SqlValue[] row = await BuildAsync(source, run).ConfigureAwait(false);
+                if (Triggers?.HasBeforeRow == true)
+                {
+                    if (await Triggers.BeforeRowAsync(old: null, row, run).ConfigureAwait(false) is null)
+                        return [];
+                    Rules.Generate(row, source, run);
+                }
+
                 Rules.CopyToSlots(row, source);
+                if (Policies is not null)
+                    await Policies.CheckAsync(source, run).ConfigureAwait(false);
                 Rules.Check(row, source, run);
                 if (Checks is not null)
                     await Checks.CheckAsync(row, source, run).ConfigureAwait(false);
@@ -210,10 +230,13 @@ internal sealed class InsertNode : PlanNode, IRowChange
         SqlValue[]? failed = run.InsertedRow;
         if (upsert is null && failure is null && Table.ForeignKeys.Count > 0 && rows is [var only] && run.Transaction.Rows.MayLockAhead)
             await LockWithParentsAsync(only.Values, run).ConfigureAwait(false);
+        Triggers?.Watch(run);
         if (upsert is null)
             await new TableWriter(Table, run).InsertAsync(rows).ConfigureAwait(false);
         else
             shown = await upsert.WriteAsync(rows).ConfigureAwait(false);
+        if (upsert is null && Triggers is not null)
+            await Triggers.AfterRowsAsync(rows.ConvertAll(static row => new RowPair(null, row.Values)), run).ConfigureAwait(false);
         run.InsertedRow = failed;
         failure?.Throw();
         return shown;
@@ -239,7 +262,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
                 return NumberAsync(row, i, source, run);
         }
 
-        Rules.Generate(row, source, run);
+        if (Triggers?.HasBeforeRow != true)
+            Rules.Generate(row, source, run);
         return new(row);
     }
 

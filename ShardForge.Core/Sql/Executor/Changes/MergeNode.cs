@@ -26,6 +26,9 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
     public override IEnumerable<PlanNode> Subplans =>
         steps.SelectMany(static step => new[] { step.Choice, step.Change }).OfType<PlanNode>();
 
+    /// <summary>Whether the actions run in the order of the joined rows, which row triggers can observe.</summary>
+    public bool KeepsOrder { get; init; }
+
     public override string Describe() => $"Merge on {target.Table.Name}";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
@@ -91,14 +94,26 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         if (!chosen.TrueForAll(each => !ChangesTarget(each) || changed.Add(each.Row[target.KeySlot].Bytes)))
             throw AffectedTwice();
 
-        // Run deletes and updates first, because they free unique values that inserts may need.
-        foreach (MergeStep step in steps.Where(static step => step.Change is not null)
-            .OrderBy(static step => step.Change switch { DeleteNode => 0, UpdateNode => 1, _ => 2 }))
+        foreach ((MergeStep step, List<SqlValue[]> some) in Arrange(open, chosen.FindAll(static each => each.Step.Change is not null)))
         {
-            run.KeepResult(step.Rows, chosen.Where(each => ReferenceEquals(each.Step, step)).Select(static each => each.Row).ToList());
+            run.KeepResult(step.Rows, some);
             await foreach (List<SqlValue[]> rows in step.Change!.ReadAsync(run, seed).ConfigureAwait(false))
                 yield return rows;
         }
+    }
+
+    private IEnumerable<(MergeStep, List<SqlValue[]>)> Arrange(List<SqlValue[]> joined, List<(SqlValue[] Row, MergeStep Step)> chosen)
+    {
+        if (KeepsOrder)
+        {
+            return joined.Join(chosen, static row => row, static each => each.Row,
+                static (row, each) => (each.Step, (List<SqlValue[]>)[row]));
+        }
+
+        // Run deletes and updates first, because they free unique values that inserts may need.
+        return steps.Where(static step => step.Change is not null)
+            .OrderBy(static step => step.Change switch { DeleteNode => 0, UpdateNode => 1, _ => 2 })
+            .Select(step => (step, chosen.Where(each => ReferenceEquals(each.Step, step)).Select(static each => each.Row).ToList()));
     }
 
     private static SqlException AffectedTwice() => new(SqlState.CardinalityViolation, "MERGE command cannot affect row a second time")

@@ -2,6 +2,7 @@ using System.Runtime.ExceptionServices;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
@@ -26,7 +27,7 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
 
     public bool IsSingleRow => found.IsLookup && update.Checks is null;
 
-    public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false } && update.KeepsUniqueKeys;
+    public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false } && update.KeepsUniqueKeys && !update.NeedsSnapshot;
 
     /// <summary>The new value of each column, or null where the column keeps its value.</summary>
     public IReadOnlyList<BoundExpression?> Values => update.Values;
@@ -39,7 +40,7 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
 
     public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed) => found.TryListLock(locks, s_keepingKeys, run, seed)
         && Table.ForeignKeys.All(key => key.Columns.All(id => Values[Table.IndexOfColumn(id)] is null))
-        && !Table.Indexes.Any(static index => index.IsCheckedAfterwards);
+        && !Table.Indexes.Any(static index => index.IsCheckedAfterwards) && update.Triggers is null;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
@@ -54,8 +55,53 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
     }
 
     // New rows can be far larger than the old ones. If they fill a batch, the remaining rows are left to the caller in `rest`.
-    private async ValueTask<List<SqlValue[]>> ChangeAsync(
-        List<SqlValue[]> shown, bool areLocked, StatementRun run, List<SqlValue[]>? rest = null)
+    private ValueTask<List<SqlValue[]>> ChangeAsync(
+        List<SqlValue[]> shown, bool areLocked, StatementRun run, List<SqlValue[]>? rest = null) =>
+        update.Triggers?.HasBeforeRow == true ? ChangeEachAsync(shown, areLocked, run, rest) : ChangeAllAsync(shown, areLocked, run, rest);
+
+    /// <summary>Updates rows one by one. A BEFORE trigger gets the newest version of its row, and sees the earlier changes.</summary>
+    private async ValueTask<List<SqlValue[]>> ChangeEachAsync(
+        List<SqlValue[]> shown, bool areLocked, StatementRun run, List<SqlValue[]>? rest)
+    {
+        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
+        run.References?.SpillIfLarge(run);
+        RowLockLevel level = update.AssignsKey ? DeleteNode.Level : s_keepingKeys;
+        RowState[] states = areLocked
+            ? new RowState[shown.Count] : await found.LockAsync(shown, shown.ConvertAll(_ => level), run).ConfigureAwait(false);
+        List<SqlValue[]> changed = [];
+        long bytes = 0;
+        for (int i = 0; i < states.Length; i++)
+        {
+            if (states[i] == RowState.Gone)
+                continue;
+            if (bytes >= 2 * BatchBytesMax)
+            {
+                rest!.Add(shown[i]);
+                continue;
+            }
+
+            await run.YieldIfDue();
+            found.RequireUnchanged(shown[i], run);
+            ChangedRow row = await ComputeAsync(shown[i], run).ConfigureAwait(false);
+            if (row.New is null)
+            {
+                run.Transaction.Rows.KeepLockOnly(row.Key);
+                continue;
+            }
+
+            found.RequireUnchanged(shown[i], run);
+            if (!RowVersions.KeepsKeys(Table, row.Old, row.New))
+                await run.Transaction.Rows.StrengthenAsync(Table, [(row.Key, DeleteNode.Level)], run.Cancellation).ConfigureAwait(false);
+            await update.WriteAsync([row], new TableWriter(Table, run), run).ConfigureAwait(false);
+            changed.Add(shown[i]);
+            bytes += StatementMemory.SizeOf(row.New);
+        }
+
+        return changed;
+    }
+
+    private async ValueTask<List<SqlValue[]>> ChangeAllAsync(
+        List<SqlValue[]> shown, bool areLocked, StatementRun run, List<SqlValue[]>? rest)
     {
         using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
         run.References?.SpillIfLarge(run);
@@ -95,16 +141,18 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
                 .ConfigureAwait(false);
         }
 
-        await new TableWriter(Table, run).UpdateAsync(rows, update.KeepsUniqueKeys).ConfigureAwait(false);
+        found.RequireUnchangedInMerge(shown, run);
+        await update.WriteAsync(rows, new TableWriter(Table, run), run).ConfigureAwait(false);
         failure?.Throw();
         return shown;
     }
 
+    // The new row is null if a BEFORE trigger has skipped it.
     private async ValueTask<ChangedRow> ComputeAsync(SqlValue[] shown, StatementRun run)
     {
         SqlValue[] old = found.ColumnsOf(shown);
         return new ChangedRow(found.KeyOf(shown), shown[found.Target.ValueSlot].Bytes, old,
-            await update.ComputeAsync(old, shown, run).ConfigureAwait(false));
+            (await update.ComputeAsync(old, shown, run).ConfigureAwait(false))!);
     }
 
     private RowLockLevel LevelOf(ChangedRow row) =>
@@ -122,7 +170,12 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
 
     public bool IsSingleRow => found.IsLookup;
 
-    public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false };
+    public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false } && Triggers?.NeedsSnapshot != true;
+
+    public TriggerSet? Triggers { get; init; }
+
+    /// <summary>For MERGE, the policies that a row must satisfy.</summary>
+    public PolicyCheck? Policies { get; init; }
 
     public override string Describe() => $"Delete on {Table.Name}";
 
@@ -131,7 +184,7 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
             && await DeleteAsync([shown], isLocked, run).ConfigureAwait(false) is [var deleted] ? deleted : null;
 
     public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed) => found.TryListLock(locks, Level, run, seed)
-        && Table.Storage.UniqueIndexes.Length == 0 && locks.Store.Catalog!.ReferencesTo(Table.Id).Count == 0;
+        && Triggers is null && Table.Storage.UniqueIndexes.Length == 0 && locks.Store.Catalog!.ReferencesTo(Table.Id).Count == 0;
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
@@ -157,8 +210,41 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
             shown = [.. shown.Where((_, i) => states[i] != RowState.Gone)];
         }
 
-        await new TableWriter(Table, run).DeleteAsync(shown.ConvertAll(row => (found.KeyOf(row), found.ColumnsOf(row))))
-            .ConfigureAwait(false);
+        for (int i = 0; Policies is not null && i < shown.Count; i++)
+            await Policies.CheckAsync(shown[i], run).ConfigureAwait(false);
+        if (Triggers?.HasBeforeRow == true)
+            return await DeleteEachAsync(shown, Triggers, run).ConfigureAwait(false);
+        found.RequireUnchangedInMerge(shown, run);
+        await WriteAsync(shown.ConvertAll(row => (found.KeyOf(row), found.ColumnsOf(row))), run).ConfigureAwait(false);
         return shown;
+    }
+
+    private async ValueTask<List<SqlValue[]>> DeleteEachAsync(List<SqlValue[]> locked, TriggerSet triggers, StatementRun run)
+    {
+        List<SqlValue[]> deleted = [];
+        foreach (SqlValue[] shown in locked)
+        {
+            await run.YieldIfDue();
+            found.RequireUnchanged(shown, run);
+            if (await triggers.BeforeRowAsync(found.ColumnsOf(shown), row: null, run).ConfigureAwait(false) is not { } old)
+            {
+                run.Transaction.Rows.KeepLockOnly(found.KeyOf(shown));
+                continue;
+            }
+
+            found.RequireUnchanged(shown, run);
+            await WriteAsync([(found.KeyOf(shown), old)], run).ConfigureAwait(false);
+            deleted.Add(shown);
+        }
+
+        return deleted;
+    }
+
+    private async ValueTask WriteAsync(List<(byte[] Key, SqlValue[] Row)> rows, StatementRun run)
+    {
+        Triggers?.Watch(run);
+        await new TableWriter(Table, run).DeleteAsync(rows).ConfigureAwait(false);
+        if (Triggers is not null)
+            await Triggers.AfterRowsAsync(rows.ConvertAll(static each => new RowPair(each.Row, New: null)), run).ConfigureAwait(false);
     }
 }

@@ -1,7 +1,9 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Changes;
@@ -15,6 +17,16 @@ internal sealed record RowUpdate(
 
     /// <summary>The subqueries and calls that <see cref="ComputeIfQualifiesAsync"/> runs for each row, or null if there are none.</summary>
     public PlanNode? Steps { get; init; }
+
+    public TriggerSet? Triggers { get; init; }
+
+    public PolicyCheck? Policies { get; init; }
+
+    /// <summary>For ON CONFLICT and MERGE, the policies that the existing row must satisfy.</summary>
+    public PolicyCheck? OldRowPolicies { get; init; }
+
+    /// <summary>Whether the triggers or policies read tables at the statement's snapshot.</summary>
+    public bool NeedsSnapshot => Triggers?.NeedsSnapshot == true || Policies?.ReadsTables == true || OldRowPolicies?.ReadsTables == true;
 
     /// <summary>Whether the update can change neither the primary key nor any unique index entry.</summary>
     public bool KeepsUniqueKeys => _keepsUniqueKeys ??= Table.Indexes.Where(static index => index.IsUnique).All(Keeps);
@@ -43,8 +55,11 @@ internal sealed record RowUpdate(
     /// <summary>
     /// Computes and checks the new row. Expressions read <paramref name="shown"/>, which holds the new values afterwards.
     /// </summary>
-    public async ValueTask<SqlValue[]> ComputeAsync(SqlValue[] old, SqlValue[] shown, StatementRun run)
+    /// <returns>The row, or null if a trigger has skipped it.</returns>
+    public async ValueTask<SqlValue[]?> ComputeAsync(SqlValue[] old, SqlValue[] shown, StatementRun run)
     {
+        if (OldRowPolicies is not null)
+            await OldRowPolicies.CheckAsync(shown, run).ConfigureAwait(false);
         SqlValue[] row = old.AsSpan().ToArray();
         for (int i = 0; i < row.Length; i++)
         {
@@ -52,12 +67,27 @@ internal sealed record RowUpdate(
                 row[i] = value.Evaluate(shown, run);
         }
 
+        if (Triggers?.HasBeforeRow == true && await Triggers.BeforeRowAsync(old, row, run).ConfigureAwait(false) is null)
+            return null;
         Rules.Generate(row, shown, run);
         Rules.CopyToSlots(row, shown);
+        if (Policies is not null)
+            await Policies.CheckAsync(shown, run).ConfigureAwait(false);
         Rules.Check(row, shown, run);
         if (Checks is not null)
             await Checks.CheckAsync(row, shown, run).ConfigureAwait(false);
         return row;
+    }
+
+    /// <summary>Writes locked rows, and queues their AFTER triggers.</summary>
+    public ValueTask WriteAsync(List<ChangedRow> rows, TableWriter writer, StatementRun run) =>
+        Triggers is null ? writer.UpdateAsync(rows, KeepsUniqueKeys) : WriteAsync(rows, writer, Triggers, run);
+
+    private async ValueTask WriteAsync(List<ChangedRow> rows, TableWriter writer, TriggerSet triggers, StatementRun run)
+    {
+        triggers.Watch(run);
+        await writer.UpdateAsync(rows, KeepsUniqueKeys && !triggers.HasBeforeRow).ConfigureAwait(false);
+        await triggers.AfterRowsAsync(rows.ConvertAll(static row => new RowPair(row.Old, row.New)), run).ConfigureAwait(false);
     }
 }
 

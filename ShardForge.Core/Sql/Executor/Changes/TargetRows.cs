@@ -178,6 +178,16 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
         return (lookup.RowOf(key, result.Value, run, seed), false);
     }
 
+    public void RequireUnchanged(SqlValue[] row, StatementRun run) =>
+        RowVersions.RequireUnchanged(KeyOf(row), row[target.ValueSlot].Bytes, run);
+
+    /// <summary>MERGE locks its rows long before it changes them, and the triggers of its other actions may run in between.</summary>
+    public void RequireUnchangedInMerge(List<SqlValue[]> rows, StatementRun run)
+    {
+        for (int i = 0; AreLocked && run.View.IsFrozen && i < rows.Count; i++)
+            RequireUnchanged(rows[i], run);
+    }
+
     public byte[] KeyOf(SqlValue[] row) => row[target.KeySlot].Bytes;
 
     public SqlValue[] ColumnsOf(SqlValue[] row) => target.Table.Storage.Read(KeyOf(row), row[target.ValueSlot].Bytes);

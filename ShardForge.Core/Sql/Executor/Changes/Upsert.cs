@@ -1,5 +1,6 @@
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
@@ -20,7 +21,7 @@ namespace ShardForge.Sql.Executor.Changes;
 /// <para>A row without a conflict in the arbiter indexes is inserted as by a plain INSERT. While it waits for a key of another index, it
 /// holds its keys that come before that one, like PostgreSQL's speculative insertion.</para>
 /// </remarks>
-internal sealed class Upsert(Table table, ConflictAction action, RowConstraints rules, StatementRun run)
+internal sealed class Upsert(Table table, ConflictAction action, RowConstraints rules, TriggerSet? triggers, StatementRun run)
 {
     // The rows that DO UPDATE must not affect again. Once the transaction stages its writes, their sequence numbers tell instead.
     private readonly HashSet<byte[]> _touched = new(ByteOrder.Instance);
@@ -128,7 +129,10 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
             return Keys.ToLock(blocked, RowLockKeep.IfAbsent);
         }
 
+        triggers?.Watch(run);
         _writer.Insert(row);
+        if (triggers is not null)
+            await triggers.AfterRowsAsync([new(Old: null, row.Values)], run).ConfigureAwait(false);
         NoteTouched(row.Key);
         written.Add(row.StatementRow);
         return null;
@@ -194,9 +198,8 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
             return null;
         }
 
-        if (Writes.TryGet(key, out byte[]? own) && !UniqueKeys.IsSame(own, found.Value))
-            throw RowVersions.ChangedByFunction();
-        await _writer.UpdateAsync([new ChangedRow(key, found.Value!, old, updated)], update.KeepsUniqueKeys).ConfigureAwait(false);
+        RowVersions.RequireUnchanged(key, found.Value!, run);
+        await update.WriteAsync([new ChangedRow(key, found.Value!, old, updated)], _writer, run).ConfigureAwait(false);
         NoteTouched(table.Storage.KeyOf(updated));
         written.Add(row.StatementRow);
         return null;

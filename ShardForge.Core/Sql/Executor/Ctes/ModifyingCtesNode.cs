@@ -16,7 +16,8 @@ internal sealed class ModifyingCtesNode(PlanNode main, IReadOnlyList<PlanNode> c
     {
         using StatementMemory.Share memory = run.Memory.Open();
         List<SqlValue[]> rows = await main.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
-        foreach (PlanNode change in changes)
+        // As in PostgreSQL, the CTEs that were not read run in reverse order.
+        foreach (PlanNode change in changes.Reverse())
         {
             await foreach (List<SqlValue[]> _ in change.ReadAsync(run, seed).ConfigureAwait(false))
                 run.Cancellation.ThrowIfCancellationRequested();

@@ -15,8 +15,8 @@ internal static class NullFunctions
         "pg_tablespace_location(oid) text", "pg_relation_filenode(regclass) oid", "pg_relation_filepath(regclass) text",
 
         // Definitions of objects that cannot be created here.
-        "pg_get_ruledef(oid) text", "pg_get_ruledef(oid, bool) text", "pg_get_triggerdef(oid) text",
-        "pg_get_triggerdef(oid, bool) text", "pg_get_partkeydef(oid) text", "pg_get_partition_constraintdef(oid) text",
+        "pg_get_ruledef(oid) text", "pg_get_ruledef(oid, bool) text",
+        "pg_get_partkeydef(oid) text", "pg_get_partition_constraintdef(oid) text",
         "pg_describe_object(oid, oid, int4) text",
         "pg_last_xact_replay_timestamp() timestamptz",
         "pg_xact_commit_timestamp(xid) timestamptz",

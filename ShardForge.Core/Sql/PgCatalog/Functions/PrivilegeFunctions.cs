@@ -39,8 +39,6 @@ internal static class PrivilegeFunctions
             }
         }
 
-        AddConstant(catalog, "row_security_active(oid) bool", Flag(false));
-        AddConstant(catalog, "row_security_active(text) bool", Flag(false));
     }
 
     private static bool HasRole(Role role, Role group, string modes, SecurityImage security) =>

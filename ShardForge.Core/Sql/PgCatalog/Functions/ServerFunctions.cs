@@ -23,6 +23,7 @@ internal static class ServerFunctions
         SizeFunctions.AddTo(catalog);
         CommentRelations.AddTo(catalog);
         ExtendedStatisticsRelations.AddTo(catalog);
+        RowRuleRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);
         WaitingFunctions.AddTo(catalog);
         TransactionFunctions.AddTo(catalog);

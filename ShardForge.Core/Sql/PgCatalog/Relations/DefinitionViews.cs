@@ -22,9 +22,8 @@ internal static class DefinitionViews
             ["tablename"] = static table => Text(table.Name),
             ["hasindexes"] = static table => Flag(table.Table?.Indexes.Count > 0),
             ["hasrules"] = static _ => Flag(false),
-            ["hastriggers"] = static _ => Flag(false),
-            ["rowsecurity"] = static _ => Flag(false),
-        }.With("tableowner", static (table, context) => OwnerOf(table, context)),
+        }.With("hastriggers", RowRuleRelations.HasTriggers).With("rowsecurity", RowRuleRelations.HasRowSecurity)
+            .With("tableowner", static (table, context) => OwnerOf(table, context)),
         ["pg_indexes"] = new SystemRows<RelationEntry>(
             static server => server.Objects.Relations.Where(static relation => relation.Index is not null))
         {

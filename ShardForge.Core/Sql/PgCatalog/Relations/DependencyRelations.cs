@@ -89,7 +89,7 @@ internal static class DependencyRelations
         }
     }
 
-    private static bool IsCreatedLater(Dependent part) => part.Removal is Drop
+    private static bool IsCreatedLater(Dependent part) => part.Removal is Drop or DropRowRule
         || (part is { Removal: Alter { Actions: [DropConstraint constraint] }, Whole.Relation.Table: { } table }
             && table.ForeignKeys.Any(key => key.Name == constraint.Constraint));
 

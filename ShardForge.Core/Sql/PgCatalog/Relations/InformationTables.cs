@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.PgCatalog.Texts;
 using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.Types.Cell;
 
@@ -66,10 +67,10 @@ internal static class InformationTables
             ["table_name"] = static view => Text(view.Name),
             ["view_definition"] = static view => Text(view.View?.Text),
             ["check_option"] = static view => Text(view.View?.CheckOption?.ToUpperInvariant() ?? "NONE"),
-            ["is_trigger_updatable"] = static _ => Word(false),
-            ["is_trigger_deletable"] = static _ => Word(false),
-            ["is_trigger_insertable_into"] = static _ => Word(false),
-        }.InDatabase("table_catalog").With("is_updatable", IsUpdatable).With("is_insertable_into", IsUpdatable),
+        }.With("is_trigger_updatable", RowRuleRelations.HasInsteadOf(TriggerType.Update))
+            .With("is_trigger_deletable", RowRuleRelations.HasInsteadOf(TriggerType.Delete))
+            .With("is_trigger_insertable_into", RowRuleRelations.HasInsteadOf(TriggerType.Insert))
+            .InDatabase("table_catalog").With("is_updatable", IsUpdatable).With("is_insertable_into", IsUpdatable),
     };
 
     public static bool HasRows(RelationEntry relation) => relation.Kind is 'r' or 'v';

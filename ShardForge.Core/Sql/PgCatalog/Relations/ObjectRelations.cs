@@ -48,10 +48,12 @@ internal static class ObjectRelations
             ["relkind"] = static relation => Letter(relation.Kind),
             ["relnatts"] = static relation => Number(relation.Columns.Count),
             ["relchecks"] = static relation => Number(relation.Kind == 'r' ? relation.Table?.Checks.Count ?? 0 : 0),
-            ["relhastriggers"] = static relation => Flag(relation.HasReferences),
             ["relispopulated"] = static relation => Flag(relation.View?.IsPopulated != false),
             ["relreplident"] = static relation => Letter(relation is { Index: null, Table: { } table } ? (char)table.ReplicaIdentity : 'n'),
-        }.With("reltuples", StatisticsRelations.CountRows).With("relpages", StatisticsRelations.CountPages),
+        }.With("reltuples", StatisticsRelations.CountRows).With("relpages", StatisticsRelations.CountPages)
+            .With("relhastriggers", RowRuleRelations.HasTriggers).With("relrowsecurity", RowRuleRelations.HasRowSecurity)
+            .With("relforcerowsecurity",
+                static (relation, context) => Flag(RowRuleRelations.Has(relation, context, static rules => rules.ForcesRowSecurity))),
         ["pg_attribute"] = new SystemRows<ColumnEntry>(
             static server => server.Objects.Relations.SelectMany(static relation => relation.Columns))
         {

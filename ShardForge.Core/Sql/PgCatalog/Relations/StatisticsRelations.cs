@@ -1,3 +1,4 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
@@ -53,6 +54,7 @@ internal static class StatisticsRelations
     private static IEnumerable<Entry> Read(ServerView server) =>
         from relation in server.Objects.Relations
         where relation is { Kind: 'r' or 'm', Table: not null }
+            && !Authorization.HasRowSecurity(server.Catalog, relation.Table.Id, server.User)
         from column in relation.Table!.Columns
         let statistics = Find(relation, server)?.Find(column)
         where statistics is not null && server.Catalog.Security.May(server.User, NamedObject.Of(relation), Privileges.Select, column.Id)

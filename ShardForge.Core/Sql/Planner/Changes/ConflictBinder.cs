@@ -54,7 +54,7 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
         both.Tables.AddRange([target.Names, target.Rename(excluded)]);
         BoundExpression?[] assigned = new ModifyPlanner(plan).BindAssignments(target, clause.Assignments, both);
         BoundExpression? where = clause.UpdateWhere is null ? null : plan.Expressions.BindCondition(clause.UpdateWhere, both, "WHERE");
-        if (target.BindConditions(both) is [_, ..] conditions)
+        if (target.BindConditions(both, isOfScan: false) is [_, ..] conditions)
         {
             VisibleRowValue visible = new(new LogicValue(isAnd: true, conditions), target.ViewName!);
             where = where is null ? visible : new LogicValue(isAnd: true, [visible, where]);
@@ -65,6 +65,9 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
         return new ConflictAction(indexes, excluded, new RowUpdate(table, assigned, rules, checks, where)
         {
             Steps = both.Subqueries.Count == 0 ? null : SubqueryBinder.Apply(new SingleRowNode(), both),
+            Triggers = new TriggerPlanner(plan).BindUpdate(table, assigned),
+            Policies = target.Security?.CheckNew(PolicyCommand.Update),
+            OldRowPolicies = target.Security?.CheckOld(PolicyCommand.Update, "new row"),
         });
     }
 
@@ -85,10 +88,9 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
         BoundExpression[] known = clause.Where is null ? [] : [plan.Expressions.BindCondition(clause.Where, scope, "WHERE")];
         List<TableIndex> found = [.. table.Indexes.Where(index => (index.IsUnique || index.IsDeferrable)
             && new IndexMatch(target.Item, index) is var match && match.HasColumns(keys) && match.HoldsAllRowsOf(known))];
-        return found.Count > 0
-            ? found
-            : throw new SqlException(
-                SqlState.InvalidColumnReference, "there is no unique or exclusion constraint matching the ON CONFLICT specification",
-                    clause.Position);
+        return found.Count > 0 ? found : throw NoArbiter(clause);
     }
+
+    public static SqlException NoArbiter(ConflictClause clause) => new(SqlState.InvalidColumnReference,
+        "there is no unique or exclusion constraint matching the ON CONFLICT specification", clause.Position);
 }

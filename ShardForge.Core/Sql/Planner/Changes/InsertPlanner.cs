@@ -21,6 +21,9 @@ internal sealed class InsertPlanner(PlanContext plan)
     /// <summary>The source rows of COPY or MERGE, which replace the statement's own source.</summary>
     public QueryPlan? CopiedRows { get; init; }
 
+    /// <summary>Whether this is an action of MERGE, which fires the statement triggers itself.</summary>
+    public bool IsOfMerge { get; init; }
+
     public QueryPlan Plan(Insert insert, Scope? outer = null)
     {
         Scope around = _changes.CreateScope(insert.With, outer);
@@ -56,9 +59,18 @@ internal sealed class InsertPlanner(PlanContext plan)
         // Such a default must also run before the next VALUES row draws its number, so the numbers cannot be drawn in a batch.
         if (defaults.Subqueries.Count > 0 && source is NumberedValuesNode numbered)
             source = numbered.Inputs[0];
-        (RowConstraints rules, AsyncChecks? checks) = _changes.BindRules(table, target.Item.Names);
         Scope scope = new(around);
         scope.Tables.Add(target.Names);
+        if (target.HasTriggersInstead)
+        {
+            return insert.OnConflict is { Constraint: not null } or { Keys.Count: > 0 } or { Assignments: not null }
+                ? throw ConflictBinder.NoArbiter(insert.OnConflict)
+                : _changes.PlanInstead(target, TriggerType.Insert, SubqueryBinder.Apply(source, defaults), values, insert.Returning, scope);
+        }
+
+        (RowConstraints rules, AsyncChecks? checks) = _changes.BindRules(table, target.Item.Names);
+        target.Security?.IsRead = insert.OnConflict is { Constraint: not null } or { Keys.Count: > 0 };
+        target.Security?.NoteReads(target, scope, where: null, [], insert.Returning);
         InsertNode node = new InsertNode
         {
             Source = SubqueryBinder.Apply(source, defaults),
@@ -69,11 +81,14 @@ internal sealed class InsertPlanner(PlanContext plan)
             Sequences = [.. table.Columns.Select(column => column.SequenceId is { } id ? plan.Catalog.GetSequence(id) : null)],
             Rules = rules,
             Checks = checks,
+            Triggers = new TriggerPlanner(plan).Bind(table, TriggerType.Insert),
+            Policies = target.Security?.CheckNew(PolicyCommand.Insert),
             OnConflict = insert.OnConflict is null ? null : new ConflictBinder(plan, insert.OnConflict, target, scope).Bind(rules, checks),
         };
         plan.NeedsLocks |= node.NeedsLocks;
         target.Names.Inserted = new InsertedRows(node.OnConflict?.Excluded);
-        return _changes.AddReturning(target.Finish(node, hasNewRows: true), insert.Returning, scope);
+        PlanNode change = IsOfMerge ? node : TriggerPlanner.Around(node, node.Triggers, node.OnConflict?.Update?.Triggers);
+        return _changes.AddReturning(target.Finish(change, hasNewRows: true), insert.Returning, scope);
     }
 
     private int[] BindColumns(ModifyTarget table, Insert insert)

@@ -56,6 +56,7 @@ internal sealed class LockingClauses(IReadOnlyList<(TableItem Item, RowLock Lock
         {
             item.KeepEntries(plan.Layout);
             plan.AddTarget(item.Table.Id, TableLockMode.RowShare);
+            RowSecurityPlanner.For(plan, item)?.Restrict(PolicyCommand.Update);
         }
 
         return new LockingClauses(locked);

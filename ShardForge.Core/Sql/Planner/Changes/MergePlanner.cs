@@ -1,9 +1,11 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Joins;
@@ -18,6 +20,7 @@ namespace ShardForge.Sql.Planner.Changes;
 internal sealed class MergePlanner(PlanContext plan, Merge merge)
 {
     private readonly ModifyPlanner _changes = new(plan);
+    private TriggerSet? _onUpdate, _onDelete;
 
     public QueryPlan Plan()
     {
@@ -41,6 +44,9 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         List<BoundExpression> on = Conjunction.Split(plan.Expressions.BindCondition(merge.On, matched, "JOIN/ON"));
         plan.Subqueries.ConditionSubqueries.MoveFrom(matched);
 
+        target.Security?.NoteReads(target, matched, where: null, [], []);
+        TriggerSet?[] triggers = BindTriggers(target.Item.Table);
+
         List<MergeStep> steps = [];
         foreach (MergeBranch branch in merge.Branches)
         {
@@ -49,12 +55,31 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
             steps.Add(Bind(branch, target, branch.IsMatched ? matched : unmatched));
         }
 
+        if (target.Names.Columns.Any(static column => column.IsNamed))
+            target.Security?.Restrict(PolicyCommand.Select);
         JoinItem joined = merge.Branches.All(static branch => branch.IsMatched)
             ? new JoinedItem([source, target.Item], on) : new OuterJoinItem(source, target.Item, on);
         PlanNode rows = joined.Plan(plan, [], RowGoal.All).Node;
         RowRecheck recheck = new RecheckPlanner(plan, [target.Item]).Plan([], on, []);
         plan.NeedsLocks = true;
-        return new QueryPlan(new MergeNode(rows, RecheckPlanner.Describe(target.Item), recheck, steps), [], IsCorrelated: false);
+        MergeNode node = new(rows, RecheckPlanner.Describe(target.Item), recheck, steps)
+        {
+            KeepsOrder = Array.Exists(triggers, static set => set is { HasBeforeRow: true } or { HasAfterRow: true }),
+        };
+        return new QueryPlan(TriggerPlanner.Around(node, triggers), [], IsCorrelated: false);
+    }
+
+    /// <summary>Binds the triggers of the operations that any branch names. UPDATE OF counts the columns of all branches.</summary>
+    private TriggerSet?[] BindTriggers(Table table)
+    {
+        TriggerPlanner triggers = new(plan);
+        string[] assigned = [.. merge.Branches.Select(static branch => branch.Action).OfType<MergeUpdate>()
+            .SelectMany(static update => update.Assignments).SelectMany(static each => each.Targets).Select(static each => each.Column)];
+        _onUpdate = assigned.Length == 0 ? null
+            : triggers.Bind(table, TriggerType.Update, ordinal => assigned.Contains(table.Columns[ordinal].Name, StringComparer.Ordinal));
+        _onDelete = merge.Branches.Any(static branch => branch.Action is MergeDelete) ? triggers.Bind(table, TriggerType.Delete) : null;
+        bool inserts = merge.Branches.Any(static branch => branch.Action is MergeInsert);
+        return [inserts ? triggers.Bind(table, TriggerType.Insert) : null, _onUpdate, _onDelete];
     }
 
     private MergeStep Bind(MergeBranch branch, ModifyTarget target, Scope scope)
@@ -64,7 +89,11 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         PlanNode choice = new FilterNode(SubqueryBinder.Apply(rows, scope), condition);
         PlanNode? change = branch.Action switch
         {
-            MergeDelete => new DeleteNode(new TargetRows(rows, RecheckPlanner.Describe(item), recheck: null)),
+            MergeDelete => new DeleteNode(new TargetRows(rows, RecheckPlanner.Describe(item), recheck: null))
+            {
+                Triggers = _onDelete,
+                Policies = target.Security?.CheckOld(PolicyCommand.Delete, "target row"),
+            },
             MergeUpdate update => BindUpdate(update, target, rows, scope),
             MergeInsert insert => BindInsert(insert, target, rows, scope),
             _ => null,
@@ -79,7 +108,12 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         (RowConstraints rules, AsyncChecks? checks) = _changes.BindRules(item.Table, item.Names);
         return new UpdateNode(
             new TargetRows(rows, RecheckPlanner.Describe(item), recheck: null),
-            new RowUpdate(item.Table, values, rules, checks, Condition: null));
+            new RowUpdate(item.Table, values, rules, checks, Condition: null)
+            {
+                Triggers = _onUpdate,
+                Policies = target.Security?.CheckNew(PolicyCommand.Update),
+                OldRowPolicies = target.Security?.CheckOld(PolicyCommand.Update, "target row"),
+            });
     }
 
     private PlanNode BindInsert(MergeInsert action, ModifyTarget target, PlanNode rows, Scope scope)
@@ -100,6 +134,7 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         };
         OutputColumn[] given = [.. values.Where(static value => value is not DefaultValue)
             .Select(value => new OutputColumn("value", plan.Expressions.Bind(value, scope)))];
-        return new InsertPlanner(plan) { CopiedRows = new QueryPlan(rows, given, IsCorrelated: false) }.Plan(insert).Node;
+        return new InsertPlanner(plan) { CopiedRows = new QueryPlan(rows, given, IsCorrelated: false), IsOfMerge = true }
+            .Plan(insert).Node;
     }
 }

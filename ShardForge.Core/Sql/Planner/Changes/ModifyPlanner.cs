@@ -6,6 +6,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Rows.Locks;
@@ -27,17 +28,26 @@ internal sealed class ModifyPlanner(PlanContext plan)
         ModifyTarget named = BindTarget(update.Table, scope, Privileges.Update);
         TableItem target = named.Item;
         List<BoundExpression> conditions = named.BindConditions(scope);
-        List<JoinItem> items = [target, .. new FromBinder(plan).Bind(update.From, scope, conditions)];
+        List<JoinItem> items = [named.Rows, .. new FromBinder(plan).Bind(update.From, scope, conditions)];
+        named.Security?.NoteReads(named, scope, update.Where, update.Assignments, update.Returning);
+        named.Security?.Restrict(PolicyCommand.Update);
         PlanNode source = PlanSource(named, items, update.Where, conditions, scope);
         BoundExpression?[] values = BindAssignments(named, update.Assignments, scope);
         named.RequireStoredColumns();
+        if (named.HasTriggersInstead)
+            return PlanInstead(named, TriggerType.Update, SubqueryBinder.Apply(source, scope), values, update.Returning, scope);
         RowRecheck recheck = new RecheckPlanner(plan, [target]).Plan(items, conditions, [.. scope.Subqueries]);
         TargetRows found = new(SubqueryBinder.Apply(source, scope), RecheckPlanner.Describe(target), recheck)
         {
             Cursor = (update.Where as CurrentRowOf)?.Cursor,
         };
         (RowConstraints rules, AsyncChecks? checks) = BindRules(target.Table, target.Names);
-        PlanNode node = new UpdateNode(found, new RowUpdate(target.Table, values, rules, checks, Condition: null));
+        TriggerSet? triggers = new TriggerPlanner(plan).BindUpdate(target.Table, values);
+        PlanNode node = TriggerPlanner.Around(new UpdateNode(found, new RowUpdate(target.Table, values, rules, checks, Condition: null)
+        {
+            Triggers = triggers,
+            Policies = named.Security?.CheckNew(PolicyCommand.Update),
+        }), triggers);
         return AddReturning(named.Finish(node, hasNewRows: true), update.Returning, scope);
     }
 
@@ -47,13 +57,29 @@ internal sealed class ModifyPlanner(PlanContext plan)
         ModifyTarget named = BindTarget(delete.Table, scope, Privileges.Delete);
         TableItem target = named.Item;
         List<BoundExpression> conditions = named.BindConditions(scope);
-        List<JoinItem> items = [target, .. new FromBinder(plan).Bind(delete.Using, scope, conditions)];
+        List<JoinItem> items = [named.Rows, .. new FromBinder(plan).Bind(delete.Using, scope, conditions)];
+        named.Security?.NoteReads(named, scope, delete.Where, [], delete.Returning);
+        named.Security?.Restrict(PolicyCommand.Delete);
         PlanNode source = PlanSource(named, items, delete.Where, conditions, scope);
         named.RequireStoredColumns();
+        if (named.HasTriggersInstead)
+            return PlanInstead(named, TriggerType.Delete, source, [], delete.Returning, scope);
         RowRecheck recheck = new RecheckPlanner(plan, [target]).Plan(items, conditions, []);
         DeleteNode node = new(
-            new TargetRows(source, RecheckPlanner.Describe(target), recheck) { Cursor = (delete.Where as CurrentRowOf)?.Cursor });
-        return AddReturning(named.Finish(node, hasNewRows: false), delete.Returning, scope);
+            new TargetRows(source, RecheckPlanner.Describe(target), recheck) { Cursor = (delete.Where as CurrentRowOf)?.Cursor })
+        {
+            Triggers = new TriggerPlanner(plan).Bind(target.Table, TriggerType.Delete),
+        };
+        return AddReturning(named.Finish(TriggerPlanner.Around(node, node.Triggers), hasNewRows: false), delete.Returning, scope);
+    }
+
+    /// <summary>Plans a change of a view by its INSTEAD OF triggers. <paramref name="source"/> has the old rows, or the new ones.</summary>
+    public QueryPlan PlanInstead(ModifyTarget target, TriggerType operation, PlanNode source, IReadOnlyList<BoundExpression?> values,
+        IReadOnlyList<SelectItem> returning, Scope scope)
+    {
+        TriggerSet triggers = new TriggerPlanner(plan).Bind(target.Item.Table, operation, ordinal => values[ordinal] is not null)!;
+        PlanNode node = TriggerPlanner.Around(new InsteadOfNode(source, triggers, operation, target.Item.Names, values), triggers);
+        return AddReturning(target.Finish(node, hasNewRows: operation != TriggerType.Delete), returning, scope);
     }
 
     /// <summary>

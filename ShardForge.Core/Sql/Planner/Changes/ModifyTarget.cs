@@ -27,22 +27,33 @@ internal sealed class ModifyTarget
     // Set only if the target is a view: the view's definition, and the relation that it selects from.
     private readonly View? _view;
     private readonly ModifyTarget? _inner;
+    private readonly DerivedItem? _rows;
 
     public ModifyTarget(PlanContext plan, NamedTable source, Privileges needed)
     {
         _plan = plan;
+        new TriggerPlanner(plan).RefuseTransition(source.Name);
         _view = plan.FindView(source.Name);
         if (_view is null)
         {
             Item = new RelationBinder(plan).BindTable(source, needed);
             Names = Item.Names;
+            Security = RowSecurityPlanner.For(plan, Item);
             return;
         }
 
         Names = ViewExpander.BindNames(plan, _view, source, needed);
+        if (new TriggerPlanner(plan).FindStandIn(_view, needed) is { } standIn)
+        {
+            (Item, HasTriggersInstead) = (new TableItem(standIn, Names), true);
+            _rows = needed.HasFlag(Privileges.Insert) ? null : ReadAll(_view);
+            _view = null;
+            return;
+        }
+
         SelectBody select = FindSimple(_view) ?? throw NotUpdatable(_view);
         _inner = Inside(() => new ModifyTarget(plan, (NamedTable)select.From[0], needed));
-        Item = _inner.Item;
+        (Item, HasTriggersInstead, _rows, Security) = (_inner.Item, _inner.HasTriggersInstead, _inner._rows, _inner.Security);
         foreach ((ScopeColumn column, OutputColumn shown) in Names.Columns.Zip(Inside(() => BindItems(select))))
             column.Original = shown.Value is SlotValue slot
                 ? _inner.Names.Columns.FirstOrDefault(each => each.UsedSlot == slot.Slot) : null;
@@ -53,7 +64,16 @@ internal sealed class ModifyTarget
     /// <summary>The columns as the statement sees them.</summary>
     public ScopeTable Names { get; }
 
-    public bool IsView => _view is not null;
+    /// <summary>Whether <see cref="Item"/> only stands for a view that is changed by its INSTEAD OF triggers.</summary>
+    public bool HasTriggersInstead { get; }
+
+    /// <summary>Where UPDATE and DELETE find their rows.</summary>
+    public JoinItem Rows => _rows ?? (JoinItem)Item;
+
+    /// <summary>The table's row-level security, or null if none applies.</summary>
+    public RowSecurityPlanner? Security { get; }
+
+    public bool IsView => _view is not null || HasTriggersInstead;
 
     public string? ViewName => _view?.Name;
 
@@ -88,6 +108,15 @@ internal sealed class ModifyTarget
     {
         Hint = "Only views that select from a single table or view, without grouping, DISTINCT, WITH or LIMIT, are updatable.",
     };
+
+    // A trigger gets every column, so each needs a slot.
+    private DerivedItem ReadAll(View view)
+    {
+        foreach (ScopeColumn column in Names.Columns)
+            _ = column.Slot;
+        QueryPlan query = _plan.BindStoredText(() => ViewExpander.Plan(_plan, view));
+        return new DerivedItem(query with { Columns = [.. query.Columns.Take(view.Columns.Count)] }, Names);
+    }
 
     private T Inside<T>(Func<T> bind) => _plan.BindStoredText(() => _plan.BindInside(_view!, bind));
 
@@ -128,16 +157,27 @@ internal sealed class ModifyTarget
                 $"cannot change column \"{column.Name}\", which is not stored")
             { Detail = NotStored };
         Authorization.CheckColumn(_plan, _view?.Id ?? Item.Table.Id, _view is null ? Item.Table.Columns[place].Id : place + 1, wanted);
-        if (_view is null && wanted == Privileges.Update && Authorization.FindIndexDenial(
+        if (!IsView && wanted == Privileges.Update && Authorization.FindIndexDenial(
             _plan.Evaluation, Item.Table, Item.Table.Indexes.Where(index => index.DependsOn(Item.Table.Columns[place]))) is { } denial)
             throw denial;
         return _view is null ? place : Inside(() => _inner!.Find(column.Original!, wanted));
     }
 
     /// <summary>Binds the WHERE conditions of the views, innermost first. Their subqueries are added to <paramref name="scope"/>.</summary>
-    public List<BoundExpression> BindConditions(Scope scope) => _view is null ? []
-        : _view.Has("security_barrier") ? throw SqlException.NotSupported("Changing rows through a view with security_barrier")
-        : [.. _inner!.BindConditions(scope), .. BindCondition(scope) is { } own ? Conjunction.Split(own) : []];
+    /// <remarks>In a scan, the conditions up to a security barrier are not returned, but become a barrier of <see cref="Item"/>.</remarks>
+    public List<BoundExpression> BindConditions(Scope scope, bool isOfScan = true)
+    {
+        if (_view is null)
+            return [];
+        List<BoundExpression> conditions =
+            [.. _inner!.BindConditions(scope, isOfScan), .. BindCondition(scope) is { } own ? Conjunction.Split(own) : []];
+        if (!isOfScan || !_view.Has("security_barrier") || conditions.Count == 0)
+            return conditions;
+        if (HasTriggersInstead)
+            throw SqlException.NotSupported("A security barrier over a view with triggers");
+        Item.Barriers.Add(conditions);
+        return [];
+    }
 
     private BoundExpression? BindCondition(Scope around)
     {

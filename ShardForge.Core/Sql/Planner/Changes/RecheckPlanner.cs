@@ -21,6 +21,8 @@ internal sealed class RecheckPlanner(PlanContext plan, IReadOnlyList<TableItem> 
     /// <param name="later">See <see cref="RowRecheck"/>.</param>
     public RowRecheck Plan(IReadOnlyList<JoinItem> items, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<Subquery> later)
     {
+        foreach (List<BoundExpression> barrier in locked.SelectMany(static item => item.Barriers))
+            Add(barrier, nullable: null);
         foreach (JoinItem item in items)
             Visit(item);
         Add(conditions, nullable: null);

@@ -24,6 +24,17 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
 
     public int ValueSlot { get; private set; } = -1;
 
+    /// <summary>
+    /// The conditions of row-level security, and then those of each security barrier view. Each list hides rows from the later ones, and
+    /// from the conditions of the statement.
+    /// </summary>
+    public List<List<BoundExpression>> Barriers { get; private init; } = [];
+
+    public override bool HasSideEffects => Barriers.Exists(static barrier => barrier.Exists(VolatilityCheck.IsVolatile));
+
+    public TableItem WithoutLastBarrier() =>
+        new(Table, Names) { KeySlot = KeySlot, ValueSlot = ValueSlot, _tables = _tables, Barriers = Barriers[..^1] };
+
     /// <summary>Adds hidden slots for each row's storage key and stored value, which are needed to lock or modify the row.</summary>
     public void KeepEntries(RowLayout layout)
     {
@@ -47,7 +58,7 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
         ?.Read(table: null, isStored: true) ?? (BoundExpression)new ConstantValue(SqlTypes.Xid, SqlValue.Null);
 
     public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
-        new AccessPlanner(plan, this).Choose(conditions, goal.Order);
+        Barriers.Count > 0 ? SecuredScan.Plan(plan, this, conditions, goal) : new AccessPlanner(plan, this).Choose(conditions, goal.Order);
 
     /// <summary>
     /// Estimates the row count as at least 10, because a table that was nearly empty a moment ago is probably being filled.

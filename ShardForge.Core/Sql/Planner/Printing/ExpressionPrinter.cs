@@ -22,6 +22,9 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     /// <summary>The calls that were bound as steps before the expression.</summary>
     public IReadOnlyList<Subquery> Steps { get; init; } = [];
 
+    /// <summary>Names the columns and whole rows of a condition with several rows, and returns null for anything else.</summary>
+    public Func<BoundExpression, string?>? NameOfRowPart { get; init; }
+
     /// <summary>Prints an expression. If it has an unsupported part, the equivalent stored text is returned instead.</summary>
     public string Print(BoundExpression expression, string stored)
     {
@@ -37,6 +40,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
 
     private string Print(BoundExpression expression) => StackGuard.Descend(expression) switch
     {
+        _ when NameOfRowPart?.Invoke(expression) is { } name => name,
         ConstantValue constant => PrintConstant(constant),
         SlotValue slot when Steps.FirstOrDefault(each => each.Slot == slot.Slot) is { } step =>
             step.Query.Node is SequenceNode or TransactionCallNode
@@ -48,6 +52,8 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         FunctionValue { Function.Schema: { } schema } call when SymbolOf(call) is null =>
             $"{SearchPaths.Qualify(schema, call.Function.Name, context)}({PrintAll(call.Operands)})",
         FieldValue part => $"({Print(part.Operands[0])}).{Identifiers.Quote(part.Name)}",
+        RowValue { Written: null, Type.IsUserDefined: true, Operands: [SlotValue, ..] } =>
+            throw SqlException.NotSupported("The text of a row"),
         RowValue row => $"ROW({PrintAll(row.Operands)})",
         SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
         ContextValue value => PrintContext(value),

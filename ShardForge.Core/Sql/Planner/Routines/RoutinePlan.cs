@@ -33,7 +33,8 @@ internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, Boun
     /// <summary>Returns the cache key, which is equal for calls that can share a plan.</summary>
     public static string KeyOf(RoutineInstance instance, EvaluationContext context) => string.Join('\0',
         [instance.Routine.Id, context.Server?.User.Oid, context.TimeZone.Name, context.DateOrder, context.IntervalStyle,
-            context.DisabledFastPaths, context.TemporarySchema, .. instance.Inputs.Append(instance.Result).Select(ShapeOf),
+            context.DisabledFastPaths, context.TemporarySchema, context.Server?.Session.Settings.View.RefusesRowSecurity,
+            .. instance.Inputs.Append(instance.Result).Select(ShapeOf),
             .. context.SearchPath]);
 
     private static string ShapeOf(SqlType type) => StackGuard.Descend(type.Element ?? type) is { IsUserDefined: false, Fields: { } fields }

@@ -62,6 +62,8 @@ internal sealed class CatalogBuilder
             Defined = defined,
             Tables = With(_old.Tables, tables, id => BuildTable(id, defined.Types)),
             Views = With(_old.Views, IdsIn(SystemTables.Views), id => RowsOf(SystemTables.Views, id).Select(View.FromRow).FirstOrDefault()),
+            Rules = With(_old.Rules, IdsIn(RowRuleTable.Table),
+                id => RowsOf(RowRuleTable.Table, id).Select(RowRuleTable.FromRow).FirstOrDefault()),
             Sequences = With(_old.Sequences, IdsIn(SystemTables.Sequences),
                 id => RowsOf(SystemTables.Sequences, id).Select(row => ToSequence(row, _old.Database)).FirstOrDefault()),
         };

@@ -17,6 +17,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
 {
     private readonly Dictionary<long, Table?> _tables = [];
     private readonly Dictionary<long, Sequence?> _sequences = [];
+    private readonly Dictionary<long, RowRules> _rules = [];
     private long _nextId = catalog.NextId;
 
     /// <summary>The role that owns new objects, or null for the administrator.</summary>
@@ -248,6 +249,32 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         Put(CatalogRows.Of(view));
     }
 
+    /// <summary>Returns a relation's triggers and policies with this change applied.</summary>
+    public RowRules RulesOf(long relation) => _rules.GetValueOrDefault(relation) ?? catalog.FindRules(relation) ?? new RowRules(relation);
+
+    public void Put(RowRules rules)
+    {
+        RowRules old = RulesOf(rules.Relation);
+        if (old.IsEmpty && rules.IsEmpty)
+            return;
+        foreach (long dropped in old.All.Select(static rule => rule.Id).Except(rules.All.Select(static rule => rule.Id)))
+            DeleteComments(catalog.Defined.CommentsOn(Oids.Of(dropped)).Keys);
+        _rules[rules.Relation] = rules;
+        ChangedRelations.Add(rules.Relation);
+        Put(RowRuleTable.RowOf(rules), isKept: !rules.IsEmpty);
+    }
+
+    // A constraint trigger also goes with the table that it names in FROM.
+    private void ForgetRules(long relation)
+    {
+        Put(new RowRules(relation));
+        foreach (RowRules rules in catalog.Links.UsersOf(relation).Select(RulesOf))
+        {
+            if (rules.Triggers.Any(trigger => trigger.Referenced == relation))
+                Put(rules with { Triggers = [.. rules.Triggers.Where(trigger => trigger.Referenced != relation)] });
+        }
+    }
+
     public void Delete(View view)
     {
         store.Put(CatalogRows.Of(view).Key, null);
@@ -399,6 +426,8 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     /// <summary>Deletes the owner, privileges and comments of a dropped object.</summary>
     public void Forget(uint oid)
     {
+        if (catalog.FindTable(Oids.IdOf(oid)) is not null || catalog.FindView(Oids.IdOf(oid)) is not null)
+            ForgetRules(Oids.IdOf(oid));
         if (catalog.Security.OwnerOf(oid) != Role.Administrator.Oid)
             SetOwner(oid, SecurityImage.Empty.OwnerOf(oid));
         foreach (int column in catalog.Security.ColumnGrantsOn(oid).Keys)

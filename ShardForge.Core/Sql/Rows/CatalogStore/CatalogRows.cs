@@ -14,6 +14,7 @@ internal static class CatalogRows
     public static IReadOnlyList<PlacedRange> Ranges { get; } =
         [
             SystemTables.Everything, SecurityTables.Everything, SystemTables.RangeOf(ObjectTables.All[0].Id, ObjectTables.All[^1].Id),
+            SystemTables.RangeOf(RowRuleTable.Table.Id, RowRuleTable.Table.Id),
             SystemTables.RangeOf(TextSearchTables.Objects.Id, TextSearchTables.Objects.Id),
             DatabaseTables.Everything,
         ];
@@ -36,7 +37,7 @@ internal static class CatalogRows
         ReadOnlySpan<byte> bytes = NamespaceKey.BytesOf(key);
         long table = KeyEncoding.ReadInteger(ref bytes);
         KeyEncoding.ReadInteger(ref bytes);
-        return (table >= SystemTables.Tables.Id && table <= SystemTables.Views.Id)
+        return (table >= SystemTables.Tables.Id && table <= SystemTables.Views.Id) || table == RowRuleTable.Table.Id
             || (table >= ObjectTables.Types.Id && table <= ObjectTables.Extensions.Id) ? KeyEncoding.ReadInteger(ref bytes) : null;
     }
 

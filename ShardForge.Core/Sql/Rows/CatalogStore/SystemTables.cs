@@ -24,6 +24,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// 30 to 34        roles, privileges see SecurityTables
 /// 40 to 44        types, routines   see ObjectTables
 /// 50 row traces   (key of a row)    see RowTrace
+/// 65 row rules    (relation)        see RowRuleTable
 /// 70 text search                    see TextSearchTables
 /// 85 to 88        databases         see DatabaseTables, AdvisoryRows
 /// 95 to 97        transaction ids   see TransactionIdRows

@@ -95,6 +95,13 @@ internal static class RowVersions
         Detail = cause.Message,
     };
 
+    /// <summary>Fails if a trigger has changed a row since the statement has read and locked it.</summary>
+    public static void RequireUnchanged(byte[] key, byte[] stored, IWriteRun run)
+    {
+        if (run.Transaction.Transaction.Writes.TryGet(key, out byte[]? own) && !UniqueKeys.IsSame(own, stored))
+            throw ChangedByFunction();
+    }
+
     public static SqlException ChangedByFunction() =>
         new(SqlState.TriggeredDataChangeViolation,
             "tuple to be modified was already modified by an operation triggered by the current command");

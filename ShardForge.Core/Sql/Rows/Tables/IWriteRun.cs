@@ -31,7 +31,7 @@ internal interface IWriteRun
 /// <summary>Learns of each row that a statement changes, in order to check foreign keys and deferrable constraints at its end.</summary>
 internal interface IRowObserver
 {
-    void NoteInsert(Table table, SqlValue[] row);
+    void NoteInsert(Table table, SqlValue[] row, TransactionStore store);
 
     void NoteDelete(Table table, SqlValue[] row, TransactionStore store);
 

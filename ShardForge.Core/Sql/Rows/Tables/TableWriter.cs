@@ -69,7 +69,7 @@ internal sealed class TableWriter
     public void Insert(NewRow row)
     {
         Usage?.Inserted += 1;
-        _run.Observer?.NoteInsert(_table, row.Values);
+        _run.Observer?.NoteInsert(_table, row.Values, _store);
         if (_leavesTraces)
             RowTraces.Enter(_store.Transaction, row.Key);
         PutRow(row.Key, row.Values);

@@ -19,5 +19,8 @@ internal interface IStatementAccess
     /// <summary>Whether the statement may read a table after it has written to it, and so must not see its own writes.</summary>
     bool ReadsWhileWriting { get; }
 
+    /// <summary>Whether the statement must keep its snapshot while it and its triggers write, and changes no row twice.</summary>
+    bool KeepsSnapshot { get; }
+
     FastPaths FastPaths { get; }
 }

@@ -61,10 +61,10 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     /// <summary>Returns the view in which a plan runs, which is frozen if the plan reads while it writes.</summary>
     public IRowStore ViewFor(IStatementAccess plan)
     {
-        if (!plan.ReadsWhileWriting)
+        if (!plan.ReadsWhileWriting && !plan.KeepsSnapshot)
             return this;
         StoreView view = Copy(Own);
-        view._meetsOwnRows = plan.Targets.Count > 1 && plan.Targets.Distinct().Count() < plan.Targets.Count;
+        view._meetsOwnRows = plan.ReadsWhileWriting && plan.Targets.Count > 1 && plan.Targets.Distinct().Count() < plan.Targets.Count;
         return view;
     }
 

@@ -81,8 +81,8 @@ internal sealed class CopyLoader
 
             await InsertBatchAsync(parser, run).ConfigureAwait(false);
 
-            // Foreign keys are checked after each batch to bound memory, unless a row may reference a later row of the same table.
-            if (!hasMore || !_refersToItself)
+            // Foreign keys are checked after each batch to bound memory, unless a row may reference a later row, or triggers fire.
+            if (!hasMore || !(_refersToItself || Plan.FiresTriggers))
                 await run.References!.CompleteAsync(run).ConfigureAwait(false);
         }
 
@@ -128,7 +128,8 @@ internal sealed class CopyLoader
 
     private async ValueTask InsertBatchAsync(RowParser parser, StatementRun run)
     {
-        if (_source.Rows.Count == 0)
+        // Statement triggers fire even without a row.
+        if (_source.Rows.Count == 0 && !Plan.FiresTriggers)
             return;
         try
         {

@@ -1,7 +1,11 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
@@ -37,7 +41,9 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
             };
         }
 
-        if (copy.Table is { } name && plan.FindView(name) is not null)
+        Table? standIn = copy is { IsFrom: true, Table: { } target } && plan.FindView(target) is { } view
+            ? new TriggerPlanner(plan).FindStandIn(view, Privileges.Insert) : null;
+        if (standIn is null && copy.Table is { } name && plan.FindView(name) is not null)
         {
             throw new SqlException(SqlState.WrongObjectType, $"cannot copy {(copy.IsFrom ? "to" : "from")} view \"{name.Name}\"")
             {
@@ -45,7 +51,7 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
             };
         }
 
-        Table? table = copy.Table is null ? null : plan.GetTable(copy.Table with { Position = 0 });
+        Table? table = copy.Table is null ? null : standIn ?? plan.GetTable(copy.Table with { Position = 0 });
         long count = copy.IsFrom ? await LoadAsync(table!, cancellationToken).ConfigureAwait(false)
             : await SendAsync(table, cancellationToken).ConfigureAwait(false);
         return new StatementResult { Tag = "COPY", ChangedCount = count };
@@ -56,6 +62,14 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         Column[] columns = FindColumns(table);
         string[] names = Array.ConvertAll(columns, static column => column.Name);
         CopyLoader loader = new(copy, table, columns, _options, plan);
+        if (Authorization.HasRowSecurity(plan.Catalog, table.Id, plan.Evaluation.Server!.User))
+        {
+            throw new SqlException(SqlState.FeatureNotSupported, "COPY FROM not supported with row-level security")
+            {
+                Hint = "Use INSERT statements instead.",
+            };
+        }
+
         session.Transaction.RequireWritable("COPY FROM", plan.Catalog, plan.Targets);
         await store.LockTablesAsync(loader.Plan, cancellationToken).ConfigureAwait(false);
         RowParser parser = _options.IsBinary

@@ -25,8 +25,8 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
     private readonly StatementResult[]? _counts = plan.Rows.Columns.Count > 0 || !plan.IsChange ? null
         : [new() { Tag = plan.Tag, ChangedCount = 0 }, new() { Tag = plan.Tag, ChangedCount = 1 }];
 
-    private readonly bool _hasReferences = plan.IsChange
-        && plan.Catalog.GetReferences(((IRowChange)plan.Rows.Node).Table) is not { Outgoing: [], Incoming: [], Deferrable: [] };
+    private readonly bool _hasReferences = plan.FiresTriggers || (plan.IsChange
+        && plan.Catalog.GetReferences(((IRowChange)plan.Rows.Node).Table) is not { Outgoing: [], Incoming: [], Deferrable: [] });
 
     // A parent that is referenced by another key than its primary key is looked up in the snapshot. So are deferrable keys,
     // and the duplicates in an index whose entries are outdated.
@@ -191,7 +191,9 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
     {
         script.PreparedDescription?.RequireSame(ResultRows.Describe(plan));
         ForeignKeyQueue? references = _hasReferences ? new(plan.Catalog, store.Deferred) : null;
-        StatementRun run = session.CreateRun(plan, script, store, session.CreateContext(plan.Catalog), references, script.Cancellation);
+        EvaluationContext context = session.CreateContext(plan.Catalog);
+        StatementRun run = session.CreateRun(
+            plan, script, store, _hasReferences ? context.WithCancellation(script.Cancellation) : context, references, script.Cancellation);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
         SqlValue[]? row = await _change.ChangeOneAsync(run, new SqlValue[plan.Width], hasSnapshot).ConfigureAwait(false);
         StatementResult result = _counts?[row is null ? 0 : 1] ?? Show(row, run);

@@ -110,7 +110,7 @@ internal sealed class AlterParser(Grammar grammar)
     private AlterAction ParseTableAction()
     {
         int position = _tokens.Position;
-        if ((ParseCommonAction() ?? _grammar.TableSettings.TryParseAction(position)) is { } common)
+        if ((ParseCommonAction() ?? _grammar.TableSettings.TryParseAction(position) ?? _grammar.RowRules.TryParseAction()) is { } common)
             return common;
         if (_tokens.Accept("add"))
             return ParseAdd(position);

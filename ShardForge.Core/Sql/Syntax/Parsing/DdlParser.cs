@@ -74,7 +74,8 @@ internal sealed class DdlParser(Grammar grammar)
             case "role" or "user" or "group":
                 bool isUser = _tokens.Take().Text == "user";
                 DefineRole role = _grammar.Sessions.ParseRole(position, isNew: true);
-                return isUser ? role with { Options = [new OptionItem(position, "login", null), .. role.Options] } : role;
+                return isUser && !role.Options.Any(static each => each.Name is "login" or "nologin")
+                    ? role with { Options = [new OptionItem(position, "login", null), .. role.Options] } : role;
             default:
                 throw Unsupported("CREATE");
         }

@@ -47,6 +47,8 @@ internal sealed class Grammar
 
     public GrantParser Grants => field ??= new GrantParser(this);
 
+    public RowRuleParser RowRules => field ??= new RowRuleParser(this);
+
     public TreeHeight Height { get; } = new(SqlParser.NestingMax);
 
     public OptionParser Options { get; }

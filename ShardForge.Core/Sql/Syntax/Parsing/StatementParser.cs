@@ -68,6 +68,7 @@ internal sealed class StatementParser(Grammar grammar)
             "create" or "alter" or "drop" when _tokens.Peek().Is("statistics") => _grammar.TableSettings.ParseStatistics(),
             "comment" when _tokens.Peek(2).Is("statistics") => _grammar.TableSettings.ParseStatistics(),
             "copy" => _grammar.Changes.ParseCopy(),
+            "create" or "alter" or "drop" when RowRuleParser.IsNext(_tokens) => _grammar.RowRules.Parse(),
             "create" => _grammar.Definitions.ParseCreate(),
             "reindex" => _grammar.Alterations.ParseReindex(),
             "alter" => _grammar.Alterations.Parse(),
@@ -203,6 +204,13 @@ internal sealed class StatementParser(Grammar grammar)
             name = path.Schema is null
                 ? throw new SqlException(SqlState.SyntaxError, "column name must be qualified", path.Position)
                 : new ObjectName(path.Position, path.Catalog, path.Schema);
+        }
+        else if (_tokens.IsAny("trigger", "policy"))
+        {
+            kind = _tokens.Take().Is("trigger") ? ObjectKind.Trigger : ObjectKind.Policy;
+            column = _tokens.Name();
+            _tokens.Expect("on");
+            name = _tokens.ObjectName();
         }
         else if (_tokens.Accept("constraint"))
         {

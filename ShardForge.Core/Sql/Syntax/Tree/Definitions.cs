@@ -27,6 +27,8 @@ internal enum ObjectKind
     Function,
     Procedure,
     Routine,
+    Trigger,
+    Policy,
 }
 
 internal sealed record CreateTable(int Position, ObjectName Name, TablePersistence Persistence, bool IfNotExists) : Statement(Position)

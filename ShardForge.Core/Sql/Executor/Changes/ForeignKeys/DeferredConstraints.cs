@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
@@ -8,24 +9,40 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Changes.ForeignKeys;
 
-/// <summary>A transaction's deferred foreign key and unique checks, and its SET CONSTRAINTS state.</summary>
+/// <summary>A transaction's deferred foreign key and unique checks and constraint triggers, and its SET CONSTRAINTS state.</summary>
 internal sealed class DeferredConstraints : IDeferredChecks
 {
     private ImmutableDictionary<(long Table, int Key), bool> _chosen = [];
-    private ImmutableList<ForeignKeyEvent> _events = [];
+    private ImmutableList<Pending> _events = [];
     private ImmutableList<KeyEvent> _keys = [];
     private bool? _allChosen;
+
+    /// <summary>A foreign key check, or a constraint trigger if <paramref name="Trigger"/> is set.</summary>
+    private readonly record struct Pending(
+        ForeignKeyEvent Check, BoundTrigger? Trigger = null, SqlValue[]? Old = null, SqlValue[]? New = null)
+    {
+        public long Table => Trigger?.Relation ?? (Check.IsParentEvent ? Check.Link.Target : Check.Link.Table).Id;
+    }
 
     public int Count => _events.Count + _keys.Count;
 
     public Action SetSavepoint()
     {
-        (ImmutableList<ForeignKeyEvent> events, ImmutableList<KeyEvent> keys) = (_events, _keys);
+        (ImmutableList<Pending> events, ImmutableList<KeyEvent> keys) = (_events, _keys);
         (ImmutableDictionary<(long, int), bool> chosen, bool? allChosen) = (_chosen, _allChosen);
         return () => (_events, _keys, _chosen, _allChosen) = (events, keys, chosen, allChosen);
     }
 
-    public void Add(IEnumerable<ForeignKeyEvent> events) => _events = _events.AddRange(events);
+    public void Add(IEnumerable<ForeignKeyEvent> events) => _events = _events.AddRange(events.Select(static each => new Pending(each)));
+
+    /// <returns>False if the trigger has to fire now.</returns>
+    public bool TryDefer(AfterEvent each)
+    {
+        if (!IsDeferred(each.Trigger))
+            return false;
+        _events = _events.Add(new Pending(default, each.Trigger, each.Old, each.New));
+        return true;
+    }
 
     public async ValueTask CheckOrDeferAsync(List<KeyEvent> events, StatementRun run)
     {
@@ -39,7 +56,7 @@ internal sealed class DeferredConstraints : IDeferredChecks
     /// <remarks>PostgreSQL queues a unique check only for a duplicate, so the other unique checks are completed here.</remarks>
     public async ValueTask<bool> HasEventsOfAsync(long table, CatalogImage catalog, StatementRun run)
     {
-        if (_events.Exists(each => (each.IsParentEvent ? each.Link.Target : each.Link.Table).Id == table))
+        if (_events.Exists(each => each.Table == table))
             return true;
         try
         {
@@ -79,6 +96,14 @@ internal sealed class DeferredConstraints : IDeferredChecks
 
     private bool IsCheckedAtCommit(KeyEvent each) => each.Index.IsExclusion || IsDeferred(each);
 
+    private bool IsDeferred(Pending each) =>
+        each.Trigger is { } trigger ? IsDeferred(trigger) : IsDeferred(each.Check.Link.Key, each.Check.Link.Table.Id);
+
+    private bool IsDeferred(BoundTrigger trigger) => IsDeferred(trigger.Relation, NumberOf(trigger.Definition), trigger.Definition.Timing);
+
+    // The ids of a table's own constraints are positive.
+    private static int NumberOf(Trigger trigger) => -(int)trigger.Id;
+
     private bool IsDeferred(KeyEvent each) => IsDeferred(each.Table.Id, each.Index.Id, each.Index.Timing);
 
     private bool IsDeferred(long table, int id, ConstraintTiming timing) => timing != ConstraintTiming.Immediate
@@ -114,42 +139,73 @@ internal sealed class DeferredConstraints : IDeferredChecks
             .Where(table => name.Schema is { } schema ? table.Schema == schema : context.SearchPath.Contains(table.Schema))
             .SelectMany(table => table.ForeignKeys.Where(key => key.Name == name.Name).Select(key => (table.Id, key.Id, key.Timing))
                 .Concat(table.Indexes.Where(index => index.IsConstraint && index.Name == name.Name)
-                    .Select(index => (table.Id, index.Id, index.Timing))));
+                    .Select(index => (table.Id, index.Id, index.Timing)))
+                .Concat((catalog.FindRules(table.Id)?.Triggers ?? []).Where(trigger => trigger.Constraint > 0 && trigger.Name == name.Name)
+                    .Select(trigger => (table.Id, NumberOf(trigger), trigger.Timing))));
 
-    /// <summary>
-    /// Runs the pending checks that are due. If a child row's reference has changed since its event, a later event covers it. If only its
-    /// primary key has changed there is no later event, so the row is searched for by its referencing values.
-    /// </summary>
+    /// <summary>Runs the pending checks and triggers that are due, in their order, and then those that the triggers add.</summary>
     public async ValueTask CompleteAsync(CatalogImage catalog, StatementRun run, bool isCommit)
     {
-        ForeignKeyEvent[] due = [.. _events.Where(each => isCommit || !IsDeferred(each.Link.Key, each.Link.Table.Id))];
-        _events = isCommit ? [] : _events.FindAll(each => IsDeferred(each.Link.Key, each.Link.Table.Id));
-        await DeferredKeys.CheckAsync([.. Refresh(_keys.Where(each => isCommit || !IsDeferred(each)), catalog)], isCommit, run)
-            .ConfigureAwait(false);
-        _keys = isCommit ? [] : _keys.FindAll(IsCheckedAtCommit);
+        Dictionary<BoundTrigger, BoundTrigger?> current = [];
+        for (bool hasFired = true; hasFired;)
+        {
+            hasFired = false;
+            ImmutableList<Pending> due = isCommit ? _events : _events.RemoveAll(IsDeferred);
+            _events = isCommit ? [] : _events.FindAll(IsDeferred);
+            KeyEvent[] keys = [.. Refresh(_keys.Where(each => isCommit || !IsDeferred(each)), catalog)];
+            _keys = isCommit ? [] : _keys.FindAll(IsCheckedAtCommit);
+            await DeferredKeys.CheckAsync(keys, isCommit, run).ConfigureAwait(false);
+            List<ForeignKeyEvent> checks = [];
+            foreach (Pending each in due)
+            {
+                if (each.Trigger is not { } queued)
+                {
+                    checks.Add(each.Check);
+                    continue;
+                }
+
+                await CheckAsync(checks, catalog, run).ConfigureAwait(false);
+                checks.Clear();
+                await run.YieldIfDue();
+                if ((current.TryGetValue(queued, out BoundTrigger? known) ? known : current[queued] = queued.In(catalog)) is { } trigger)
+                    await trigger.FireAsync(each.Old, each.New, run).ConfigureAwait(false);
+                hasFired = true;
+            }
+
+            await CheckAsync(checks, catalog, run).ConfigureAwait(false);
+            catalog = run.Transaction.Catalog ?? catalog;
+        }
+    }
+
+    private static async ValueTask CheckAsync(List<ForeignKeyEvent> events, CatalogImage catalog, StatementRun run)
+    {
         foreach (IGrouping<(ForeignKeyLink Link, bool IsOfTarget), ForeignKeyEvent> group
-            in due.GroupBy(static each => (each.Link, each.IsParentEvent)))
+            in events.GroupBy(static each => (each.Link, each.IsParentEvent)))
         {
             if (Refresh(group.Key.Link, group.Key.IsOfTarget, catalog, run) is not { } link)
                 continue;
-            if (group.Key.IsOfTarget)
-            {
-                await ForeignKeyQueue.RequireNoneAsync(link, group, run).ConfigureAwait(false);
-                continue;
-            }
-
-            List<SqlValue[]> rows = [];
-            foreach (ForeignKeyEvent each in group)
-            {
-                if (await IsThereAsync(each, run).ConfigureAwait(false)
-                    || await ForeignKeyQueue.HasPeerAsync(each with { Link = link }, run).ConfigureAwait(false))
-                {
-                    rows.Add(each.Row);
-                }
-            }
-
-            await ParentRows.RequireAsync(link, rows, run).ConfigureAwait(false);
+            await (group.Key.IsOfTarget ? ForeignKeyQueue.RequireNoneAsync(link, group, run) : RequireParentsAsync(link, group, run))
+                .ConfigureAwait(false);
         }
+    }
+
+    /// <summary>
+    /// Checks child rows that may have changed since their events. If a row's reference has changed, a later event covers it. If only its
+    /// primary key has changed there is no later event, so the row is searched for by its referencing values.
+    /// </summary>
+    public static async ValueTask RequireParentsAsync(ForeignKeyLink link, IEnumerable<ForeignKeyEvent> events, StatementRun run)
+    {
+        List<SqlValue[]> rows = [];
+        foreach (ForeignKeyEvent each in events)
+        {
+            if (await IsThereAsync(each, run).ConfigureAwait(false)
+                || await ForeignKeyQueue.HasPeerAsync(each with { Link = link }, run).ConfigureAwait(false))
+            {
+                rows.Add(each.Row);
+            }
+        }
+
+        await ParentRows.RequireAsync(link, rows, run).ConfigureAwait(false);
     }
 
     private static async ValueTask<bool> IsThereAsync(ForeignKeyEvent each, StatementRun run)

@@ -44,6 +44,8 @@ internal sealed class ForeignKeyLink
         _targetDenial = new(() => Authorization.FindKeyDenial(catalog, Target, Key.ReferencedColumns));
         bool haveSameKeys = Array.TrueForAll(_casts, static cast => cast is null);
         ChildIndex = haveSameKeys ? FindIndex(Table, Key.Columns) : null;
+        ChecksChildren = catalog.FindRules(Table.Id)?.DisabledConstraints.Contains(Key.Oid) != true;
+        ChecksParents = catalog.FindRules(Target.Id)?.DisabledConstraints.Contains(Key.Oid) != true;
     }
 
     public CatalogImage Catalog { get; }
@@ -52,6 +54,12 @@ internal sealed class ForeignKeyLink
     public Table Table { get; }
 
     public ForeignKey Key { get; }
+
+    /// <summary>False after DISABLE TRIGGER ALL on the referencing table.</summary>
+    public bool ChecksChildren { get; }
+
+    /// <summary>False after DISABLE TRIGGER ALL on the referenced table.</summary>
+    public bool ChecksParents { get; }
 
     /// <summary>The index that finds a parent's children, or null if the child table must be scanned.</summary>
     public TableIndex? ChildIndex { get; }
@@ -229,7 +237,8 @@ internal sealed class ForeignKeyLink
         if (_plans.TryGetValue(key, out IRunnablePlan? known))
             return known;
         IRunnablePlan plan = evaluation.Server!.SessionAs<IExecutorSession>().Plan(SqlParser.Parse(text)[0].Statement, Catalog,
-            AsOwner(evaluation) with { SkipsPrivilegeChecks = checksNothing }, new ParameterTable(parameters, names: null));
+            AsOwner(evaluation) with { SkipsPrivilegeChecks = checksNothing, IsReferentialAction = true },
+            new ParameterTable(parameters, names: null));
         if (_plans.Count >= PlansMax)
             _plans.Clear();
         if (plan.IsReusable)

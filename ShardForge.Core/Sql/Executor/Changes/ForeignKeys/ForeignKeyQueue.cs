@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -32,16 +33,27 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     private List<ForeignKeyEvent> _events = [];
     private List<KeyEvent>? _keys;
     private SpilledEvents? _spilled;
+    private long _spilledCount;
+    private TriggerQueue? _triggers;
+
+    /// <summary>The AFTER triggers, which fire between the foreign key events.</summary>
+    public TriggerQueue Triggers => _triggers ??= new TriggerQueue();
+
+    public bool HasTriggers => _triggers is not null;
+
+    /// <summary>The number of events that wait for the next round.</summary>
+    public long Position => _spilledCount + _events.Count;
 
     /// <summary>Creates the queue for a statement that runs inside this statement, as in a function body.</summary>
     public ForeignKeyQueue CreateInner(CatalogImage planned) => new(planned, deferred);
 
-    public void NoteInsert(Table table, SqlValue[] row)
+    public void NoteInsert(Table table, SqlValue[] row, TransactionStore store)
     {
-        foreach (TableIndex index in _catalog.GetReferences(table).Deferrable)
+        bool isChecked = BeginRow(store);
+        foreach (TableIndex index in _catalog.GetReferences(table).KeysToCheck(isChecked))
             (_keys ??= []).Add(new KeyEvent(table, index, row));
-        foreach (ForeignKeyLink link in _catalog.GetReferences(table).Outgoing)
-            _events.Add(new ForeignKeyEvent(link, IsParentEvent: false, row, null));
+        foreach (ForeignKeyLink link in isChecked ? _catalog.GetReferences(table).Outgoing : [])
+            Add(new ForeignKeyEvent(link, IsParentEvent: false, row, null));
     }
 
     public void NoteDelete(Table table, SqlValue[] row, TransactionStore store)
@@ -52,14 +64,15 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
             if (MayBeReferenced(table, index, row))
                 store.WriteDerived(table.Storage.GuardKeyOf(index, row), null);
         }
-        foreach (ForeignKeyLink link in references.Incoming)
-            _events.Add(new ForeignKeyEvent(link, IsParentEvent: true, row, null));
+        foreach (ForeignKeyLink link in BeginRow(store) ? references.Incoming : [])
+            Add(new ForeignKeyEvent(link, IsParentEvent: true, row, null));
     }
 
     public void NoteUpdate(Table table, SqlValue[] old, SqlValue[] row, TransactionStore store)
     {
         TableForeignKeys references = _catalog.GetReferences(table);
-        foreach (TableIndex index in references.Deferrable)
+        bool isChecked = BeginRow(store);
+        foreach (TableIndex index in references.KeysToCheck(isChecked))
         {
             bool isKept = index.IsExclusion
                 ? table.Storage.InvertedOf(index)!.IsUntouched(old, row)
@@ -76,19 +89,34 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
                 store.WriteDerived(guard, null);
         }
 
+        if (!isChecked)
+            return;
         foreach (ForeignKeyLink link in references.Incoming)
         {
             // 1.0 is the same key as 1.00, but the action still runs, so that a cascade gives the children the new form.
             if (link.Key.OnUpdate == ReferentialAction.NoAction
                 ? !link.GuardKeyOf(old).AsSpan().SequenceEqual(link.GuardKeyOf(row)) : !link.HasIdenticalTargetValues(old, row))
-                _events.Add(new ForeignKeyEvent(link, IsParentEvent: true, old, row));
+                Add(new ForeignKeyEvent(link, IsParentEvent: true, old, row));
         }
 
         foreach (ForeignKeyLink link in references.Outgoing)
         {
             if (!link.HasSameValues(old, row) && !link.NeedsNoParent(row))
-                _events.Add(new ForeignKeyEvent(link, IsParentEvent: false, row, null));
+                Add(new ForeignKeyEvent(link, IsParentEvent: false, row, null));
         }
+    }
+
+    /// <returns>Whether the session checks constraints.</returns>
+    private bool BeginRow(TransactionStore store)
+    {
+        _triggers?.RowStarts?.Add(Position);
+        return store.Session?.Settings.View.IsReplica != true;
+    }
+
+    private void Add(ForeignKeyEvent added)
+    {
+        if (added.IsParentEvent ? added.Link.ChecksParents : added.Link.ChecksChildren)
+            _events.Add(added);
     }
 
     // All rows with a NULL there would share one guard key, and their writers would get in each other's way.
@@ -98,6 +126,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     /// <summary>Frees the spilled changes of a statement that has failed.</summary>
     public void Discard()
     {
+        _triggers?.Dispose();
         _spilled?.Dispose();
         _spilled = null;
     }
@@ -108,6 +137,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         if (_events.Count < SpilledEvents.ChunkMin)
             return;
         (_spilled ??= new SpilledEvents(run)).Add(_events);
+        _spilledCount += _events.Count;
         _events = [];
     }
 
@@ -115,25 +145,31 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     /// <exception cref="SqlException">23503: a row would reference a parent that does not exist.</exception>
     public async ValueTask CompleteAsync(StatementRun run)
     {
-        // The checks see all that the statement has written.
-        if ((_events.Count > 0 || _spilled is not null) && run.View.IsFrozen)
-            run = run.With(run.View.Thaw());
-        while (_events.Count > 0 || _spilled is not null)
+        StatementRun? checking = null;
+        while (Position > 0 || _triggers?.HasEvents == true)
         {
+            // The checks see all that the statement has written.
+            checking ??= Position == 0 ? null : run.View.IsFrozen ? run.With(run.View.Thaw()) : run;
             using SpilledEvents? spilled = _spilled;
-            List<ForeignKeyEvent> last = _events;
-            (_events, _spilled) = ([], null);
-            foreach (List<ForeignKeyEvent> events in spilled?.Read().Append(last) ?? [last])
-                await ProcessAsync(events, run).ConfigureAwait(false);
+            IEnumerable<List<ForeignKeyEvent>> round = spilled?.Read().Append(_events) ?? [_events];
+            (_events, _spilled, _spilledCount) = ([], null, 0);
+            if (_triggers?.HasEvents == true)
+            {
+                await _triggers.FireAsync(round.SelectMany(static some => some), checking, this, run).ConfigureAwait(false);
+                continue;
+            }
+
+            foreach (List<ForeignKeyEvent> events in round)
+                await ProcessAsync(events, checking!).ConfigureAwait(false);
         }
 
         if (_keys is not { } keys)
             return;
         _keys = null;
-        await deferred.CheckOrDeferAsync(keys, run).ConfigureAwait(false);
+        await deferred.CheckOrDeferAsync(keys, checking ?? run).ConfigureAwait(false);
     }
 
-    private async ValueTask ProcessAsync(List<ForeignKeyEvent> events, StatementRun run)
+    public async ValueTask ProcessAsync(List<ForeignKeyEvent> events, StatementRun run)
     {
         // The checks write child marks.
         if (run.Transaction.Transaction.IsStagingDue)
@@ -147,7 +183,12 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         if (!events[0].IsParentEvent)
         {
             if (!deferred.IsDeferred(link.Key, link.Table.Id))
-                return ParentRows.RequireAsync(link, [.. events.Select(static each => each.Row)], run);
+            {
+                // A trigger may have changed or deleted the rows since.
+                return _triggers is not null ? DeferredConstraints.RequireParentsAsync(link, events, run)
+                    : ParentRows.RequireAsync(link, [.. events.Select(static each => each.Row)], run);
+            }
+
             deferred.Add(events);
             return default;
         }

@@ -11,7 +11,8 @@ internal sealed class TableForeignKeys
             new ForeignKeyLink(catalog, new Reference(table, key), catalog.GetTable(key.ReferencedTable)))];
         Incoming = [.. catalog.ReferencesTo(table.Id).Select(reference => new ForeignKeyLink(catalog, reference, table))];
         Guarded = [.. Incoming.Select(link => link.Key.FindTarget(table)).Distinct()];
-        Deferrable = [.. table.Indexes.Where(static index => index.IsCheckedAfterwards)];
+        Deferrable = [.. table.Indexes.Where(
+            index => index.IsCheckedAfterwards && catalog.FindRules(table.Id)?.DisabledConstraints.Contains(index.Oid) != true)];
     }
 
     public ForeignKeyLink[] Outgoing { get; }
@@ -23,4 +24,8 @@ internal sealed class TableForeignKeys
 
     /// <summary>The deferrable unique and the exclusion constraints, which are checked at the same time as foreign keys.</summary>
     public TableIndex[] Deferrable { get; }
+
+    /// <summary>Returns those constraints. A session without triggers checks only the ones that cannot be deferred.</summary>
+    public TableIndex[] KeysToCheck(bool hasTriggers) =>
+        hasTriggers ? Deferrable : Array.FindAll(Deferrable, static index => !index.IsDeferrable);
 }

@@ -1,0 +1,106 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Executor.Changes.Triggers;
+
+/// <summary>A trigger's WHEN condition. <paramref name="Steps"/> are the calls that run before it is evaluated.</summary>
+internal sealed record TriggerCondition(BoundExpression Value, IReadOnlyList<Subquery> Steps, ScopeTable Old, ScopeTable New)
+{
+    public async ValueTask<bool> HoldsAsync(SqlValue[]? old, SqlValue[]? row, StatementRun run)
+    {
+        SqlValue[] slots = new SqlValue[run.Width];
+        Fill(Old, old, slots);
+        Fill(New, row, slots);
+        await SubqueryNode.ComputeAsync(Steps, slots, run).ConfigureAwait(false);
+        return Value.Evaluate(slots, run) is { IsNull: false, Boolean: true };
+    }
+
+    private static void Fill(ScopeTable names, SqlValue[]? values, SqlValue[] slots)
+    {
+        for (int i = 0; i < values?.Length; i++)
+        {
+            if (names.Columns[i].UsedSlot is >= 0 and int slot)
+                slots[slot] = values[i];
+        }
+    }
+}
+
+/// <summary>A trigger for one operation, resolved against one version of the catalog. Its rows have no hidden columns.</summary>
+internal sealed class BoundTrigger
+{
+    private readonly int[] _generated;
+
+    public BoundTrigger(CatalogImage catalog, RelationEntry relation, Trigger definition, TriggerType operation)
+    {
+        (Catalog, Relation, Definition, Operation) = (catalog, Oids.IdOf(relation.Oid), definition, operation);
+        Call = new TriggerCall
+        {
+            Function = Trigger.BuiltInFunctions.TryGetValue(definition.Function, out string? name)
+                ? new Routine(0, SystemRelation.PgCatalog, name) { Parameters = [], Result = SqlTypes.Trigger.Oid, Body = "" }
+                : catalog.Defined.Routines[definition.Function],
+            TriggerId = definition.Id,
+            Name = definition.Name,
+            When = definition.TimeWords,
+            IsForEachRow = definition.IsForEachRow,
+            Operation = Trigger.WordOf(operation),
+            RelationOid = relation.Oid,
+            TableSchema = relation.Schema.Name,
+            TableName = relation.Name,
+            RowType = catalog.Types.Get(CatalogTypes.RowOidOf(relation)),
+            Arguments = definition.Arguments,
+        };
+        _generated = definition.Has(TriggerType.Before) && operation == TriggerType.Update
+            ? [.. relation.Columns.Where(static each => each.Column?.Generated is not null).Select(static each => each.Number - 1)] : [];
+    }
+
+    public CatalogImage Catalog { get; }
+
+    public long Relation { get; }
+
+    public Trigger Definition { get; }
+
+    public TriggerType Operation { get; }
+
+    public TriggerCall Call { get; }
+
+    public TriggerCondition? Condition { get; init; }
+
+    /// <summary>Whether the trigger may read tables at the statement's snapshot. A volatile function takes its own snapshots.</summary>
+    public bool NeedsSnapshot => Call.Function.Volatility != Volatility.Volatile || Condition?.Steps.Count > 0;
+
+    private bool IsBuiltIn => Definition.Function < Oids.FirstUserOid;
+
+    /// <summary>Returns whether the trigger fires in this session for a change.</summary>
+    public ValueTask<bool> AppliesAsync(SqlValue[]? old, SqlValue[]? row, StatementRun run) =>
+        Definition.Mode != TriggerMode.Always && run.Session.Settings.View.IsReplica != (Definition.Mode == TriggerMode.Replica)
+            ? new(result: false) : Condition?.HoldsAsync(old, row, run) ?? new(result: true);
+
+    /// <returns>The function's result, or null to skip the row.</returns>
+    public ValueTask<SqlValue[]?> FireAsync(SqlValue[]? old, SqlValue[]? row, StatementRun run, TriggerCall? call = null)
+    {
+        run.Cancellation.ThrowIfCancellationRequested();
+        if (IsBuiltIn)
+            return new(BuiltInTriggers.Call(Call, old, row));
+
+        // Generated columns are computed after the BEFORE triggers.
+        if (row is not null && _generated.Length > 0)
+        {
+            row = [.. row];
+            foreach (int ordinal in _generated)
+                row[ordinal] = SqlValue.Null;
+        }
+
+        return run.Session.CallTriggerAsync(call ?? Call, old, row, run);
+    }
+
+    /// <summary>Returns the trigger as a later version of the catalog has it, or null if it was dropped.</summary>
+    public BoundTrigger? In(CatalogImage later) => later == Catalog ? this
+        : later.FindRules(Relation)?.Triggers.FirstOrDefault(each => each.Id == Definition.Id) is { } now
+            ? new BoundTrigger(later, later.Objects.GetRelation(Relation), now, Operation) : null;
+}
