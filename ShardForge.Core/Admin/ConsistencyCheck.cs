@@ -96,8 +96,8 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
     {
         foreach (TableIndex index in table.Indexes.Skip(1))
         {
-            if (Storage.IsOutdated(index))
-                Skip(index.Name, "it was built with other Unicode or time zone data, and is waiting to be rebuilt");
+            if (Storage.IsOutdated(index) || Storage.LayoutOf(index).Refusal is not null)
+                Skip(index.Name, "it was built with other Unicode, collation or time zone data, and is waiting to be rebuilt");
             else if (Storage.LayoutOf(index).DependsOnSession)
                 Skip(index.Name, "its expression is not immutable");
             else

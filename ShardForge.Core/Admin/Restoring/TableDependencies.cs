@@ -23,7 +23,7 @@ internal sealed class TableDependencies
         _catalog = catalog;
         _tables = [.. tables.Select(static table => table.Id)];
         Column[] columns = [.. tables.SelectMany(static table => table.Columns)];
-        Add(columns.Select(static column => column.DeclaredType.Oid),
+        Add(columns.SelectMany(static column => (uint[])[column.DeclaredType.Oid, column.Type.Collation?.Oid ?? 0]),
             tables.SelectMany(static table => table.Indexes).SelectMany(static index => index.Expressions));
         Follow();
         _shaping = [.. _objects.Keys];
@@ -51,7 +51,7 @@ internal sealed class TableDependencies
         while (_unread.TryDequeue(out SchemaObject? item))
         {
             if (item is UserType type)
-                Add(type.Parts.Select(static part => part.Type),
+                Add(type.Parts.SelectMany(static part => (uint[])[part.Type, part.Collation?.Oid ?? 0]),
                     [type.Extension, type.Default, .. type.Checks.Select(static check => check.Condition)]);
             else if (item is TextSearchObject)
                 Add((item as TextSearchConfiguration)?.Dictionaries ?? [], [(item as TextSearchDictionary)?.Template]);

@@ -82,7 +82,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     {
         _ when there.Name != item.Name => false,
         (Extension, Extension) => true,
-        (TextSearchObject, _) => there.GetType() == item.GetType() && there.Schema == item.Schema,
+        (TextSearchObject or CollationDefinition, _) => there.GetType() == item.GetType() && there.Schema == item.Schema,
         (UserType, UserType) => there.Schema == item.Schema,
         (Routine ours, Routine theirs) => there.Schema == item.Schema && ours.InputTypes.Select(TypeOf).SequenceEqual(theirs.InputTypes),
         _ => false,
@@ -93,12 +93,14 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     {
         (UserType ours, UserType theirs) => ours.Kind == theirs.Kind && (ours.IsNotNull || !theirs.IsNotNull)
             && ours.Labels.All(label => theirs.Labels.Any(other => (other.Name, other.Order) == (label.Name, label.Order)))
-            && ours.Parts.Select(part => part with { Type = TypeOf(part.Type) }).SequenceEqual(theirs.Parts)
+            && ours.Parts.Select(Renumber).SequenceEqual(theirs.Parts)
             && theirs.Checks.All(check => !check.IsValidated || ours.Checks.Any(other => other.Condition == check.Condition)),
         (TextSearchObject, _) => ObjectTables.RowOf(Renumber(item) with { Id = there.Id }).Value.AsSpan()
             .SequenceEqual(ObjectTables.RowOf(there).Value),
         (Routine ours, Routine theirs) => ours.Body == theirs.Body
             && (TypeOf(ours.Result), ours.IsStrict, ours.Volatility) == (theirs.Result, theirs.IsStrict, theirs.Volatility),
+        (CollationDefinition { Rules: var ours }, CollationDefinition { Rules: var theirs }) =>
+            (ours.Provider, ours.Locale, ours.IsDeterministic) == (theirs.Provider, theirs.Locale, theirs.IsDeterministic),
         _ => true,
     };
 
@@ -107,7 +109,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         UserType type => type with
         {
             Labels = [.. type.Labels.Select(label => label with { Id = _change.TakeId() })],
-            Parts = [.. type.Parts.Select(part => part with { Type = TypeOf(part.Type) })],
+            Parts = [.. type.Parts.Select(Renumber)],
             Checks = [.. type.Checks.Select(check => check with { Id = IdOf(check.Id) })],
         },
         TextSearchConfiguration configuration => configuration with
@@ -120,8 +122,15 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             Result = TypeOf(routine.Result),
             Parameters = [.. routine.Parameters.Select(each => each with { Type = TypeOf(each.Type) })],
         },
+        CollationDefinition collation => collation with { Rules = Renumber(collation.Rules)! },
         _ => item,
     };
+
+    private TypePart Renumber(TypePart part) => part with { Type = TypeOf(part.Type), Collation = Renumber(part.Collation) };
+
+    private Collation? Renumber(Collation? collation) =>
+        collation is { IsUserDefined: true } && source.Defined.Find(collation.Oid) is { } item
+        ? collation with { Oid = FindInTarget(item)?.Oid ?? Oids.Of(IdOf(item.Id)) } : collation;
 
     private uint TypeOf(uint oid) => source.Defined.Types.Find(oid & ~UserTypes.ArrayBit)?.Definition is UserType type
         ? (FindInTarget(type)?.Oid ?? Oids.Of(IdOf(type.Id))) | (oid & UserTypes.ArrayBit)
@@ -153,7 +162,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             Oid = IdOf(table.Id),
             Columns = [.. table.Columns.Select(column => column with
             {
-                Type = types.Find(TypeOf(column.DeclaredType.Oid))!,
+                Type = types.Find(TypeOf(column.DeclaredType.Oid))!.WithOwn(Renumber(column.DeclaredType.OwnCollation)),
                 SequenceId = column.SequenceId is { } id ? SequenceOf(source.GetSequence(id)) : null,
             })],
             Indexes = [.. table.Indexes.Select(index => index with

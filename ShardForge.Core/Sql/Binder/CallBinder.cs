@@ -46,6 +46,8 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
         if (call.Name.Name == "pg_typeof" && arguments is [{ DeclaredType: var declared }]
             && (declared.Parent is not null || arguments[0] is ConstantValue))
             return new ConstantValue(SqlTypes.RegType, SqlValue.From((long)declared.Oid));
+        if (call.Name.Name == "pg_collation_for" && arguments is [{ Type.Category: TypeCategory.Unknown }])
+            return new ConstantValue(SqlTypes.Text, SqlValue.Null);
         if (call.IsVariadic)
             return BindVariadic(call, arguments);
         if (arguments.Length == 1 && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).All(static each => each.Arguments.Count > 1)
@@ -75,7 +77,8 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
         for (int i = 0; i < arguments.Length; i++)
             arguments[i] = plan.Types.CastImplicitly(arguments[i], function.Arguments[i], call.Arguments[i].Position);
         return arguments[^1].Type.IsArray
-            ? new VariadicValue(new ResolvedFunction(function, function.Arguments, function.Result), arguments)
+            ? new VariadicValue(CollationBinder.Apply(new(function, function.Arguments, function.Result), arguments, call.Position),
+                arguments)
             : throw new SqlException(SqlState.DatatypeMismatch, "VARIADIC argument must be an array", call.Arguments[^1].Position);
     }
 
@@ -231,7 +234,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
             ExtensionResolver.ResolveAggregate(plan, call, Array.ConvertAll(arguments, static argument => argument.Type));
         BoundExpression[] cast =
             [.. arguments.Select((argument, i) => plan.Types.CastImplicitly(argument, function.Arguments[i], call.Position))];
-        return (ExpressionBinder.WithActualTypes(function, cast), cast);
+        return (CollationBinder.Apply(ExpressionBinder.WithActualTypes(function, cast), cast, call.Position), cast);
     }
 
     public static BoundExpression BindSessionValue(SqlValueFunction value)

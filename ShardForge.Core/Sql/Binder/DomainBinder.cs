@@ -69,7 +69,7 @@ internal sealed class DomainBinder(BindContext plan)
         ValueCheck? inherited = BindCheck(type.Parent!, outermost);
         (string Name, BoundExpression Condition)[] conditions =
             [.. domain.Checks.OrderBy(static check => check.Name, StringComparer.Ordinal)
-            .Select(check => (check.Name, BindCondition(plan.CreateInner(), check.Condition, type.Base)))];
+            .Select(check => (check.Name, BindCondition(plan.CreateInner(), check.Condition, type.Plain.Parent!.Plain.Base)))];
         return (value, run) =>
         {
             if (value.IsNull && domain.IsNotNull)

@@ -5,6 +5,7 @@ using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Collating;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Overloads;
 
@@ -181,7 +182,7 @@ internal sealed class ExpressionBinder
         // A prepared statement may know a user-defined type from an older catalog.
         SqlType type = _plan.Parameters.TypeOf(number, position);
         if (type.IsUserDefined)
-            _plan.Parameters.SetInferredType(number - 1, type = _plan.Catalog.Types.Get(type.Oid));
+            _plan.Parameters.SetInferredType(number - 1, type = _plan.Catalog.Types.Get(type.Oid).WithOwn(type.OwnCollation));
         return _plan.Parameters.Variables is { AreInRow: true }
             ? new SlotValue(type, TypeModifier.None, number - 1) : new ParameterValue(type, number - 1);
     }
@@ -212,8 +213,8 @@ internal sealed class ExpressionBinder
     private BoundExpression BindCollate(CollateExpression collate, Scope scope)
     {
         BoundExpression operand = Types.ResolveUnknown(Bind(collate.Operand, scope));
-        Collations.Require(collate.Collation, operand.Type);
-        return operand;
+        SqlType type = CollationBinder.Collate(_plan, operand.Type, collate.Collation, isExplicit: true);
+        return CollationBinder.Relabel(operand, type.Collation, isExplicit: true);
     }
 
     /// <summary>
@@ -267,7 +268,7 @@ internal sealed class ExpressionBinder
         BoundExpression[] cast = new BoundExpression[arguments.Length];
         for (int i = 0; i < cast.Length; i++)
             cast[i] = Types.CastImplicitly(arguments[i], resolved.Arguments[i], position);
-        return TypeBinder.Fold(new FunctionValue(WithActualTypes(resolved, cast), cast));
+        return TypeBinder.Fold(new FunctionValue(CollationBinder.Apply(WithActualTypes(resolved, cast), cast, position), cast));
     }
 
     /// <summary>Replaces each parameter of the pseudo-type "any" with the type of the actual argument.</summary>
@@ -407,10 +408,10 @@ internal sealed class ExpressionBinder
         ResolvedFunction resolved = ExtensionResolver.ResolveOperator(_plan, comparison.Operator, left.Type, element);
         if (resolved.Result != SqlTypes.Boolean)
             throw new SqlException(SqlState.WrongObjectType, "op ANY/ALL (array) requires operator to yield boolean", comparison.Position);
-        return new ArrayComparisonValue(
-            Types.CastImplicitly(left, resolved.Arguments[0], comparison.Position),
-            element.IsRow
-                ? array : Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position), resolved, comparison.IsAll);
+        BoundExpression[] sides = [Types.CastImplicitly(left, resolved.Arguments[0], comparison.Position),
+            element.IsRow ? array : Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position)];
+        resolved = CollationBinder.Apply(resolved, sides, comparison.Position);
+        return new ArrayComparisonValue(sides[0], sides[1], resolved, comparison.IsAll);
     }
 
     // ---- conditional expressions
@@ -483,6 +484,7 @@ internal sealed class ExpressionBinder
 
         // The result has the type that the first argument was cast to for the comparison.
         SqlType type = resolved.Arguments[0].IsPseudo ? left.Type : resolved.Arguments[0];
+        type = CollationDerivation.Of([left.Type, right.Type], nullIf.Position).ApplyTo(type);
         return TypeBinder.Fold(new NullIfValue(Types.CastImplicitly(left, type, nullIf.Position), equality));
     }
 
@@ -507,6 +509,7 @@ internal sealed class ExpressionBinder
         StackGuard.Check();
         BoundExpression[] values = [.. array.Elements.Select(element => element is ArrayConstructor { Elements.Count: > 0 } inner
             ? BindArray(inner, type, scope) : Bind(element, scope))];
+        type = CollationDerivation.Of(values.Select(static value => value.Type), array.Position).ApplyTo(type);
         SqlType part = values.Any(static value => value.Type.IsArray) || array.Elements[0] is ArrayConstructor ? type : type.Element!;
         return TypeBinder.Fold(new ArrayValue(type, [.. values.Select(value =>
             Types.Convert(value, part, TypeModifier.None, CastContext.Explicit, array.Position)

@@ -35,6 +35,7 @@ internal sealed class ObjectFinder(BindContext plan)
             ObjectKind.Extension => plan.Catalog.Extensions.Find(name.Name) is { } extension ? NamedObject.Of(extension) : null,
             ObjectKind.TextSearchConfiguration => FindTextSearch<TextSearchConfiguration>(name),
             ObjectKind.TextSearchDictionary => FindTextSearch<TextSearchDictionary>(name),
+            ObjectKind.Collation => plan.Catalog.Collations.Find(name, plan.SchemasOf(name)) is { } rules ? NamedObject.Of(rules) : null,
             ObjectKind.Type or ObjectKind.Domain => FindType(name),
             ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine => FindRoutine(kind, name),
             _ => plan.Catalog.Objects.FindRelation(name.Schema is null
@@ -86,6 +87,8 @@ internal sealed class ObjectFinder(BindContext plan)
     {
         if (name.Schema is { } schema && plan.Catalog.Objects.FindSchema(plan.Evaluation.ResolveSchema(schema)) is null)
             return Missing(ObjectKind.Schema, new ObjectName(name.Position, null, schema));
+        if (kind == ObjectKind.Collation)
+            return CatalogCollations.Missing(name);
         (string state, string word) = kind switch
         {
             ObjectKind.Schema => (SqlState.UndefinedSchema, "schema"),

@@ -60,7 +60,7 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
 
     public SqlType Type => DeclaredType.Base;
 
-    public SqlType DeclaredType { get; } = type;
+    public SqlType DeclaredType { get; } = type.AsColumn;
 
     public int Modifier { get; } = type.ModifierOr(modifier);
 

@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types.Collating;
 
 namespace ShardForge.Sql.Binder;
 
@@ -22,7 +23,7 @@ internal static class SortKeyBinder
             };
         }
 
-        return value.Type.Format.HasOrder
+        return CollationDerivation.RequireDeterminate(value.Type, item.Position).Format.HasOrder
             ? new SortKey(value, isDescending, item.IsNullsFirst ?? isDescending)
             : throw new SqlException(SqlState.UndefinedFunction, $"could not identify an ordering operator for type {value.Type}",
                 item.Position)

@@ -83,6 +83,19 @@ internal sealed class TypeBinder(BindContext plan)
     /// <summary>Casts an expression, or returns null if the cast is not allowed in this context.</summary>
     public BoundExpression? Convert(BoundExpression operand, SqlType type, int modifier, CastContext castContext, int position)
     {
+        if (operand.Type.Collation is null && type.Collation is null)
+            return ConvertType(operand, type, modifier, castContext, position);
+
+        // A cast keeps the collation of its operand, unless the target has one, as a domain or the common type of several values can.
+        if (type.Collation is null || operand.Type.IsCollationExplicit)
+            type = type.WithCollation(operand.Type.Collation, operand.Type.IsCollationExplicit);
+        BoundExpression? converted = ConvertType(operand, type, modifier, castContext, position);
+        return converted is null || castContext == CastContext.Assignment
+            ? converted : CollationBinder.Relabel(converted, type.Collation, type.IsCollationExplicit);
+    }
+
+    private BoundExpression? ConvertType(BoundExpression operand, SqlType type, int modifier, CastContext castContext, int position)
+    {
         if (!type.IsUserDefined)
             return ConvertBase(operand, type, modifier, castContext, position);
 
@@ -106,7 +119,7 @@ internal sealed class TypeBinder(BindContext plan)
                 return ParseLiteral(constant, type, modifier, castContext == CastContext.Explicit, position);
             if (operand is ParameterValue parameter)
             {
-                plan.Parameters.SetInferredType(parameter.Index, type);
+                plan.Parameters.SetInferredType(parameter.Index, type.Plain);
                 operand = new ParameterValue(type, parameter.Index);
             }
         }
@@ -115,7 +128,8 @@ internal sealed class TypeBinder(BindContext plan)
             && (castContext != CastContext.Explicit || operand.DeclaredType == type))
             return operand;
         return CastTable.TryFind(operand.Type, type, castContext, out SqlCast? cast)
-            ? Fold(new CastValue(operand, cast, modifier, castContext == CastContext.Explicit))
+            ? Fold(new CastValue(operand, type.Collation is null ? cast : cast with { Target = type }, modifier,
+                castContext == CastContext.Explicit))
             : null;
     }
 

@@ -82,6 +82,8 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
 
     public InstalledExtensions Extensions => new(this);
 
+    public CatalogCollations Collations => new(this);
+
     /// <summary>The position of this version in the log of changes, or 0 if it was not logged.</summary>
     public long Number { get; init; }
 
@@ -311,10 +313,10 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
 
     // ---- comparing versions
 
-    /// <summary>Whether both are plain versions with the same roles and extensions, on which every plan is taken to depend.</summary>
+    /// <summary>Whether both are plain versions with the same roles, extensions and collations, on which all plans depend.</summary>
     public bool HasBasisOf(CatalogImage other) => IsPlain && other.IsPlain && Database == other.Database && Security.HasRolesOf(other.Security)
         && Defined.TextSearch == other.Defined.TextSearch
-        && ReferenceEquals(Defined.Extensions, other.Defined.Extensions);
+        && ReferenceEquals(Defined.Extensions, other.Defined.Extensions) && ReferenceEquals(Defined.Collations, other.Defined.Collations);
 
     /// <summary>Whether a lookup has the same result in another version. Versions share the instances of unchanged definitions.</summary>
     public bool AnswersAlike(CatalogImage other, CatalogLookup lookup) =>

@@ -145,6 +145,7 @@ internal sealed class CatalogLinks
                 .Append(UseOf(trigger.Referenced)).Append(KeyOf(Kind.Part, trigger.Constraint))),
         ],
         Extension extension => [KeyOf(Kind.Schema, extension.Schema)],
+        CollationDefinition collation => [KeyOf(Kind.Schema, collation.Schema)],
         _ => [],
     };
 

@@ -154,7 +154,7 @@ internal sealed class CatalogObjects
 
     private RelationEntry CreateView(View view) =>
         WithColumns(new RelationEntry(Oids.Of(view.Id), view.Name, GetSchema(view.Schema), 'v') { View = view },
-        view.Columns.Select(static column => new TypePart(column.Name, column.TypeOid, column.Modifier)));
+        view.Columns.Select(static column => new TypePart(column.Name, column.TypeOid, column.Modifier, column.Collation)));
 
     /// <summary>
     /// Completes a view or composite type. A column of a table's row type is listed as <c>record</c>, because row types are built from
@@ -165,7 +165,7 @@ internal sealed class CatalogObjects
         RelationEntry entry = WithPrivileges(relation);
         entry.Columns =
             [.. columns.Select((column, i) =>
-            new ColumnEntry(entry, i + 1, column.Name, TypeOf(column.Type), column.Modifier, IsNotNull: false))];
+            new ColumnEntry(entry, i + 1, column.Name, TypeOf(column.Type).WithOwn(column.Collation), column.Modifier, IsNotNull: false))];
         return entry;
 
         SqlType TypeOf(uint oid) =>

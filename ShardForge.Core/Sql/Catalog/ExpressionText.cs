@@ -185,7 +185,8 @@ internal static class ExpressionText
         ArraySlice slice => [slice.Operand, ")[", slice.Lower ?? (object)"", " : ", slice.Upper ?? (object)"", "]"],
         BitStringLiteral bits => [$"{(bits.IsHexadecimal ? 'X' : 'B')}'{bits.Digits}')"],
         ArrayElement element => [element.Operand, ")[", element.Index, "]"],
-        CollateExpression collate => [collate.Operand, $" COLLATE {Identifiers.Quote(collate.Collation.Name)})"],
+        CollateExpression collate => [collate.Operand, " COLLATE ",
+            collate.Collation.Schema is { } schema ? $"{Identifiers.Quote(schema)}." : "", Identifiers.Quote(collate.Collation.Name), ")"],
         _ => throw SqlException.NotSupported($"{expression.GetType().Name} in a definition", expression.Position),
     };
 

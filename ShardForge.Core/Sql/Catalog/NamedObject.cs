@@ -24,6 +24,7 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
         ObjectKind.TextSearchConfiguration => "pg_ts_config",
         ObjectKind.TextSearchDictionary => "pg_ts_dict",
         ObjectKind.Extension => "pg_extension",
+        ObjectKind.Collation => "pg_collation",
         ObjectKind.Database => "pg_database",
         ObjectKind.Role => "pg_authid",
         _ => "pg_class",
@@ -62,6 +63,7 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
             Routine routine => routine.IsProcedure ? ObjectKind.Procedure : ObjectKind.Function,
             TextSearchConfiguration => ObjectKind.TextSearchConfiguration,
             TextSearchDictionary => ObjectKind.TextSearchDictionary,
+            CollationDefinition => ObjectKind.Collation,
             _ => ObjectKind.Extension,
         };
         return new NamedObject(kind, defined.Oid, defined.Schema, defined.Name) { Definition = defined };

@@ -27,6 +27,8 @@ internal sealed record ObjectImage
 
     public TextSearchCatalog TextSearch { get; private init; } = TextSearchCatalog.BuiltIn;
 
+    public IReadOnlyList<CollationDefinition> Collations { get; init; } = [];
+
     /// <summary>Maps each temporary schema to the lease of the node whose session owns it.</summary>
     public ImmutableDictionary<string, Guid> TemporarySchemas { get; init; } = ImmutableDictionary<string, Guid>.Empty;
 
@@ -34,7 +36,7 @@ internal sealed record ObjectImage
     public object Generation { get; private init; } = new();
 
     public IEnumerable<SchemaObject> All => Types.Definitions.Concat<SchemaObject>(Routines.Values).Concat(Extensions)
-        .Concat(TextSearch.Defined);
+        .Concat(TextSearch.Defined).Concat(Collations);
 
     public IEnumerable<KeyValuePair<CommentKey, string>> Comments => CommentsByOid.Values.SelectMany(static comments => comments);
 
@@ -47,7 +49,7 @@ internal sealed record ObjectImage
 
     public SchemaObject? Find(uint oid) => Routines.GetValueOrDefault(oid) ?? (SchemaObject?)Types.Find(oid)?.Definition
         ?? (oid >= Oids.FirstUserOid ? (SchemaObject?)TextSearch.Find(oid) : null)
-        ?? Extensions.FirstOrDefault(each => each.Oid == oid);
+        ?? Extensions.Concat<SchemaObject>(Collations).FirstOrDefault(each => each.Oid == oid);
 
     /// <summary>Returns all overloads of a routine, in the order of the given schemas.</summary>
     public IReadOnlyList<Routine> FindRoutines(string name, IEnumerable<string> schemas) => OverloadsOf(name) is { } overloads

@@ -21,6 +21,9 @@ internal abstract class RowExpression
     /// <summary>The functions and operators that the expression calls.</summary>
     public abstract IEnumerable<SqlFunction> Calls { get; }
 
+    /// <summary>The types of the expression and of all its parts.</summary>
+    public abstract IEnumerable<SqlType> Types { get; }
+
     /// <summary>Whether the expression has a call that is not immutable, which older versions accepted in an index.</summary>
     public abstract bool DependsOnSession { get; }
 

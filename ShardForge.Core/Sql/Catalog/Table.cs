@@ -110,7 +110,7 @@ internal sealed record Column
     /// The type of the column's values. If a domain is assigned, this returns its base type and <see cref="DeclaredType"/> returns the
     /// domain.
     /// </summary>
-    public required SqlType Type { get; init => (field, DeclaredType) = (value.Base, value); }
+    public required SqlType Type { get; init => (field, DeclaredType) = (value.AsColumn.Base, value.AsColumn); }
 
     public SqlType DeclaredType { get; private init; } = SqlTypes.Unknown;
 

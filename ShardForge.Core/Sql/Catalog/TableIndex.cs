@@ -69,6 +69,9 @@ internal sealed record TableIndex
 
     public IndexMarks Marks { get; init; }
 
+    /// <summary>The version of ICU that computed the keys (<see cref="IndexCollations"/>), or null if they need none.</summary>
+    public string? CollationVersion { get; init; }
+
     public bool IsPrimary => Id == PrimaryId;
 
     public string MethodName => Method ?? (IsHash ? "hash" : "btree");
@@ -132,7 +135,13 @@ internal readonly record struct IndexColumn(int ColumnId, bool IsDescending, boo
     public string? Expression { get; init; }
 
     /// <summary>
-    /// The operator class, or null for the default. In a B-tree, <c>text_pattern_ops</c> sorts as the default does under the C collation.
+    /// The OID of a predefined collation that orders as the column's own does, or 0. It is only shown. A key with any other collation is an
+    /// <see cref="Expression"/>.
+    /// </summary>
+    public uint Collation { get; init; }
+
+    /// <summary>
+    /// The operator class, or null for the default. In a B-tree, <c>text_pattern_ops</c> sorts as the default does.
     /// </summary>
     public string? OperatorClass { get; init; }
 

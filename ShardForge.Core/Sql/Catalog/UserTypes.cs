@@ -83,7 +83,8 @@ internal sealed class UserTypes
 
     private SqlType Build(UserType definition)
     {
-        TypeField[] parts = [.. definition.Parts.Select(part => new TypeField(part.Name, Find(part.Type)!, part.Modifier))];
+        TypeField[] parts =
+            [.. definition.Parts.Select(part => new TypeField(part.Name, Find(part.Type)!.WithOwn(part.Collation), part.Modifier))];
         if (definition.Kind == UserTypeKind.Composite)
             return CreateComposite(definition.Schema, definition.Name, definition.Oid, parts, definition);
         SqlType? parent = definition.Kind == UserTypeKind.Domain ? parts[0].Type : null;
@@ -98,6 +99,7 @@ internal sealed class UserTypes
             ArrayOid = definition.Oid | ArrayBit,
             Definition = definition,
             Template = template,
+            Collation = parent?.Collation,
             Category = (parent ?? template)?.Category ?? TypeCategory.Enum,
             Length = (parent ?? template)?.Length ?? sizeof(int),
             Format = (parent ?? template)?.Format ?? new EnumFormat(shown, definition.Labels),

@@ -62,6 +62,7 @@ internal sealed record View
         Cell.Array(SqlTypes.Int8, Sources.Select(Number)),
         Pack(Reads, static read => [Number(read.Relation), Number(read.Column), Cell.Text(read.Name), Flag(read.IsUsed)]),
         Cell.Array(SqlTypes.Text, Options.Select(Cell.Text)), Flag(IsMaterialized), Flag(IsPopulated),
+        Collation.StoreAll(Columns.Select(static column => column.Collation)),
     ];
 
     public static View FromRow(SqlValue[] row) => new()
@@ -70,7 +71,8 @@ internal sealed record View
         Schema = row[1].Text,
         Name = row[2].Text,
         Text = row[3].Text,
-        Columns = Unpack(row[4], static column => new ViewColumn(column[0].Text, (uint)column[1].Integer, (int)column[2].Integer)),
+        Columns = [.. Unpack(row[4], static column => new ViewColumn(column[0].Text, (uint)column[1].Integer, (int)column[2].Integer))
+            .Select((column, i) => column with { Collation = Collation.LoadAt(row[10], i) })],
         Sources = [.. row[5].Array.Elements.Select(static source => source.Integer)],
         Reads = Unpack(row[6], static read => new ViewSource(read[0].Integer, (int)read[1].Integer, read[2].Text, read[3].Boolean)),
         Options = [.. row[7].Array.Elements.Select(static option => option.Text)],
@@ -79,7 +81,7 @@ internal sealed record View
     };
 }
 
-internal sealed record ViewColumn(string Name, uint TypeOid, int Modifier);
+internal sealed record ViewColumn(string Name, uint TypeOid, int Modifier, Collation? Collation = null);
 
 /// <summary>A column of a source relation, with the name that the view's text uses for it.</summary>
 internal sealed record ViewSource(long Relation, int Column, string Name, bool IsUsed);

@@ -35,6 +35,7 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
         DrawId = lowest => Schema.DrawId(lowest),
         Qualify = text => BoundText.Qualify(text, new PlanContext(Catalog, Evaluation, new ParameterTable([], names: null))),
         FixLiterals = (text, columns, type) => text.Contains('\'', StringComparison.Ordinal)
+            || text.Contains(" COLLATE ", StringComparison.Ordinal)
             || (Catalog.Defined.Types.Definitions.Any() && text.Contains("::", StringComparison.Ordinal))
             || (Catalog.Defined.Routines.Count > 0 && text.Contains('(', StringComparison.Ordinal))
             ? Use(new StoredTexts(this).Bind(text, columns, type)).FixLiterals() : text,

@@ -53,7 +53,7 @@ internal readonly struct ObjectNames(CatalogObjects objects)
             NamedKind.Relation => objects.FindRelation(name.Schema is null ? [name.Name] : [name.Schema, name.Name], context)?.Oid,
             NamedKind.Schema => objects.FindSchema(name.Name)?.Oid,
             NamedKind.Role => context.Server!.Catalog.Security.Find(name.Name)?.Oid,
-            _ => Collation.All.FirstOrDefault(collation => collation.Name == name.Name)?.Oid,
+            _ => context.Server!.Catalog.Collations.Find(name, name.Schema is { } schema ? [schema] : context.SearchPath)?.Oid,
         };
     }
 
@@ -98,8 +98,7 @@ internal readonly struct ObjectNames(CatalogObjects objects)
         NamedKind.Schema => objects.Schemas.FirstOrDefault(schema => schema.Oid == oid) is { } schema ? Identifiers.Quote(schema.Name)
             : null,
         NamedKind.Role => context.Server!.Catalog.Security.Find(oid) is { } role ? Identifiers.Quote(role.Name) : null,
-        NamedKind.Collation => Collation.All.FirstOrDefault(collation => collation.Oid == oid)?.Name is { } name ? Identifiers.Quote(name)
-            : null,
+        NamedKind.Collation => context.Server!.Catalog.Collations.Find(oid) is { } found ? CollationRelations.NameOf(found, context) : null,
         NamedKind.Function => BuiltInFunction.Find(oid)?.Name,
         _ => BuiltInFunction.Find(oid)?.Describe(),
     };

@@ -97,6 +97,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     {
         session.CopyChannel = new WireCopyChannel(_reader, _writer, connection.Aborted);
         session.Notices.Receiver = WriteNotice;
+        _writer.Settings = session.Settings;
         _reports.WriteChanges(_writer);
         _writer.Begin('K');
         _writer.WriteInt32(session.ProcessId);
@@ -107,7 +108,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
 
     private ValueTask HandleAsync(char type, ReadOnlyMemory<byte> body, CancellationToken aborted) => type switch
     {
-        'Q' => _simple.RunAsync(new MessageBody(body).ReadText(), aborted),
+        'Q' => _simple.RunAsync(new MessageBody(body, session.Settings.View.ClientEncoding).ReadText(), aborted),
         'P' or 'B' or 'D' => PrepareAsync(type, body),
         'E' => _extended.ExecuteAsync(body, aborted),
         'C' => _extended.CloseAsync(body),

@@ -58,6 +58,8 @@ internal sealed class BoundRowExpression : RowExpression
 
     public override IEnumerable<SqlFunction> Calls => CallsOf(Value);
 
+    public override IEnumerable<SqlType> Types => TypesOf(Value);
+
     /// <summary>The user-defined functions that the expression calls. In them, <c>current_user</c> is the table's owner.</summary>
     public override IReadOnlyList<Routine> Routines { get; }
 
@@ -79,6 +81,8 @@ internal sealed class BoundRowExpression : RowExpression
     }
 
     public override string Print(EvaluationContext context) => StoredExpression.WriteIndexKey(_table, _text, isPretty: true, context);
+
+    private static IEnumerable<SqlType> TypesOf(BoundExpression value) => value.Operands.SelectMany(TypesOf).Append(value.Type);
 
     private static IEnumerable<SqlFunction> CallsOf(BoundExpression value) => value.Operands.SelectMany(CallsOf).Concat(value switch
     {

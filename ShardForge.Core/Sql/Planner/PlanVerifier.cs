@@ -206,7 +206,7 @@ internal sealed class PlanVerifier
 
     // A column of USING may read an integer as a wider one, or varchar as text, because the value is the same.
     private static bool AreAlike(SqlType filled, SqlType read) => filled.Oid == read.Oid || filled == SqlTypes.Unknown
-        || read == SqlTypes.Unknown || filled.Format == read.Format || KeyTypes.HaveSameKeys(filled, read);
+        || read == SqlTypes.Unknown || filled.Plain.Format == read.Plain.Format || KeyTypes.HaveSameKeys(filled, read);
 
     private SqlType?[] Fill(PlanNode node, IEnumerable<(int Slot, SqlType Type)> outputs, SqlType?[] row)
     {

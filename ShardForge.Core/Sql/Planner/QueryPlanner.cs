@@ -81,7 +81,7 @@ internal sealed class QueryPlanner(PlanContext plan)
                 row[i] = plan.Types.CastImplicitly(row[i], type);
             slots[i] = plan.Layout.Allocate();
             int modifier = rows.Select(row => row[i].Modifier).Distinct().Count() == 1 ? rows[0][i].Modifier : TypeModifier.None;
-            columns[i] = new OutputColumn($"column{i + 1}", new SlotValue(type, modifier, slots[i]));
+            columns[i] = new OutputColumn($"column{i + 1}", new SlotValue(type.AsColumn, modifier, slots[i]));
         }
 
         PlanNode node = Array.TrueForAll(inner, static queries => queries.Length == 0)

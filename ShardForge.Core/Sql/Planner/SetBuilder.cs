@@ -1,8 +1,10 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Planner.Sources;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Collating;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Planner;
@@ -24,7 +26,11 @@ internal sealed class SetBuilder(PlanContext plan, QueryPlan first)
         string word = operation.Kind.ToString().ToUpperInvariant();
         SqlType[] types =
             [.. _types.Zip(next.Columns, (left, right) => CommonType.Require(word, [left, right.Value.Type], operation.Right.Position))];
-        if (_branches.Count > 1 && !types.SequenceEqual(_types))
+        if (operation is not { Kind: SetOperationKind.Union, IsAll: true })
+            Array.ForEach(types, type => CollationDerivation.RequireDeterminate(type, operation.Right.Position));
+        types = Array.ConvertAll(types, static type => type.AsColumn);
+        if (_branches.Count > 1
+            && !types.Zip(_types).All(static pair => pair.First == pair.Second && pair.First.Collation == pair.Second.Collation))
             (_branches, _hasSameTypes) = ([Build(operation)], true);
         if (_branches.Count == 1)
             _branches[0] = Cast(_branches[0], types);
@@ -50,7 +56,10 @@ internal sealed class SetBuilder(PlanContext plan, QueryPlan first)
             .All(static pair => pair.First.Value.Type == pair.Second || pair.First.Value.Type == SqlTypes.Unknown);
         return branch with
         {
-            Columns = [.. branch.Columns.Select((column, i) => column with { Value = plan.Types.CastImplicitly(column.Value, types[i]) })],
+            Columns = [.. branch.Columns.Select((column, i) => column with
+            {
+                Value = CollationBinder.Relabel(plan.Types.CastImplicitly(column.Value, types[i]), types[i].Collation),
+            })],
         };
     }
 }

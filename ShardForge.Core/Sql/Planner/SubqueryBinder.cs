@@ -118,7 +118,7 @@ internal sealed class SubqueryBinder(PlanContext plan)
     {
         int slot = plan.Layout.Allocate();
         scope.Subqueries.Add(new Subquery(kind, query, slot));
-        return new SlotValue(type, modifier, slot)
+        return new SlotValue(type.AsColumn, modifier, slot)
         {
             Subquery = new WrittenSubquery(scope, (kind, null), syntax, []) { HasSideEffects = query.HasSideEffects },
         };

@@ -10,6 +10,7 @@ using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Collating;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.Overloads;
 
@@ -113,7 +114,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
 
     private TypeField BindColumn(TypedColumn column)
     {
-        SqlType type = plan.Types.Resolve(column.Type);
+        SqlType type = CollationBinder.Collate(plan, plan.Types.Resolve(column.Type), column.Collation);
         return new TypeField(column.Name, type, TypeModifier.Encode(type, column.Type));
     }
 
@@ -222,6 +223,10 @@ internal sealed class TableFunctionBinder(PlanContext plan)
                 (argument, i) => plan.Types.CastImplicitly(argument, resolved.Arguments[i], function.Position))];
             if (name == TextSearchQueryNode.Statistics)
                 arguments = [TextSearchQueryNode.Bind(plan, name, arguments, scope)];
+            resolved = CollationBinder.Apply(resolved, arguments, function.Position);
+            if (resolved.Arguments is [{ Collation: { } collation }, ..]
+                && CollatedFunctions.FindRefusal(resolved.Function, collation) is { } refusal)
+                throw refusal();
             IReadOnlyList<(string Name, SqlType Type)> columns =
                 resolved.Function.Columns.Count > 0 ? resolved.Function.Columns : [(name, resolved.Result)];
             SetFunctionBody body = resolved.Function.BindRows!(resolved.Arguments);

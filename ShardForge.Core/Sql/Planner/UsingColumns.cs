@@ -66,6 +66,8 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
             return Coalesce(left, right, type);
         ScopeColumn present = join.Kind == JoinKind.Right || (join.Kind == JoinKind.Inner && left.Type != type) ? right : left;
         int modifier = CommonModifier(left, right);
+        if (present.Type.Collation != type.Collation)
+            return Compute(left.Name, plan.Types.CastImplicitly(present.Read(table: null), type));
         if (present.Type == type && present.Modifier == modifier)
             return present;
 

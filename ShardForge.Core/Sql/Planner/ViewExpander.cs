@@ -24,7 +24,13 @@ internal static class ViewExpander
     }
 
     public static Column[] ColumnsOf(PlanContext plan, View view) => [.. view.Columns.Select((column, i) =>
-        new Column { Id = i + 1, Name = column.Name, Type = plan.Catalog.Types.Get(column.TypeOid), Modifier = column.Modifier })];
+        new Column
+        {
+            Id = i + 1,
+            Name = column.Name,
+            Type = plan.Catalog.Types.Get(column.TypeOid).WithOwn(column.Collation),
+            Modifier = column.Modifier,
+        })];
 
     public static ScopeTable BindNames(PlanContext plan, View view, NamedTable source, Privileges needed)
     {

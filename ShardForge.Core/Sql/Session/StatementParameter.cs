@@ -15,10 +15,10 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
 
     /// <summary>
     /// Creates a parameter in binary format. It is decoded later, with the plan's catalog, because a user-defined type may have changed
-    /// since the statement was prepared.
+    /// since the statement was prepared. The value holds the number of the encoding beside the bytes.
     /// </summary>
-    public static StatementParameter OfBytes(SqlType type, ReadOnlySpan<byte> bytes) =>
-        new(type, SqlValue.From(bytes.ToArray())) { IsBinary = true };
+    public static StatementParameter OfBytes(SqlType type, ReadOnlySpan<byte> bytes, ClientEncoding? encoding) =>
+        new(type, new SqlValue(encoding?.Id ?? 0, bytes.ToArray())) { IsBinary = true };
 
     /// <summary>Converts the values to the parameter types of a plan.</summary>
     public static SqlValue[] ConvertAll(StatementParameter[] given, SqlType[] types, EvaluationContext context)
@@ -58,6 +58,6 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
     }
 
     public SqlValue ConvertTo(SqlType type, EvaluationContext context) =>
-        IsBinary ? type.Format.Read(Value.Bytes)
+        IsBinary ? ClientValues.Read(ClientEncoding.Find(Value.Integer), type, Value.Bytes, context)
         : (Type != SqlTypes.Unknown && !IsText) || Value.IsNull ? Value : type.Format.Parse(Value.Text, context);
 }

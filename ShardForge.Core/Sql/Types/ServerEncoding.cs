@@ -111,6 +111,9 @@ internal static class ServerEncoding
 
     public static bool IsKnown(string name) => Plain(name) is var plain && (IsOwn(plain) || s_codePages.ContainsKey(plain));
 
+    /// <summary>Returns the code page of an encoding, or 0 for UTF-8 and for an unknown name.</summary>
+    public static int FindCodePage(string name) => s_codePages.GetValueOrDefault(Plain(name));
+
     private static string Plain(string name) => string.Concat(name.Where(char.IsAsciiLetterOrDigit)).ToLowerInvariant();
 
     private static bool IsOwn(string plainName) => plainName is "utf8" or "unicode" or "sqlascii";

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Collating;
 using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Types;
@@ -82,6 +83,62 @@ internal sealed class SqlType : IEquatable<SqlType>
     /// </summary>
     public SqlType Base => Parent?.Base ?? this;
 
+    /// <summary>The collation of a string type, or of an array or domain over one. Null stands for the default.</summary>
+    public Collation? Collation { get; init; }
+
+    /// <summary>Whether <see cref="Collation"/> comes from a COLLATE clause in the expression, and so overrides that of a column.</summary>
+    public bool IsCollationExplicit { get; private init; }
+
+    public bool IsCollatable => (Base.Element ?? Base).IsString;
+
+    /// <summary>The type as it was defined, without the collation of a column or an expression.</summary>
+    public SqlType Plain
+    {
+        get => field ?? (Element is { } element && !ReferenceEquals(element.Plain, element) ? element.Plain.Array : this);
+        private init;
+    }
+
+    /// <summary>The collation that a column or field of this type has to store, or null if it is the type's own.</summary>
+    public Collation? OwnCollation => Collation == Plain.Collation ? null : Collation ?? Collation.Default;
+
+    /// <summary>The type that a value has when it is read from a column, where no collation is explicit.</summary>
+    public SqlType AsColumn => IsCollationExplicit ? WithCollation(Collation) : this;
+
+    /// <summary>Returns a type that equals this one, but compares by a collation. Other types than strings stay as they are.</summary>
+    public SqlType WithCollation(Collation? collation, bool isExplicit = false)
+    {
+        if (!isExplicit && collation == Collation.Default)
+            collation = null;
+        if ((collation == Collation && isExplicit == IsCollationExplicit) || !IsCollatable)
+            return this;
+        if (Element is { } element)
+            return element.WithCollation(collation, isExplicit).Array;
+        SqlType plain = Plain;
+        SqlType? parent = plain.Parent?.WithCollation(collation, isExplicit);
+        return collation == plain.Collation && !isExplicit ? plain : new SqlType
+        {
+            Schema = Schema,
+            Name = Name,
+            DisplayName = DisplayName,
+            Oid = Oid,
+            ArrayOid = ArrayOid,
+            Category = Category,
+            IsPreferred = IsPreferred,
+            Length = Length,
+            Definition = Definition,
+            Template = Template,
+            Parent = parent,
+            ParentModifier = ParentModifier,
+            Plain = plain,
+            Collation = collation,
+            IsCollationExplicit = isExplicit,
+            Format = parent?.Format ?? (collation is { IsBinary: false } ? new CollatedFormat(collation, plain.Format) : plain.Format),
+        };
+    }
+
+    /// <summary>Applies the <see cref="OwnCollation"/> of a column or field.</summary>
+    public SqlType WithOwn(Collation? collation) => collation is null ? this : WithCollation(collation);
+
     public bool IsUserDefined => Schema != "pg_catalog";
 
     public bool IsDomain => Parent is not null && !IsArray;
@@ -115,6 +172,8 @@ internal sealed class SqlType : IEquatable<SqlType>
         Element = this,
         Schema = Schema,
         Template = Template?.Array,
+        Collation = Collation,
+        IsCollationExplicit = IsCollationExplicit,
         Parent = Parent is null ? null : Base.Array,
         ParentModifier = ParentModifier,
         Format = new ArrayFormat(this),

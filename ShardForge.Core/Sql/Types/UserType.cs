@@ -17,7 +17,7 @@ internal enum UserTypeKind
 internal sealed record DomainCheck(long Id, string Name, string Condition, bool IsValidated);
 
 /// <summary>A field of a composite type, or the base type of a domain.</summary>
-internal sealed record TypePart(string Name, uint Type, int Modifier);
+internal sealed record TypePart(string Name, uint Type, int Modifier, Collation? Collation = null);
 
 /// <summary>The stored definition from CREATE TYPE or CREATE DOMAIN.</summary>
 internal sealed record UserType(long Id, string Schema, string Name, UserTypeKind Kind) : SchemaObject(Id, Schema, Name)

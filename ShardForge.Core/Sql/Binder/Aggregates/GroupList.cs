@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Collating;
 
 namespace ShardForge.Sql.Binder.Aggregates;
 
@@ -36,6 +37,7 @@ internal sealed class GroupList
     /// <summary>Adds a grouping expression unless an equal expression exists, and returns its index.</summary>
     public int Add(BoundExpression value)
     {
+        CollationDerivation.RequireDeterminate(value.Type, position: 0);
         bool isNewColumn = value is SlotValue { Subquery: null } column && _columns.Add(column.Slot);
         int index = isNewColumn ? -1 : _values.FindIndex(other => other.Matches(value));
         if (index >= 0)

@@ -84,7 +84,7 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
     // Building a hash set pays off only for a large array that is searched repeatedly.
     private const int HashedValuesMin = 32, SearchesBeforeHashing = 8;
 
-    private readonly FunctionBody _compare = comparison.Function.Bind(comparison.Arguments);
+    private readonly FunctionBody _compare = comparison.Bind();
     private readonly bool _isAll = isAll;
 
     // The constant, parameter or list of parameters that supplies the array, possibly through a cast. Null if the array may differ from
@@ -112,7 +112,7 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
 
     public override bool IsConstant => Comparison.Volatility == Volatility.Immutable && base.IsConstant;
 
-    private ResolvedFunction Resolved { get; } = comparison;
+    public ResolvedFunction Resolved { get; } = comparison;
 
     public ArrayComparisonValue With(BoundExpression value, BoundExpression elements) => new(value, elements, Resolved, _isAll);
 
@@ -171,7 +171,8 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
     }
 
     protected override bool HasSameData(BoundExpression other) =>
-        ((ArrayComparisonValue)other).Comparison == Comparison && ((ArrayComparisonValue)other)._isAll == _isAll;
+        other is ArrayComparisonValue { Comparison: var theirs } any && (theirs.Template ?? theirs) == (Comparison.Template ?? Comparison)
+        && any._isAll == _isAll;
 
     /// <summary>
     /// The search count and hash set of one array. A race between threads is harmless: it loses a count or builds the same set twice.

@@ -60,7 +60,7 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
     /// <remarks><paramref name="slotInOther"/> maps a slot of this expression to the corresponding slot of the other expression.</remarks>
     public bool Matches(BoundExpression other, Func<int, int> slotInOther) => this is SlotValue slot
         ? other is SlotValue theirs && slotInOther(slot.Slot) == theirs.Slot
-        : GetType() == other.GetType() && Type == other.Type && Operands.Count == other.Operands.Count && HasSameData(other)
+        : GetType() == other.GetType() && HasSameType(other) && Operands.Count == other.Operands.Count && HasSameData(other)
             && Operands.Zip(other.Operands).All(pair => pair.First.Matches(pair.Second, slotInOther));
 
     /// <summary>
@@ -69,7 +69,7 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
     /// </summary>
     public virtual bool Matches(BoundExpression other)
     {
-        if (GetType() != other.GetType() || Type != other.Type || Operands.Count != other.Operands.Count || !HasSameData(other))
+        if (GetType() != other.GetType() || !HasSameType(other) || Operands.Count != other.Operands.Count || !HasSameData(other))
             return false;
         for (int i = 0; i < Operands.Count; i++)
         {
@@ -79,6 +79,8 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
 
         return true;
     }
+
+    private bool HasSameType(BoundExpression other) => Type == other.Type && Type.Collation == other.Type.Collation;
 
     /// <summary>Compares everything except the operands. <paramref name="other"/> is of the same class.</summary>
     protected virtual bool HasSameData(BoundExpression other) => true;

@@ -22,13 +22,13 @@ internal sealed class FunctionValue : BoundExpression
     {
         Function = resolved.Function;
         _resolved = resolved;
-        _body = resolved.Function.Bind(resolved.Arguments);
+        _body = resolved.Bind();
         _arguments = arguments;
         _mayRunLong = !HasFixedSize(Type) || !Array.TrueForAll(arguments, static argument => HasFixedSize(argument.Type));
         _isNull = Function.IsStrict && Array.Exists(arguments, IsAlwaysNull);
         if (!_isNull && arguments.Length <= 2)
             (_first, _second) = (arguments.ElementAtOrDefault(0), arguments.ElementAtOrDefault(1));
-        _inline = _second is null ? null : InlineOperator.TryCreate(resolved, _first!, _second);
+        _inline = _second is null || resolved.CollatedBody is not null ? null : InlineOperator.TryCreate(resolved, _first!, _second);
     }
 
     private static bool IsAlwaysNull(BoundExpression value) =>
@@ -132,7 +132,10 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
     public CastValue With(BoundExpression other) => new(other, cast, Modifier, isExplicit);
 
     /// <summary>Whether the cast leaves the value unchanged, because the types are binary-coercible.</summary>
-    public bool IsRelabelling => cast.Body is null && Modifier < 0;
+    public bool IsRelabelling => KeepsValue && Collation.HaveSameOrder(Operand.Type.Collation, Type.Collation);
+
+    /// <summary>Like <see cref="IsRelabelling"/>, but the result may have another order.</summary>
+    public bool KeepsValue => cast.Body is null && (Modifier < 0 || cast.IsCollation);
 
     public bool IsImmutable => cast.Volatility == Volatility.Immutable;
 
@@ -154,7 +157,7 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
             value = _mayRunLong ? FunctionValue.CallWatched(cast.Body, argument, run.CallContext) : cast.Body(argument, run.Context);
         }
 
-        return Modifier < 0 ? value : TypeModifier.Apply(Type, value, Modifier, isExplicit);
+        return Modifier < 0 || cast.IsCollation ? value : TypeModifier.Apply(Type, value, Modifier, isExplicit);
     }
 
     protected override bool HasSameData(BoundExpression other) => other.Modifier == Modifier;

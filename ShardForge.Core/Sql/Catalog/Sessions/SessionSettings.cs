@@ -317,6 +317,9 @@ internal sealed record SettingsView(
 
     public DateStyle DateStyle { get; private init; }
 
+    /// <summary>The encoding of the client, or null for UTF-8.</summary>
+    public ClientEncoding? ClientEncoding { get; private init; }
+
     /// <summary>The value of <c>plpgsql.variable_conflict</c>, or null if it was never set.</summary>
     public string? VariableConflict { get; private init; }
 
@@ -372,6 +375,7 @@ internal sealed record SettingsView(
             RefusesRowSecurity = values["row_security"] == "off",
             DefaultLevel = SettingParser.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
+            ClientEncoding = values["client_encoding"] is not "UTF8" and var encoding ? ClientEncoding.Find(encoding) : null,
             LockTimeout = ParseTime(values, "lock_timeout"),
             LogMinDuration = SettingParser.ToMilliseconds("log_min_duration_statement", values["log_min_duration_statement"]),
             LogParameterLengthMax = (int)SettingParser.ToBytes("log_parameter_max_length", values["log_parameter_max_length"]),

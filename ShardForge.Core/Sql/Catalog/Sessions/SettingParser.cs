@@ -134,7 +134,7 @@ internal static partial class SettingParser
     {
         "UTF8" or "UNICODE" => "UTF8",
         "SQLASCII" => "SQL_ASCII",
-        _ => throw SqlException.NotSupported($"Client encoding {value}"),
+        _ => ClientEncoding.Find(value)?.Name ?? throw SqlException.NotSupported($"Client encoding {value}"),
     };
 
     private static SqlException Invalid(string key, string value) =>

@@ -173,6 +173,9 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         if (!TokenReader.IsName(tokens[at]) || tokens[at + 1].Is(".") || (at > 0 && tokens[at - 1].Is(".")))
             return null;
         ObjectName name = new(0, null, tokens[at].Text);
+        if (at > 0 && tokens[at - 1].Is("collate"))
+            return plan.Catalog.Collations.Find(name, plan.SchemasOf(name)) is { Rules.IsUserDefined: true } own
+                ? Join(own.Schema, own.Name) : null;
         if (at > 0 && tokens[at - 1].Is("::"))
             return plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is { IsUserDefined: true } type
                 ? Join(type.Schema, name.Name) : null;

@@ -70,7 +70,8 @@ internal sealed class CompositeDefinitions(DdlContext context)
 
         if (FindReader(type, set.Column) is not null)
             throw new SqlException(SqlState.FeatureNotSupported, "cannot alter type of a column used by a view or rule");
-        TypePart changed = Add(type with { Parts = [] }, new ColumnDefinition(set.Position, set.Column, set.Type, [])).Parts[0];
+        TypePart changed =
+            Add(type with { Parts = [] }, new(set.Position, set.Column, set.Type, []) { Collation = set.Collation }).Parts[0];
         return type with { Parts = [.. type.Parts.Select(part => part == old ? changed : part)] };
     }
 
@@ -81,8 +82,10 @@ internal sealed class CompositeDefinitions(DdlContext context)
         SqlType fieldType = Authorization.CheckType(context.Evaluation, context.CreatePlan().Types.Resolve(field.Type));
         if (fieldType.Contains(type.Oid))
             throw new SqlException(SqlState.InvalidTableDefinition, $"composite type {type.Name} cannot be made a member of itself");
+        fieldType = CollationBinder.Collate(context.CreatePlan(), fieldType, field.Collation);
         context.Change.RequireStorable(field.Name, fieldType);
-        return type with { Parts = [.. type.Parts, new TypePart(field.Name, fieldType.Oid, TypeModifier.Encode(fieldType, field.Type))] };
+        TypePart part = new(field.Name, fieldType.Oid, TypeModifier.Encode(fieldType, field.Type), fieldType.OwnCollation);
+        return type with { Parts = [.. type.Parts, part] };
     }
 
     private static UserType Rename(UserType type, RenameColumn rename)

@@ -61,7 +61,8 @@ internal sealed class DependencyGraph(DdlContext context)
         long id = Oids.IdOf(source.Oid);
 
         // A literal can have a type whose name the text does not contain.
-        return source.Definition is UserType or Extension or TextSearchObject ? _allUsers ??= Index(TextUsers.All(_catalog))
+        return source.Definition is UserType or Extension or TextSearchObject or CollationDefinition
+            ? _allUsers ??= Index(TextUsers.All(_catalog))
             : Index(source.Kind == ObjectKind.Schema ? _catalog.Links.In(source.Name)
                 : TextUsers.Of(_catalog, id, source.Name).Union(_catalog.Links.ChildrenOf(id)).Order());
 
@@ -90,11 +91,12 @@ internal sealed class DependencyGraph(DdlContext context)
             { Definition: TextSearchObject defined } => TextSearchDefinitions.NeedsOf(defined, _catalog),
             { Definition: Routine routine } => NeedsOf(routine),
             { Definition: UserType { Kind: UserTypeKind.Domain } domain } =>
-                [domain.Parts[0].Type, .. domain.Default is null ? [] : _texts.Bind(domain.Default, domain, isDefault: true).Needs],
+                [domain.Parts[0].Type, domain.Parts[0].Collation?.Oid ?? 0,
+                    .. domain.Default is null ? [] : _texts.Bind(domain.Default, domain, isDefault: true).Needs],
             { Definition: UserType { Extension: { } extension } } => [_catalog.Extensions.Find(extension)!.Oid],
             { Relation.View: { } view } =>
                 [.. _texts.Bind(view).Needs, .. view.Sources.Select(Oids.Of),
-                    .. view.Columns.Select(static column => column.TypeOid)],
+                    .. view.Columns.SelectMany(static column => (uint[])[column.TypeOid, column.Collation?.Oid ?? 0])],
             _ => [],
         };
         Dependent whole =
@@ -123,7 +125,7 @@ internal sealed class DependencyGraph(DdlContext context)
 
     private IEnumerable<Dependent> PartsOf(NamedObject item, UserType type) => type.Kind == UserTypeKind.Composite
         ? type.Parts.Reverse()
-            .Select(part => new Dependent(item, $"column {part.Name} of composite {Describe(item)}", [part.Type],
+            .Select(part => new Dependent(item, $"column {part.Name} of composite {Describe(item)}", [part.Type, part.Collation?.Oid ?? 0],
             WithoutColumn(item, part.Name)))
         : type.Checks.Select(check => new Dependent(item, $"constraint {check.Name}",
             _texts.Bind(check.Condition, type, isDefault: false).Needs, WithoutConstraint(item, check.Name)));
@@ -134,8 +136,9 @@ internal sealed class DependencyGraph(DdlContext context)
         foreach (Column column in table.Columns.Reverse())
         {
             uint type = CatalogTypes.SourceOf(column.DeclaredType.Oid);
-            yield return new Dependent(item, $"column {column.Name} of {name}", [column.DeclaredType.Oid, .. Needs(column.Generated)],
-                WithoutColumn(item, column.Name));
+            yield return new Dependent(item, $"column {column.Name} of {name}",
+                [column.DeclaredType.Oid, column.DeclaredType.OwnCollation?.Oid ?? 0, .. Needs(column.Generated)],
+                    WithoutColumn(item, column.Name));
             yield return new Dependent(item, $"default value for column {column.Name} of {name}",
                 column is { SequenceId: { } sequence, Identity: IdentityKind.None }
                     ? [Oids.Of(sequence)] : _texts.Bind(column.Default ?? "NULL", [], column.Type).Needs.Except([type]),

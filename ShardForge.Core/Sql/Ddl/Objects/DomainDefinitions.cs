@@ -18,13 +18,12 @@ internal sealed class DomainDefinitions(DdlContext context)
         SqlType parent = Authorization.CheckType(context.Evaluation, context.CreatePlan().Types.Resolve(value.Type));
         if (parent.IsPseudo || parent == SqlTypes.Unknown)
             throw new SqlException(SqlState.DatatypeMismatch, $"\"{parent}\" is not a valid base type for a domain");
+        parent = CollationBinder.Collate(context.CreatePlan(), parent, value.Collation);
         context.Change.RequireStorable(domain.Name, parent);
-        if (value.Collation is { } collation)
-            Collations.Require(collation, parent.Base);
         if (value.Constraints.OfType<NullConstraint>().DistinctBy(static each => each.IsNullable).Count() > 1
             || value.Constraints.OfType<DefaultConstraint>().Count() > 1)
             throw new SqlException(SqlState.SyntaxError, "conflicting NULL/NOT NULL constraints or multiple default expressions");
-        TypePart part = new("", parent.Oid, TypeModifier.Encode(parent, value.Type));
+        TypePart part = new("", parent.Oid, TypeModifier.Encode(parent, value.Type), parent.OwnCollation);
         context.Change.Put(value.Constraints.Aggregate(domain with { Parts = [part], Default = parent.Definition?.Default }, Add));
     }
 

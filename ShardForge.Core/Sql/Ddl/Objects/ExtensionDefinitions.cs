@@ -72,7 +72,8 @@ internal sealed class ExtensionDefinitions(DdlContext context)
         {
             Parameters =
             [
-                .. function.Arguments.Take(count).Select((type, i) => new RoutineParameter(function.ArgumentNames[i] ?? "", ParameterMode.In,
+                .. function.Arguments.Take(count)
+                    .Select((type, i) => new RoutineParameter(function.ArgumentNames[i] ?? "", ParameterMode.In,
                     oidOf(type), function.Defaults[i] is { } text ? ExpressionText.Write(new StringLiteral(0, text)) : null)),
                 .. function.Columns.Select(column => new RoutineParameter(column.Name, ParameterMode.Out, oidOf(column.Type), null)),
             ],
@@ -112,7 +113,8 @@ internal sealed class ExtensionDefinitions(DdlContext context)
 
     private async ValueTask MoveAsync(Extension extension, string schema)
     {
-        SchemaObject[] members = [.. context.Catalog.Defined.All.Where(each => NamedObject.Of(each).Extension == extension.Name), extension];
+        SchemaObject[] members =
+            [.. context.Catalog.Defined.All.Where(each => NamedObject.Of(each).Extension == extension.Name), extension];
         foreach (SchemaObject member in members)
             await context.ObjectLocks.TakeExclusiveAsync(NamedObject.Of(member)).ConfigureAwait(false);
         new StoredTexts(context).ApplyRenames([.. members.Select(each => new NewName(each.Oid, schema, each.Name))]);

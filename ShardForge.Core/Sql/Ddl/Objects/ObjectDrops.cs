@@ -72,8 +72,6 @@ internal sealed class ObjectDrops(DdlContext context)
 
         Statement[] parts = [.. dependents.Select(static each => each.Item.Removal).OfType<Statement>()
             .OrderBy(static removal => removal is Alter { Actions: [DropColumn] })];
-        if (parts.Any(static removal => removal is Alter { Kind: ObjectKind.Type }))
-            throw SqlException.NotSupported("DROP … CASCADE of the type of a field in a composite type");
         foreach ((Dependent item, _) in dependents.Where(static each => each.Item.Removal is null))
             await context.ObjectLocks.TakeExclusiveAsync(item.Whole).ConfigureAwait(false);
         if (listed.Length > 0)

@@ -28,6 +28,7 @@ internal sealed class ObjectRunner(DdlContext context)
     private static bool IsSchemaObject(ObjectKind kind) =>
         kind is ObjectKind.Type or ObjectKind.Domain or ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine
             or ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary
+            or ObjectKind.Collation
             or ObjectKind.Extension;
 
     /// <returns>The command tag for the client.</returns>
@@ -99,6 +100,9 @@ internal sealed class ObjectRunner(DdlContext context)
             case CreateDomain create:
                 new DomainDefinitions(context).Create(Begin(create.Name, UserTypeKind.Domain), create.Value);
                 return "CREATE DOMAIN";
+            case CreateCollation create:
+                new CollationDefinitions(context).Create(create);
+                return "CREATE COLLATION";
             case AddEnumLabel add:
                 new EnumDefinitions(context).Add(add);
                 return "ALTER TYPE";
@@ -132,6 +136,9 @@ internal sealed class ObjectRunner(DdlContext context)
             throw RoutineDefinitions.Duplicate(routine);
         if (defined is TextSearchObject item)
             new TextSearchDefinitions(context).RequireFree(item);
+        if (defined is CollationDefinition
+            && context.Catalog.Collations.Find(new(0, defined.Schema, defined.Name), [defined.Schema]) is not null)
+            throw CollationDefinitions.Duplicate(defined.Name);
         if (defined is UserType && context.Catalog.Types.Find(defined.Schema, defined.Name) is not null)
             throw new SqlException(SqlState.DuplicateObject, $"type \"{defined.Name}\" already exists");
         if (defined is UserType { Kind: UserTypeKind.Composite } && context.Catalog.IsTaken(defined.Schema, defined.Name))
@@ -151,6 +158,14 @@ internal sealed class ObjectRunner(DdlContext context)
                 return;
             case (TextSearchObject { IsBuiltIn: true } or TextSearchDictionary { Extension: not null }, _):
                 throw SqlException.NotSupported($"Altering the built-in {target}", alter.Position);
+            case (CollationDefinition { Rules.IsUserDefined: false }, RefreshVersion):
+                context.Notice("version has not changed");
+                return;
+            case (CollationDefinition { Rules.IsUserDefined: false }, _):
+                throw SqlException.NotSupported("A change of a predefined collation", alter.Position);
+            case (CollationDefinition collation, RefreshVersion):
+                new CollationDefinitions(context).Refresh(collation);
+                break;
             case (_, SetOwner set):
                 new Ownership(context).Give(target, set.Owner);
                 break;

@@ -28,6 +28,8 @@ internal static class DdlCompletion
         }
 
         await new TextSearchDefinitions(context).RequireFeatureAsync().ConfigureAwait(false);
+        if (change.HasCollations)
+            await context.RequireNewestLevelAsync("Collations").ConfigureAwait(false);
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         foreach (Table table in change.Tables.Where(table => table.StorageId >= context.Catalog.NextId).ToArray())
         {

@@ -34,7 +34,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
             Column column = table.Columns[ordinal];
             if (values.ContainsKey(ordinal))
                 throw new SqlException(SqlState.FeatureNotSupported, $"cannot alter type of column \"{column.Name}\" twice");
-            SqlType type = plan.Types.Resolve(set.Type);
+            SqlType type = CollationBinder.Collate(plan, plan.Types.Resolve(set.Type), set.Collation);
             Column changed = column with { Type = type, Modifier = TypeModifier.Encode(type, set.Type) };
             BoundExpression value = plan.Expressions.Bind(
                 set.Using ?? new ColumnReference(set.Position, [column.Name]), new Scope(outer: null) { Tables = { names } });
@@ -47,6 +47,8 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
                 value is CastValue cast && (cast.Type, cast.Modifier) == (type, changed.Modifier) ? cast.Operand : value;
             keepsRows &= source is SlotValue same && same.Slot == names.Columns[ordinal].UsedSlot && IsWider(column, changed)
                 && !table.Indexes.Any(index => index.Expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)));
+            keepsRows &= Collation.HaveSameOrder(column.Type.Collation, type.Collation)
+                || !table.Indexes.Any(index => index.DependsOn(column));
 
             // PostgreSQL rewrites the table for a wider integer, and the transaction then sees the newest rows in spite of its snapshot.
             keepsRows &= context.Store.Snapshot.IsZero || WidthOf(column.Type) == WidthOf(changed.Type);

@@ -133,6 +133,9 @@ internal sealed class ForeignKeyBuilder(DdlContext context)
 
     public static void RequireCompatible(string name, Column column, Column target)
     {
+        if (column.Type.Collation != target.Type.Collation
+            && (column.Type.Collation?.IsDeterministic == false || target.Type.Collation?.IsDeterministic == false))
+            throw SqlException.NotSupported("A foreign key between a nondeterministic collation and another one");
         if (ForeignKeyLink.AreCompatible(column.Type, target.Type))
             return;
         throw new SqlException(SqlState.DatatypeMismatch, $"foreign key constraint \"{name}\" cannot be implemented")

@@ -1,8 +1,10 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Indexing;
 
 namespace ShardForge.Sql.Ddl.Tables;
@@ -62,7 +64,7 @@ internal sealed class IndexBuilder(DdlContext context)
             IsUnique = create.IsUnique,
             IsHash = create.Method == "hash",
             IsNullsNotDistinct = create.IsNullsNotDistinct,
-            Columns = [.. create.Items.Select(item => ToColumn(table, item))],
+            Columns = [.. create.Items.Select(item => ToCollatedColumn(table, item))],
             Included = [.. create.Include.Select(name => Find(table, name, position: 0))],
             Condition = create.Where is null ? null : context.Write(create.Where, table.Columns),
             Options = StorageOptions.Read(create.Options, create.Method),
@@ -125,8 +127,13 @@ internal sealed class IndexBuilder(DdlContext context)
             return;
         }
 
-        foreach (KeyColumn column in table.Storage.KeyColumnsOf(index))
+        foreach ((KeyColumn column, IndexColumn defined) in table.Storage.KeyColumnsOf(index).Zip(index.Columns))
         {
+            if (column.Type.Collation == Collation.Indeterminate)
+                throw new SqlException(SqlState.IndeterminateCollation, "could not determine which collation to use for index expression");
+            if (column.Type.Collation?.IsDeterministic == false
+                && defined.OperatorClass?.EndsWith("_pattern_ops", StringComparison.Ordinal) == true)
+                throw SqlException.NotSupported($"A nondeterministic collation with operator class \"{defined.OperatorClass}\"");
             if (!column.Type.Format.HasOrder)
             {
                 throw new SqlException(SqlState.UndefinedObject,
@@ -135,6 +142,23 @@ internal sealed class IndexBuilder(DdlContext context)
 
             KeyEncoding.RequireKeyType(column.Type);
         }
+    }
+
+    /// <summary>Returns a key column. It becomes an expression if its collation has another order than the table's column.</summary>
+    private IndexColumn ToCollatedColumn(Table table, IndexItem item)
+    {
+        (Expression value, ObjectName? collation) = item is { Value: CollateExpression inner, Collation: null }
+            ? (inner.Operand, inner.Collation) : (item.Value, item.Collation);
+        if (collation is not null && value is ColumnReference name && table.FindColumn(name.Name) is >= 0 and int ordinal)
+        {
+            SqlType own = table.Columns[ordinal].Type;
+            Collation? wanted = CollationBinder.Collate(context.CreatePlan(), own, collation).Collation;
+            if (wanted == own.Collation || (Collation.HaveSameOrder(wanted, own.Collation) && wanted?.IsUserDefined != true))
+                return ToColumn(table,
+                    item with { Value = value }) with { Collation = wanted == own.Collation ? 0 : (wanted ?? Collation.Default).Oid };
+        }
+
+        return ToColumn(table, item with { Value = collation is null ? value : new CollateExpression(item.Position, value, collation) });
     }
 
     private IndexColumn ToColumn(Table table, IndexItem item) => new(
@@ -181,8 +205,6 @@ internal sealed class IndexBuilder(DdlContext context)
                 throw OperatorClasses.Missing(create.Method ?? "btree", other.ToString());
             if (item.OperatorClass is { } operators && !operators.Name.EndsWith("_ops", StringComparison.Ordinal))
                 throw SqlException.NotSupported($"Operator class {operators}", item.Position);
-            if (item.Collation is { Name: not ("C" or "POSIX" or "default") } collation)
-                throw SqlException.NotSupported($"Collation \"{collation.Name}\"", item.Position);
         }
     }
 }

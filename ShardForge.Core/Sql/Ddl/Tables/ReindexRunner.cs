@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -7,7 +8,8 @@ using ShardForge.Sql.Syntax.Tree;
 namespace ShardForge.Sql.Ddl.Tables;
 
 /// <summary>
-/// Runs REINDEX, which rebuilds indexes into new key ranges. The primary key is skipped, because it stores the rows themselves.
+/// Runs REINDEX, which rebuilds indexes into new key ranges. The primary key stores the rows themselves, and is skipped unless it was
+/// built with another version of ICU.
 /// </summary>
 internal sealed class ReindexRunner(DdlContext context)
 {
@@ -18,6 +20,14 @@ internal sealed class ReindexRunner(DdlContext context)
         foreach (Table found in FindTables(reindex))
         {
             Table table = context.Change.GetCurrent(found.Id);
+            if (table.Storage.LayoutOf(table.PrimaryKey).Refusal is not null)
+            {
+                // Every index holds the primary key, so all of them are rebuilt with the rows.
+                await new TableChange(context).RebuildAsync(table, table, new RowRewrite(static (row, _) => new(row)))
+                    .ConfigureAwait(false);
+                continue;
+            }
+
             TableIndex[] old =
                 [.. table.Indexes.Skip(1).Where(index => reindex.Kind != ObjectKind.Index || index.Name == reindex.Name!.Name)];
             if (old.Length == 0)

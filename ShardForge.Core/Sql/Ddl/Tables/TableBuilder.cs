@@ -250,11 +250,10 @@ internal sealed class TableBuilder
 
     public Column BuildColumn(ColumnDefinition definition, int id)
     {
-        if (definition.Collation is { Name: not ("C" or "POSIX" or "default") } collation)
-            throw SqlException.NotSupported($"Collation \"{collation.Name}\"", collation.Position);
         SqlType? serial = SerialType(definition.Type);
         ColumnClauses.Check(definition, isSerial: serial is not null, _table);
-        SqlType type = serial ?? _context.CreatePlan().Types.Resolve(definition.Type);
+        SqlType type = CollationBinder.Collate(
+            _context.CreatePlan(), serial ?? _context.CreatePlan().Types.Resolve(definition.Type), definition.Collation);
         if (type.IsPseudo || type == SqlTypes.Unknown)
         {
             throw new SqlException(SqlState.InvalidTableDefinition, $"column \"{definition.Name}\" has pseudo-type {type}",

@@ -33,10 +33,22 @@ internal sealed class TableChange(DdlContext context)
             IndexBuilder.Verify(table, index);
         await IndexMethods.RequireLevelAsync(context, table).ConfigureAwait(false);
         table = await WithDataVersionsAsync(table, index => rewrite is not null || RowConversion.IsNew(old, index)).ConfigureAwait(false);
+        table = WithCollationVersions(table, index => rewrite is not null || RowConversion.IsNew(old, index));
         table = await new TableRebuild(context, old, table, rewrite).RunAsync().ConfigureAwait(false);
         if (rewrite is not null)
             context.Store.DroppedKeys.Add(old.Storage.TablePrefix);
         return context.OnlyValidates ? Replace(old, table) : ReplaceWithNewEpoch(old, table);
+    }
+
+    private static Table WithCollationVersions(Table table, Func<TableIndex, bool> isFilled)
+    {
+        return !table.Indexes.Any(IsOther) ? table : table with
+        {
+            Indexes = [.. table.Indexes.Select(
+                index => IsOther(index) ? index with { CollationVersion = table.Storage.LayoutOf(index).CollationVersion } : index)],
+        };
+
+        bool IsOther(TableIndex index) => isFilled(index) && table.Storage.LayoutOf(index).CollationVersion != index.CollationVersion;
     }
 
     /// <summary>

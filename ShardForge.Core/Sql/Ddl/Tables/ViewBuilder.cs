@@ -93,7 +93,8 @@ internal sealed class ViewBuilder(DdlContext context)
         if (query.Columns.FirstOrDefault(static column => (column.Value.Type.Element ?? column.Value.Type).IsPseudo) is { } pseudo)
             throw new SqlException(SqlState.InvalidTableDefinition, $"column \"{pseudo.Name}\" has pseudo-type {pseudo.Value.Type}");
         return RequireDistinct([.. query.Columns.Select((column, i) => new ViewColumn(i < names.Count ? names[i] : column.Name,
-            column.Value.Type == SqlTypes.Unknown ? SqlTypes.Text.Oid : column.Value.DeclaredType.Oid, column.Value.Modifier))]);
+            column.Value.Type == SqlTypes.Unknown ? SqlTypes.Text.Oid : column.Value.DeclaredType.Oid, column.Value.Modifier,
+            column.Value.DeclaredType.AsColumn.OwnCollation))]);
     }
 
     private static ViewColumn[] RequireDistinct(ViewColumn[] columns) =>

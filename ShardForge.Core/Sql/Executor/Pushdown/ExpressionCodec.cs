@@ -52,7 +52,9 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
 
     public void Write(SqlType type)
     {
-        type = type.Template ?? type;
+        // The other node may have another version of ICU, so only the collations that order by bytes are sent, as the default.
+        if (type.Collation is null or { IsBinary: true })
+            type = type.Template ?? type.Plain;
         IsSerializable &= ReferenceEquals(FindType(type.Oid), type)
             && (type.Element ?? type).Category is not (TypeCategory.Pseudo or TypeCategory.Unknown);
         Writer.Int32((int)type.Oid);
@@ -112,6 +114,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
         FunctionValue call when call.Type == SqlTypes.TsQuery && PureExpressions.NeedsSettings(call)
             && call.Operands.All(each => KindOf(each) == Kind.Constant) => Kind.Constant,
         _ when PureExpressions.NeedsSettings(expression) => Kind.None,
+        FunctionValue { Resolved.CollatedBody: not null } => Kind.None,
         FunctionValue call when !call.Function.Arguments.Any(static type => type.IsPseudo) => Kind.Call,
         CastValue { Modifier: < 0 } cast when cast.Cast.Source == cast.Operand.Type => Kind.Cast,
         LogicValue logic => logic.IsAnd ? Kind.And : Kind.Or,

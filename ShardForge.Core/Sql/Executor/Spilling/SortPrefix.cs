@@ -38,8 +38,17 @@ internal struct SortPrefix(SortKey key)
         NumericFormat => OfFloat(value.Numeric.ToDouble()),
         FloatFormat => OfFloat(value.Float),
         UuidFormat => OfUuid(value.Uuid),
+        IKeyedFormat keyed => OfKey(keyed.KeyOf(value)),
         _ => 0,
     };
+
+    private static ulong OfKey(byte[] key)
+    {
+        Span<byte> bytes = stackalloc byte[sizeof(ulong)];
+        bytes.Clear();
+        key.AsSpan(0, Math.Min(key.Length, sizeof(ulong))).CopyTo(bytes);
+        return BinaryPrimitives.ReadUInt64BigEndian(bytes);
+    }
 
     private readonly ReadOnlyMemory<char> TextOf(SqlValue value) =>
         _format is PaddedTextFormat ? value.Text.AsMemory().TrimEnd(' ') : value.Text.AsMemory();

@@ -30,11 +30,11 @@ internal static class NameFunctions
         {
             0 => "SQL_ASCII",
             ServerRelations.Utf8 => "UTF8",
-            _ => "",
+            var id => ClientEncoding.Find(id)?.Name ?? "",
         }), Volatility.Stable);
         catalog.Add("pg_char_to_encoding(name) int4", static (arguments, _) => Number(
             arguments[0].Text.Replace("-", "", StringComparison.Ordinal).Equals("utf8", StringComparison.OrdinalIgnoreCase)
-                ? ServerRelations.Utf8 : -1),
+                ? ServerRelations.Utf8 : ClientEncoding.Find(arguments[0].Text)?.Id ?? -1),
             Volatility.Stable);
         AddVisibility(catalog);
         TextSearchRelations.AddTo(catalog);
@@ -59,7 +59,7 @@ internal static class NameFunctions
                 ? Flag(context.SearchPath.Contains(routine.Schema))
             : BuiltInFunction.Find(OidOf(arguments[0])) is null ? SqlValue.Null : Flag(true));
         foreach (string kind in (
-            string[])["operator", "opclass", "opfamily", "collation", "conversion", "statistics_obj",
+            string[])["operator", "opclass", "opfamily", "conversion", "statistics_obj",
             "ts_parser", "ts_template"])
             AddConstant(catalog, $"pg_{kind}_is_visible(oid) bool", Flag(true));
     }

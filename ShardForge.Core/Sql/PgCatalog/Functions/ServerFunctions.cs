@@ -22,6 +22,7 @@ internal static class ServerFunctions
         PrivilegeFunctions.AddTo(catalog);
         SizeFunctions.AddTo(catalog);
         CommentRelations.AddTo(catalog);
+        CollationRelations.AddTo(catalog);
         ExtendedStatisticsRelations.AddTo(catalog);
         RowRuleRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);

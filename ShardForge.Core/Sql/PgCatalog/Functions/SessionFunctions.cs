@@ -86,7 +86,7 @@ internal static class SessionFunctions
         Add(catalog, "pg_is_other_temp_schema(oid) bool", static (arguments, server, context) => Flag(server.Objects.Schemas
             .Any(schema =>
                 schema.Oid == OidOf(arguments[0]) && SchemaNames.IsTemporary(schema.Name) && schema.Name != context.TemporarySchema)));
-        AddConstant(catalog, "pg_client_encoding() name", Text("UTF8"));
+        Add(catalog, "pg_client_encoding() name", static (_, server, _) => Text(server.Session.Settings.Get("client_encoding")));
         AddConstant(catalog, "getdatabaseencoding() name", Text("UTF8"));
     }
 }

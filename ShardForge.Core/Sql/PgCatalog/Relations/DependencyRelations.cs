@@ -19,6 +19,7 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 internal static class DependencyRelations
 {
     private const uint TypeClass = 1_247, ProcClass = 1_255, DefaultClass = 2_604, SchemaClass = 2_615, ExtensionClass = 3_079;
+    private const uint CollationClass = 3_456;
 
     private sealed record Edge(NamedObject From, NamedObject To);
 
@@ -100,6 +101,7 @@ internal static class DependencyRelations
         { Definition: Routine } => ProcClass,
         { Definition: TextSearchObject defined } => TextSearchRelations.ClassOf(defined),
         { Definition: Extension } => ExtensionClass,
+        { Definition: CollationDefinition } => CollationClass,
         _ => ObjectRelations.ClassOid,
     };
 }

@@ -62,7 +62,8 @@ internal static class ExtensionRelations
         },
     };
 
-    private static IEnumerable<Extension> InstalledIn(ServerView server) => [InstalledExtensions.PlPgSql, .. server.Catalog.Defined.Extensions];
+    private static IEnumerable<Extension> InstalledIn(ServerView server) =>
+        [InstalledExtensions.PlPgSql, .. server.Catalog.Defined.Extensions];
 
     private static IEnumerable<Member> MembersOf(ServerView server) =>
     [

@@ -30,20 +30,6 @@ internal static class InformationOthers
             ["character_repertoire"] = static _ => Text("UCS"),
             ["form_of_use"] = static _ => Text("UTF8"),
         }.InDatabase("default_collate_catalog"),
-        ["information_schema.collations"] = new SystemRows<Collation>(static _ => Collation.All)
-        {
-            IsCached = true,
-            ["collation_schema"] = static _ => Text(SystemRelation.PgCatalog),
-            ["collation_name"] = static collation => Text(collation.Name),
-            ["pad_attribute"] = static _ => Text("NO PAD"),
-        }.InDatabase("collation_catalog"),
-        ["information_schema.collation_character_set_applicability"] = new SystemRows<Collation>(static _ => Collation.All)
-        {
-            IsCached = true,
-            ["collation_schema"] = static _ => Text(SystemRelation.PgCatalog),
-            ["collation_name"] = static collation => Text(collation.Name),
-            ["character_set_name"] = static _ => Text("UTF8"),
-        }.InDatabase("collation_catalog"),
         ["information_schema.enabled_roles"] = new SystemRows<Role>(
             static server => server.Catalog.Security.Roles.Where(role => server.Catalog.Security.HasPrivilegesOf(server.User, role.Oid)))
         {

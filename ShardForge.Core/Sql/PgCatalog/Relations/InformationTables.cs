@@ -89,8 +89,6 @@ internal static class InformationTables
             ["is_nullable"] = static column => Word(!column.IsNotNull && column.Type.Definition?.IsNotNull != true),
             ["domain_schema"] = static column => Text(column.Type.IsDomain ? column.Type.Schema : null),
             ["domain_name"] = static column => Text(column.Type.IsDomain ? column.Type.Name : null),
-            ["collation_schema"] = static column => Text(column.Type == SqlTypes.Name ? SystemRelation.PgCatalog : null),
-            ["collation_name"] = static column => Text(column.Type == SqlTypes.Name ? "C" : null),
             ["udt_schema"] = static column => Text(TypeOf(column).Schema),
             ["udt_name"] = static column => Text(TypeOf(column).Name),
             ["dtd_identifier"] = static column => Text($"{column.Number}"),
@@ -116,8 +114,7 @@ internal static class InformationTables
                 ? DefinitionText.OfExpression(text, column.Relation, isPretty: false, context) : null))
             .With("column_default", static (column, context) =>
                 Text(column.Default is null ? null
-                    : DefinitionText.OfExpression(column.Default, column.Relation, isPretty: false, context)))
-            .With("collation_catalog", static (column, context) => Text(column.Type == SqlTypes.Name ? context.DatabaseName : null));
+                    : DefinitionText.OfExpression(column.Default, column.Relation, isPretty: false, context)));
 
     private static Sequence? IdentityOf(ColumnEntry column) =>
         column.Column is { Identity: not IdentityKind.None } ? column.Sequence?.Sequence : null;

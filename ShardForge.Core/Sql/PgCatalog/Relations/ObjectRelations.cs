@@ -83,8 +83,8 @@ internal static class ObjectRelations
             }),
             ["attislocal"] = static _ => Flag(true),
             ["attstattarget"] = static column => Number(column.Column?.Settings.StatisticsTarget ?? -1),
-            ["attcollation"] = static column => Number(BaseType.Of(column.Type).Collation),
-        }.With("attacl", static (column, context) =>
+        }.With("attcollation", static (column, context) => Number(CollationRelations.CollationOf(column.Type, context.Server!.Catalog)))
+            .With("attacl", static (column, context) =>
             AccessList.ToValue(
                 context.Server!.Catalog.Security.GrantsOn(column.Relation.Oid, column.Id), context.Server!.Catalog.Security)),
         ["pg_attrdef"] = new SystemRows<ColumnEntry>(
@@ -121,12 +121,11 @@ internal static class ObjectRelations
             ["indkey"] = static index => Vector(SqlTypes.Int2,
                 index.Index!.Columns.Select(static part => part.ColumnId).Concat(index.Index.Included)
                     .Select(id => Number(index.Owner!.FindColumn(id)?.Number ?? 0))),
-            ["indcollation"] = static index => Vector(SqlTypes.Oid,
-                index.Columns.Take(index.Index!.Columns.Count).Select(static column => Number(BaseType.Of(column.Type).Collation))),
             ["indclass"] = static index => Vector(SqlTypes.Oid, OperatorClassRelations.OidsOf(index).Select(static oid => Number(oid))),
             ["indoption"] = static index => Vector(SqlTypes.Int2,
                 index.Index!.Columns.Select(static part => Number((part.IsDescending ? 1 : 0) + (part.IsNullsFirst ? 2 : 0)))),
-        },
+        }.With("indcollation", static (index, context) => Vector(SqlTypes.Oid,
+            index.Index!.Columns.Select((_, i) => Number(CollationRelations.CollationOf(index, i, context.Server!.Catalog))))),
         ["pg_constraint"] = new SystemRows<ConstraintEntry>(static server => server.Objects.Constraints)
         {
             IsCached = true,

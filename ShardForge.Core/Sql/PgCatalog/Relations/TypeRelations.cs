@@ -106,19 +106,6 @@ internal static class TypeRelations
             ["lanispl"] = static language => Flag(language.IsProcedural),
             ["lanpltrusted"] = static language => Flag(language.IsTrusted),
         },
-        ["pg_collation"] = new SystemRows<Collation>(static _ => Collation.All)
-        {
-            IsCached = true,
-            ["oid"] = static collation => Number(collation.Oid),
-            ["collname"] = static collation => Text(collation.Name),
-            ["collnamespace"] = static _ => Number(PgCatalogOid),
-            ["collowner"] = static _ => Number(Role.Administrator.Oid),
-            ["collprovider"] = static collation => Letter(collation.Locale is null ? 'd' : 'c'),
-            ["collisdeterministic"] = static _ => Flag(true),
-            ["collencoding"] = static _ => Number(-1),
-            ["collcollate"] = static collation => Text(collation.Locale),
-            ["collctype"] = static collation => Text(collation.Locale),
-        },
     };
 
     public static uint OidOfMethod(string name) => s_methods.First(each => each.Name == name).Oid;
@@ -138,11 +125,4 @@ internal static class TypeRelations
         "internal" => 2_281,
         _ => SqlTypes.TryGet(type, out SqlType? found) ? found.Oid : 0,
     };
-}
-
-/// <summary>A row of <c>pg_collation</c>. A null <paramref name="Locale"/> means the database's default.</summary>
-internal sealed record Collation(uint Oid, string Name, string? Locale)
-{
-    public static IReadOnlyList<Collation> All { get; } =
-        [new(100, "default", Locale: null), new(950, "C", "C"), new(951, "POSIX", "POSIX")];
 }

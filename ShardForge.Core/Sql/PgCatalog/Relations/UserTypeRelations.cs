@@ -59,7 +59,7 @@ internal static class UserTypeRelations
                 ["typnotnull"] = static entry => Flag(entry.Type.Definition?.IsNotNull == true),
                 ["typbasetype"] = static entry => Number(entry.Parent?.Type ?? 0),
                 ["typtypmod"] = static entry => Number(entry.Parent?.Modifier ?? TypeModifier.None),
-                ["typcollation"] = static entry => Number(BaseType.Of(entry.Type).Collation),
+                ["typcollation"] = static entry => Number(CollationRelations.CollationOf(entry.Type, entry.Catalog)),
                 ["typacl"] = static entry => AccessList.ToValue(entry.Catalog.Security.GrantsOn(entry.Type.Oid), entry.Catalog.Security),
             }.With("typdefault", DefaultOf).With("typdefaultbin", DefaultOf),
         ["pg_enum"] =
@@ -140,7 +140,7 @@ internal static class UserTypeRelations
 
     /// <summary>Adds the columns with which the SQL standard describes a type.</summary>
     public static SystemRows<T> WithTypeFacts<T>(SystemRows<T> rows, Func<T, SqlType> typeOf, Func<T, int> modifierOf)
-        where T : class => rows
+        where T : class => CollationRelations.WithCollation(rows, typeOf)
         .With("data_type", (row, _) => TypeFacts.NameOf(typeOf(row)))
         .With("character_maximum_length", (row, _) => TypeFacts.LengthOf(typeOf(row), modifierOf(row)))
         .With("character_octet_length", (row, _) => TypeFacts.BytesOf(typeOf(row), modifierOf(row)))

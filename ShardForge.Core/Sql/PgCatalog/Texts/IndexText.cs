@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.PgCatalog.Relations;
 using ShardForge.Sql.Planner.Printing;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -25,7 +26,8 @@ internal static class IndexText
     private static string OfBody(Table table, TableIndex index, bool isPretty, EvaluationContext context, bool isConstraint)
     {
         IEnumerable<string> columns = index.Columns.Select((column, i) => OfColumn(table, column, isPretty, context)
-            + ClassOf(table, index, column, context) + OrderOf(column) + (isConstraint ? $" WITH {index.Operators[i]}" : ""));
+            + CollationRelations.ClauseOf(table, column, context) + ClassOf(table, index, column, context) + OrderOf(column)
+            + (isConstraint ? $" WITH {index.Operators[i]}" : ""));
         string? condition = index.Condition is null ? null : StoredExpression.WriteOfIndex(table, index.Condition, isPretty, context);
         IEnumerable<string> options = index.Options.Select(static option => option.Split('=', 2)).Select(static parts =>
             Identifiers.Quote(parts[1]) == parts[1] ? $"{parts[0]}={parts[1]}"

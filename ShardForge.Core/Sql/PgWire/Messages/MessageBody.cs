@@ -1,12 +1,13 @@
 using System.Buffers.Binary;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.PgWire.Messages;
 
 /// <summary>Reads the fields of a protocol message in order.</summary>
 /// <exception cref="SqlException">08P01: the message is shorter or longer than its fields.</exception>
-internal ref struct MessageBody(ReadOnlyMemory<byte> body)
+internal ref struct MessageBody(ReadOnlyMemory<byte> body, ClientEncoding? encoding = null)
 {
     private ReadOnlySpan<byte> _rest = body.Span;
 
@@ -19,14 +20,14 @@ internal ref struct MessageBody(ReadOnlyMemory<byte> body)
 
     public int ReadInt32() => BinaryPrimitives.ReadInt32BigEndian(Take(sizeof(int)));
 
-    /// <summary>Reads a null-terminated UTF-8 string.</summary>
+    /// <summary>Reads a null-terminated string.</summary>
     public string ReadText()
     {
         int length = _rest.IndexOf((byte)0);
         if (length < 0)
             throw new SqlException(SqlState.ProtocolViolation, "invalid string in message");
         ReadOnlySpan<byte> text = Take(length + 1)[..length];
-        return text.IsEmpty ? "" : TextFormat.ReadText(text);
+        return text.IsEmpty ? "" : encoding?.Read(text) ?? TextFormat.ReadText(text);
     }
 
     public ReadOnlySpan<byte> Take(int count)

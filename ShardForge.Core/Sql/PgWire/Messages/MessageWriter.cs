@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Text;
+using ShardForge.Sql.Catalog.Sessions;
 
 namespace ShardForge.Sql.PgWire.Messages;
 
@@ -20,6 +21,9 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
     private int _count;
     private bool _isTorn;
     private int _messageStart = None;
+
+    /// <summary>The settings that name the client's encoding. Null before the login.</summary>
+    public SessionSettings? Settings { get; set; }
 
     public int UnsentBytes => _count;
 
@@ -66,10 +70,13 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
         _count += sizeof(int);
     }
 
-    /// <summary>Writes a null-terminated UTF-8 string.</summary>
-    public void WriteText(string text)
+    /// <summary>Writes a null-terminated string. A character that the client lacks is an error, or becomes a question mark.</summary>
+    public void WriteText(string text, bool mustBeExact = false)
     {
-        Encoding.UTF8.GetBytes(text, this);
+        if (!Ascii.IsValid(text) && Settings?.View.ClientEncoding is { } encoding)
+            encoding.Write(Encoding.UTF8.GetBytes(text), this, replaces: !mustBeExact);
+        else
+            Encoding.UTF8.GetBytes(text, this);
         WriteByte(0);
     }
 

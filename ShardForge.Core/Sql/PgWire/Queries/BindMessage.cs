@@ -2,6 +2,7 @@ using ShardForge.Sql.PgWire.Messages;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.PgWire.Queries;
 
@@ -10,11 +11,13 @@ internal readonly struct BindMessage
 {
     private readonly FormatCodes _formats;
     private readonly int _count;
+    private readonly ClientEncoding? _encoding;
     private readonly ReadOnlyMemory<byte> _rest;
 
-    public BindMessage(ReadOnlyMemory<byte> message)
+    public BindMessage(ReadOnlyMemory<byte> message, ClientEncoding? encoding)
     {
-        MessageBody body = new(message);
+        _encoding = encoding;
+        MessageBody body = new(message, encoding);
         PortalName = body.ReadText();
         StatementName = body.ReadText();
         _formats = FormatCodes.Read(ref body);
@@ -52,15 +55,18 @@ internal readonly struct BindMessage
             SqlType type = TypeOf(statement, i);
             int length = body.ReadInt32();
             parameters[i] = length == -1 ? new StatementParameter(type, SqlValue.Null)
-                : _formats.IsBinary(i) && type.IsUserDefined ? StatementParameter.OfBytes(type, body.Take(length))
+                : _formats.IsBinary(i) && (type.IsUserDefined || _encoding is not null)
+                    ? StatementParameter.OfBytes(type, body.Take(length), _encoding)
                 : _formats.IsBinary(i) ? new StatementParameter(type, type.Format.Read(body.Take(length)))
-                : new StatementParameter(type, SqlTypes.Text.Format.Read(body.Take(length))) { IsText = type != SqlTypes.Unknown };
+                : new StatementParameter(type, ReadText(body.Take(length))) { IsText = type != SqlTypes.Unknown };
         }
 
         FormatCodes resultFormats = FormatCodes.Read(ref body);
         body.CheckEnd();
         return new Portal(statement, parameters, resultFormats);
     }
+
+    private SqlValue ReadText(ReadOnlySpan<byte> bytes) => SqlValue.From(_encoding?.Read(bytes) ?? TextFormat.ReadText(bytes));
 
     private static SqlType TypeOf(PreparedStatement statement, int index) =>
         index < statement.ParameterTypes.Count ? statement.ParameterTypes[index] : SqlTypes.Unknown;

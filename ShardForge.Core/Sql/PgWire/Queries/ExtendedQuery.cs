@@ -49,7 +49,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     private PreparedStatement ReadQuery(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
     {
-        MessageBody body = new(message);
+        MessageBody body = new(message, session.Settings.View.ClientEncoding);
         string name = body.ReadText();
         string text = body.ReadText();
         SqlType[] types = new SqlType[body.ReadInt16()];
@@ -87,7 +87,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     public async ValueTask BindAsync(ReadOnlyMemory<byte> message, CancellationToken cancellationToken)
     {
-        BindMessage bind = new(message);
+        BindMessage bind = new(message, session.Settings.View.ClientEncoding);
         PreparedStatement query = FindQuery(bind.StatementName);
         CheckTransaction(query);
         if (bind.PortalName.Length > 0 && _portals.ContainsKey(bind.PortalName))
@@ -168,9 +168,9 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         }
     }
 
-    private static (char Kind, string Name) ReadTarget(ReadOnlyMemory<byte> message)
+    private (char Kind, string Name) ReadTarget(ReadOnlyMemory<byte> message)
     {
-        MessageBody body = new(message);
+        MessageBody body = new(message, session.Settings.View.ClientEncoding);
         char kind = (char)body.ReadByte();
         string name = body.ReadText();
         body.CheckEnd();
@@ -229,9 +229,9 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         }
     }
 
-    private static (string Portal, int RowsMax) ReadExecution(ReadOnlyMemory<byte> message)
+    private (string Portal, int RowsMax) ReadExecution(ReadOnlyMemory<byte> message)
     {
-        MessageBody body = new(message);
+        MessageBody body = new(message, session.Settings.View.ClientEncoding);
         string name = body.ReadText();
         int rowsMax = body.ReadInt32();
         body.CheckEnd();
@@ -266,7 +266,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
             {
                 unnamed = ReadQuery(body, cancellationToken);
             }
-            else if (type == 'B' && new BindMessage(body) is var bind
+            else if (type == 'B' && new BindMessage(body, session.Settings.View.ClientEncoding) is var bind
                 && (bind.StatementName.Length == 0 ? unnamed : session.Prepared.Find(bind.StatementName)) is { } query
                 && !bind.NeedsDescription(query))
             {

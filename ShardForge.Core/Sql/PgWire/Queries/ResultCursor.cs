@@ -21,7 +21,7 @@ internal sealed class ResultCursor(StatementResult result, FormatCodes formats) 
         for (int i = 0; i < columns.Count; i++)
         {
             ResultColumn column = columns[i];
-            writer.WriteText(column.Name);
+            writer.WriteText(column.Name, mustBeExact: true);
             writer.WriteInt32((int)column.Origin.Relation);
             writer.WriteInt16(column.Origin.Number);
             writer.WriteInt32((int)column.Type.Oid);
@@ -39,6 +39,7 @@ internal sealed class ResultCursor(StatementResult result, FormatCodes formats) 
         MessageWriter writer, int rowsMax, EvaluationContext context, CancellationToken cancellationToken)
     {
         long count = 0;
+        ClientEncoding? encoding = writer.Settings?.View.ClientEncoding;
         while (rowsMax == 0 || count < rowsMax)
         {
             if (_next == _batch.Count)
@@ -53,7 +54,7 @@ internal sealed class ResultCursor(StatementResult result, FormatCodes formats) 
                 continue;
             }
 
-            WriteRow(writer, _batch[_next++], context);
+            WriteRow(writer, _batch[_next++], encoding, context);
             count++;
             if (writer.IsFull)
                 await writer.FlushAsync(cancellationToken).ConfigureAwait(false);
@@ -62,7 +63,7 @@ internal sealed class ResultCursor(StatementResult result, FormatCodes formats) 
         return count;
     }
 
-    private void WriteRow(MessageWriter writer, SqlValue[] row, EvaluationContext context)
+    private void WriteRow(MessageWriter writer, SqlValue[] row, ClientEncoding? encoding, EvaluationContext context)
     {
         writer.Begin('D');
         writer.WriteInt16(row.Length);
@@ -75,7 +76,9 @@ internal sealed class ResultCursor(StatementResult result, FormatCodes formats) 
             }
 
             int part = writer.BeginPart();
-            if (formats.IsBinary(i))
+            if (encoding is not null)
+                ClientValues.Write(encoding, result.Columns[i].Type, row[i], formats.IsBinary(i), writer, context);
+            else if (formats.IsBinary(i))
                 result.Columns[i].Type.Format.Write(row[i], writer);
             else
                 result.Columns[i].Type.Format.WriteText(row[i], writer, context);

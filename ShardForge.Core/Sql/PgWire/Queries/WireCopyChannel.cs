@@ -28,7 +28,8 @@ internal sealed class WireCopyChannel(MessageReader reader, MessageWriter writer
                 case 'c':
                     return default;
                 case 'f':
-                    throw new SqlException(SqlState.Cancelled, $"COPY from stdin failed: {new MessageBody(reader.Body).ReadText()}");
+                    throw new SqlException(SqlState.Cancelled,
+                        $"COPY from stdin failed: {new MessageBody(reader.Body, writer.Settings?.View.ClientEncoding).ReadText()}");
                 case 'd' or 'H' or 'S':
                     // Drivers send Flush and Sync after every statement, before they know that it is a COPY.
                     break;

@@ -32,7 +32,7 @@ internal sealed class WorkingTable : CteEntry
         {
             _slots[i] = plan.Layout.Allocate();
             BoundExpression value = first.Columns[i].Value;
-            SqlType type = value.Type == SqlTypes.Unknown ? SqlTypes.Text : value.Type;
+            SqlType type = value.Type == SqlTypes.Unknown ? SqlTypes.Text : value.Type.AsColumn;
             _columns[i] = new OutputColumn(first.Columns[i].Name, new SlotValue(type, value.Modifier, _slots[i]));
         }
     }
@@ -82,6 +82,16 @@ internal sealed class WorkingTable : CteEntry
     {
         BoundExpression column = _columns[index].Value;
         SqlType common = CommonType.Require("UNION", [column.Type, next.Type], union.Right.Position);
+        if (common == column.Type && common.AsColumn.Collation != column.Type.Collation)
+        {
+            throw new SqlException(SqlState.CollationMismatch,
+                $"recursive query \"{Syntax.Name}\" column {index + 1} has another collation in non-recursive term than overall",
+                union.Left.Position)
+            {
+                Hint = "Use the COLLATE clause to set the collation of the non-recursive term.",
+            };
+        }
+
         bool isSame = common == column.Type && (column.Modifier == next.Modifier || column.Modifier == TypeModifier.None
             || next.Type == SqlTypes.Unknown);
         return isSame ? _plan.Types.CastImplicitly(value, common) : throw new SqlException(SqlState.DatatypeMismatch,

@@ -80,7 +80,8 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         BoundExpression[] known = [.. conditions, .. conditions.SelectMany(new ImpliedBounds(plan, item).Of)];
         IndexMatch[] matches = [.. item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true)
             .Select(index => new IndexMatch(item, index))
-            .Where(match => match.Layout is { IsOutdated: false, DependsOnSession: false } && match.HoldsAllRowsOf(conditions))];
+            .Where(match => match.Layout is { IsOutdated: false, DependsOnSession: false }
+                && (match.Layout.Refusal is null || match.Layout.Index.IsPrimary) && match.HoldsAllRowsOf(conditions))];
         IndexPath[] paths = [.. matches.Where(static match => match.Layout.Inverted is null)
             .Select(match => new IndexPath(item, match, known, order)).Where(static path => path.IsUseful)];
         IndexPath best = paths.MinBy(path => (!path.IsOrdered, CostOf(path), -path.Used.Count))!;

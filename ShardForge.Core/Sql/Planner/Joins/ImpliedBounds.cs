@@ -77,14 +77,16 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
 
     private bool IsMatch(Comparison match) =>
         PatternBound.IsMatch(match.Symbol) && match.Value.Type == SqlTypes.Text && match.Column.Type == SqlTypes.Text
-        && item.IsKnownBeforeScan(match.Value);
+        && match.Column.Type.Collation?.IsDeterministic != false && item.IsKnownBeforeScan(match.Value);
 
     private BoundExpression[] OfPrefix(Comparison match)
     {
         BoundExpression Bound(bool isEnd) => new PatternBound(match.Symbol, match.Value, isEnd) is var bound && match.Value is ConstantValue
             ? new ConstantValue(SqlTypes.Text, bound.Evaluate([], EvaluationRun.ForConstants)) : bound;
+        BoundExpression column = match.Column.Type.Collation is { IsBinary: false }
+            ? CollationBinder.Relabel(match.Column, null) : match.Column;
         return Bound(isEnd: false) is not ConstantValue { Value.IsNull: true } and var start
-            ? [Operate(match.Column, ">=", start), Operate(match.Column, "<", Bound(isEnd: true))] : [];
+            ? [Operate(column, ">=", start), Operate(column, "<", Bound(isEnd: true))] : [];
     }
 
     /// <summary>

@@ -11,7 +11,7 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
 {
     public IndexLayout Layout { get; } = item.Table.Storage.LayoutOf(index);
 
-    /// <summary>Whether an expression is the key column at a position.</summary>
+    /// <summary>Whether an expression is the key column at a position. The two may have different collations.</summary>
     public bool IsColumn(int position, BoundExpression expression) => Layout.Expressions[position] is { } computed
         ? IsSame(ValueOf(computed), expression)
         : WithoutRelabelling(expression) is SlotValue slot && slot.Slot == SlotOf(Layout.Ordinals[position]);
@@ -58,7 +58,8 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
     {
         if (known is not FunctionValue { Operands: [var value, ConstantValue { Value.IsNull: false } bound] } have
             || wanted is not FunctionValue { Operands: [var same, ConstantValue { Value.IsNull: false } limit] } need
-            || bound.Type != limit.Type || !bound.Type.Format.HasOrder || !IsSame(same, value))
+            || bound.Type != limit.Type || !Collation.HaveSameOrder(bound.Type.Collation, limit.Type.Collation)
+            || !bound.Type.Format.HasOrder || !IsSame(same, value))
             return false;
         int order = bound.Type.Format.Compare(bound.Value, limit.Value);
         return (have.Function.Name, need.Function.Name) switch
@@ -80,7 +81,7 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
 
     private static BoundExpression WithoutRelabelling(BoundExpression expression)
     {
-        while (expression is CastValue { IsRelabelling: true } cast)
+        while (expression is CastValue { KeepsValue: true } cast)
             expression = cast.Operand;
         return expression;
     }

@@ -41,7 +41,10 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     private string Print(BoundExpression expression) => StackGuard.Descend(expression) switch
     {
         _ when NameOfRowPart?.Invoke(expression) is { } name => name,
+        ConstantValue { Type.IsCollationExplicit: true } constant => PrintCollate(PrintConstant(constant), constant.Type.Collation!),
         ConstantValue constant => PrintConstant(constant),
+        CastValue { Cast.IsCollation: true } cast =>
+            cast.Type.IsCollationExplicit ? PrintCollate(PrintOperand(cast.Operand), cast.Type.Collation!) : Print(cast.Operand),
         SlotValue slot when Steps.FirstOrDefault(each => each.Slot == slot.Slot) is { } step =>
             step.Query.Node is SequenceNode or TransactionCallNode
             ? $"{step.Query.Columns[0].Name}({PrintAll(step.Arguments!)})" : throw SqlException.NotSupported("The text of this call"),
@@ -82,6 +85,10 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         _ => throw SqlException.NotSupported($"The text of {expression.GetType().Name}"),
     };
 
+    private string PrintCollate(string operand, Collation collation) => $"({operand} COLLATE "
+        + (collation.Schema is null ? Identifiers.Quote(collation.Name!) : SearchPaths.Qualify(collation.Schema, collation.Name!, context))
+        + ")";
+
     private string PrintAll(IEnumerable<BoundExpression> values) => string.Join(", ", values.Select(Print));
 
     private string Bracket(string text) => isPretty ? text : $"({text})";
@@ -96,7 +103,8 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     /// <summary>Whether an expression needs no parentheses next to any operator.</summary>
     private static bool IsClosed(BoundExpression expression) => StackGuard.Descend(expression) switch
     {
-        DomainValue { DeclaredType.Parent: null } => IsClosed(expression.Operands[0]),
+        DomainValue { DeclaredType.Parent: null } or CastValue { Cast.IsCollation: true, Type.IsCollationExplicit: false } =>
+            IsClosed(expression.Operands[0]),
         LogicValue or NotValue or NullTestValue or BooleanTestValue or DistinctTestValue or ArrayComparisonValue => false,
         _ => SymbolOf(expression) is null,
     };

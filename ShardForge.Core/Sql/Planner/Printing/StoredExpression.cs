@@ -31,8 +31,12 @@ internal static class StoredExpression
     /// <summary>Writes an expression in the key of an index. Anything but a function call stands in parentheses there.</summary>
     public static string WriteIndexKey(Table table, string expression, bool isPretty, EvaluationContext context)
     {
+        // A collation at the top belongs to the key, and not to its expression.
+        Expression parsed = SqlParser.ParseExpression(expression);
+        if (parsed is CollateExpression collate)
+            return WriteIndexKey(table, ExpressionText.Write(collate.Operand), isPretty, context);
         string text = WriteOfIndex(table, expression, isPretty, context);
-        return SqlParser.ParseExpression(expression) is FunctionCall or CoalesceExpression or NullIfExpression or GreatestLeastExpression
+        return parsed is ColumnReference or FunctionCall or CoalesceExpression or NullIfExpression or GreatestLeastExpression
             ? text : $"({text})";
     }
 

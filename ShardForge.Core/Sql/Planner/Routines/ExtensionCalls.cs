@@ -1,3 +1,4 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
@@ -19,7 +20,8 @@ internal static class ExtensionCalls
             each.Arguments.Count - each.OptionalCount <= declared.Length
             && each.Arguments.Take(declared.Length).SequenceEqual(declared.Select(static type => type.Template ?? type)));
         SqlType[] actual = Array.ConvertAll(inputs, static input => input.Type);
-        SqlFunction function = !routine.ReturnsSet ? template.InstallAs(routine.Extension!, routine.Schema, declared, instance.Result) : new()
+        SqlFunction installed = template.InstallAs(routine.Extension!, routine.Schema, declared, instance.Result);
+        SqlFunction function = !routine.ReturnsSet ? installed : new()
         {
             Name = routine.Name,
             Schema = routine.Schema,
@@ -29,7 +31,7 @@ internal static class ExtensionCalls
             Volatility = template.Volatility,
             Bind = types => Collect(template.BindRows!(types), instance.Result, isRow: template.Columns.Count > 1),
         };
-        return new FunctionValue(new ResolvedFunction(function, actual, function.Result), inputs);
+        return new FunctionValue(CollationBinder.Apply(new(function, actual, function.Result), inputs, position: 0), inputs);
     }
 
     private static FunctionBody Collect(SetFunctionBody body, SqlType result, bool isRow)

@@ -35,6 +35,7 @@ internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, Boun
         [instance.Routine.Id, context.Server?.User.Oid, context.TimeZone.Name, context.DateOrder, context.IntervalStyle,
             context.DisabledFastPaths, context.TemporarySchema, context.Server?.Session.Settings.View.RefusesRowSecurity,
             .. instance.Inputs.Append(instance.Result).Select(ShapeOf),
+            Collation.Store(instance.Inputs.FirstOrDefault(static type => type.Collation is not null)?.Collation).Reference,
             .. context.SearchPath]);
 
     private static string ShapeOf(SqlType type) => StackGuard.Descend(type.Element ?? type) is { IsUserDefined: false, Fields: { } fields }

@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Collating;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Planner.Routines;
@@ -22,8 +23,12 @@ internal sealed record RoutineInstance(Routine Routine, IReadOnlyList<SqlType> I
         TypeField[] outputs = [.. routine.Parameters.Where(static each => each.IsOutput)
             .Select((each, i) => new TypeField(each.Name.Length > 0 ? each.Name : $"column{i + 1}", Resolve(each.Type)))];
         bool isRow = outputs.Length > (routine.IsProcedure ? 0 : 1);
-        return new RoutineInstance(routine, [.. routine.InputTypes.Select(Resolve)], isRow
-            ? SqlTypes.RecordOf(outputs) : Resolve(routine.Result));
+
+        // As in PostgreSQL, the result has the collation of the arguments. So have all parameters, if the body is parsed at the call.
+        CollationDerivation derived = CollationDerivation.Of(actual, position: 0);
+        CollationDerivation inBody = routine.BodyKind == RoutineBodyKind.Text ? derived : default;
+        return new RoutineInstance(routine, [.. routine.InputTypes.Select(type => inBody.ApplyTo(Resolve(type)).AsColumn)], isRow
+            ? SqlTypes.RecordOf(outputs) : derived.ApplyTo(Resolve(routine.Result)));
 
         SqlType Resolve(uint type) => PolymorphicTypes.Resolve(declared, actual, catalog.Types.Get(type), out SqlType result) is null
             ? throw new SqlException(SqlState.DatatypeMismatch, "arguments declared \"anyelement\" are not all alike")

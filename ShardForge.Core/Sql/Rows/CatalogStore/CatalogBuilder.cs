@@ -155,6 +155,8 @@ internal sealed class CatalogBuilder
 
         if (_changed.Contains(TextSearchTables.Objects.Id))
             defined = defined.With(new TextSearchCatalog(RowsOf(TextSearchTables.Objects).Select(TextSearchTables.ToObject)));
+        if (_changed.Contains(CollationTable.Table.Id))
+            defined = defined with { Collations = [.. RowsOf(CollationTable.Table).Select(CollationTable.ToCollation)] };
         return !_changed.Contains(ObjectTables.Extensions.Id) ? defined : defined with
         {
             Extensions = [.. RowsOf(ObjectTables.Extensions).Select(static row => new Extension(row[0].Integer, row[1].Text, row[2].Text))],
@@ -225,7 +227,7 @@ internal sealed class CatalogBuilder
     {
         Id = (int)row[1].Integer,
         Name = row[3].Text,
-        Type = types.Find((uint)row[4].Integer)
+        Type = types.Find((uint)row[4].Integer)?.WithOwn(Collation.Load(row[SystemTables.Columns.FindColumn("collation")]))
             ?? throw new CorruptionException("the catalog of tables", 0,
                 $"column {row[3].Text} has type {row[4].Integer}, which this build does not know."),
         Modifier = (int)row[5].Integer,
@@ -253,6 +255,7 @@ internal sealed class CatalogBuilder
                 (int)numbers[2 * i].Integer, (numbers[(2 * i) + 1].Integer & 1) != 0, (numbers[(2 * i) + 1].Integer & 2) != 0)
             {
                 Expression = row[8].Array.Elements[i] is { IsNull: false } expression ? expression.Text : null,
+                Collation = (uint)numbers[(2 * i) + 1].Integer >> 2,
                 OperatorClass = row[9].Array.Elements[i].Text?.Split(' ')[0],
                 ClassOptions = row[9].Array.Elements[i].Text?.Split(' ', 2).ElementAtOrDefault(1),
             })],
@@ -264,6 +267,7 @@ internal sealed class CatalogBuilder
             IsNullsNotDistinct = row[14].Boolean,
             IsHash = row[15].Boolean,
             Options = [.. row[16].Array.Elements.Select(static option => option.Text)],
+            CollationVersion = row[SystemTables.Indexes.FindColumn("collation_version")].Reference as string,
             DataVersion = row[17].IsNull ? null : row[17].Text,
             Marks = (IndexMarks)row[18].Integer,
             Method = row[19].IsNull ? null : row[19].Text,

@@ -135,7 +135,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         if (table is null)
             Forget(Oids.Of(old!.Id));
         else
-            table = WithOids(WithFixedLiterals(WithSchemas(Check(table))));
+            table = WithOids(WithFixedLiterals(WithSchemas(WithCollationVersions(Check(table)))));
         foreach (int column in old is null || table is null
             ? [] : old.Columns.Select(static each => each.Id).Except(table.Columns.Select(static each => each.Id)))
             SetAccess(Oids.Of(old!.Id), column, grants: null);
@@ -190,8 +190,38 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
             throw new SqlException(SqlState.InvalidTableDefinition, $"column \"{column}\" has pseudo-type {type}");
         if ((type.Element ?? type) == SqlTypes.Tid)
             throw TidFormat.NoExternalForm();
+        Use(column, type.OwnCollation);
         if (catalog.Defined.Types.Find(type.Oid) is null)
             throw SqlException.NotSupported("The row type of a table as the type of a column, a field or a domain");
+    }
+
+    /// <summary>Whether the change stores a collation that nodes of older builds would take for the default.</summary>
+    public bool HasCollations { get; private set; }
+
+    private void Use(string column, Collation? collation)
+    {
+        if (collation == Collation.Indeterminate)
+        {
+            throw new SqlException(SqlState.IndeterminateCollation, $"no collation was derived for column \"{column}\"")
+            {
+                Hint = "Use the COLLATE clause to set the collation explicitly.",
+            };
+        }
+
+        HasCollations |= collation is { IsBinary: false } or { IsUserDefined: true };
+        if (collation is { IsUserDefined: true })
+            UsedObjects.Add(collation.Oid);
+    }
+
+    // These are the indexes of a new table. One that is filled gets its version from TableChange.
+    private Table WithCollationVersions(Table table)
+    {
+        HasCollations |= table.Indexes.Any(static index => index.CollationVersion is not null);
+        return !table.Columns.Any(static column => IndexCollations.NeedsIcu(column.Type)) ? table : table with
+        {
+            Indexes = [.. table.Indexes.Select(index => index.CollationVersion is null && !index.Expressions.Any()
+                && table.Storage.LayoutOf(index).CollationVersion is { } version ? index with { CollationVersion = version } : index)],
+        };
     }
 
     private Table WithSchemas(Table table) => !catalog.Defined.All.Any() ? table : table with
@@ -245,6 +275,8 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         NoteName(view.Schema, view.Name);
         ChangedRelations.Add(view.Id);
         UsedRelations.UnionWith(view.Sources);
+        foreach (ViewColumn column in view.Columns)
+            Use(column.Name, column.Collation);
         UsedObjects.UnionWith(view.Columns.Select(static column => column.TypeOid));
         Put(CatalogRows.Of(view));
     }
@@ -291,6 +323,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
             ForgetChecks(type.Oid, type.Checks);
         }
 
+        HasCollations |= defined is CollationDefinition;
         if (defined.Id >= catalog.NextId)
             AssignOwner(NamedObject.Of(defined).Kind, defined.Id, defined.Schema);
         NewNames.Add((defined.Schema, defined.Name));

@@ -16,6 +16,7 @@ internal static class CatalogRows
             SystemTables.Everything, SecurityTables.Everything, SystemTables.RangeOf(ObjectTables.All[0].Id, ObjectTables.All[^1].Id),
             SystemTables.RangeOf(RowRuleTable.Table.Id, RowRuleTable.Table.Id),
             SystemTables.RangeOf(TextSearchTables.Objects.Id, TextSearchTables.Objects.Id),
+            SystemTables.RangeOf(CollationTable.Table.Id, CollationTable.Table.Id),
             DatabaseTables.Everything,
         ];
 
@@ -38,6 +39,7 @@ internal static class CatalogRows
         long table = KeyEncoding.ReadInteger(ref bytes);
         KeyEncoding.ReadInteger(ref bytes);
         return (table >= SystemTables.Tables.Id && table <= SystemTables.Views.Id) || table == RowRuleTable.Table.Id
+            || table == CollationTable.Table.Id
             || (table >= ObjectTables.Types.Id && table <= ObjectTables.Extensions.Id) ? KeyEncoding.ReadInteger(ref bytes) : null;
     }
 
@@ -58,7 +60,8 @@ internal static class CatalogRows
                     SqlValue.From((long)column.Identity),
                 Text(column.Default), Text(column.Missing), column.SequenceId is { } sequence ? SqlValue.From(sequence) : SqlValue.Null,
                 Text(column.Generated),
-                SettingCells.Of(column.Settings));
+                SettingCells.Of(column.Settings),
+                Collation.Store(column.DeclaredType.OwnCollation));
         }
 
         foreach (TableIndex index in table.Indexes)
@@ -86,14 +89,16 @@ internal static class CatalogRows
         Texts(index.Columns.Select(static column => column.ClassText)), Numbers(index.Included), Text(index.Condition),
         Numbers(index.PlacedBy), SqlValue.From((long)index.Timing), SqlValue.From(index.IsNullsNotDistinct),
         SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion),
-        SqlValue.From((long)index.Marks), Text(index.Method), index.IsExclusion ? Texts(index.Operators) : SqlValue.Null);
+        SqlValue.From((long)index.Marks), Text(index.Method), index.IsExclusion ? Texts(index.Operators) : SqlValue.Null,
+        Text(index.CollationVersion));
 
     private static SqlValue Numbers(IReadOnlyList<int> numbers) =>
         SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. numbers.Select(static number => SqlValue.From((long)number))]));
 
-    /// <summary>Encodes an index column as its column id, followed by flags: 1 for descending and 2 for NULLS FIRST.</summary>
+    /// <summary>Encodes an index column as its column id, followed by 1 for descending + 2 for NULLS FIRST + 4 × its collation.</summary>
     private static IEnumerable<SqlValue> ToNumbers(IndexColumn column) =>
-        [SqlValue.From((long)column.ColumnId), SqlValue.From((column.IsDescending ? 1L : 0) + (column.IsNullsFirst ? 2 : 0))];
+        [SqlValue.From((long)column.ColumnId), SqlValue.From((column.IsDescending ? 1L : 0) + (column.IsNullsFirst ? 2 : 0)
+            + (column.Collation << 2))];
 
     /// <summary>Returns the value of any catalog row after tables and sequence states have moved to other storage ids.</summary>
     public static byte[] WithStorage(byte[] key, byte[] value, IReadOnlyDictionary<long, long> moved)

@@ -28,7 +28,7 @@ internal static class ObjectTables
     private static readonly SqlType s_parameters = ListOf(SqlTypes.Text, SqlTypes.Int2, SqlTypes.Oid, SqlTypes.Text);
 
     public static readonly Table Types = Define(40, "types", ("kind", SqlTypes.Int2), ("labels", s_labels), ("parts", s_parts),
-        ("is_not_null", SqlTypes.Boolean), ("default", SqlTypes.Text), ("checks", s_checks));
+        ("is_not_null", SqlTypes.Boolean), ("default", SqlTypes.Text), ("checks", s_checks), ("collations", SqlTypes.Text.Array));
 
     public static readonly Table Routines = Define(41, "routines", ("is_procedure", SqlTypes.Boolean), ("parameters", s_parameters),
         ("result", SqlTypes.Oid), ("returns_set", SqlTypes.Boolean), ("body", SqlTypes.Text), ("body_kind", SqlTypes.Int2),
@@ -60,7 +60,9 @@ internal static class ObjectTables
             Pack(type.Labels, static label => [Number(label.Id), Text(label.Name), Number(label.Order), SqlValue.From(label.SortOrder)]),
             Pack(type.Parts, static part => [Text(part.Name), Number(part.Type), Number(part.Modifier)]),
             Flag(type.IsNotNull), Text(type.Default),
-            Pack(type.Checks, static check => [Number(check.Id), Text(check.Name), Text(check.Condition), Flag(check.IsValidated)])),
+            Pack(type.Checks, static check => [Number(check.Id), Text(check.Name), Text(check.Condition), Flag(check.IsValidated)]),
+            Collation.StoreAll(type.Parts.Select(static part => part.Collation))),
+        CollationDefinition collation => CollationTable.RowOf(collation),
         Routine routine => Row(Routines, routine, Flag(routine.IsProcedure),
             Pack(routine.Parameters, static each => [Text(each.Name), Number((long)each.Mode), Number(each.Type), Text(each.Default)]),
             Number(routine.Result), Flag(routine.ReturnsSet), Text(routine.Body), Number((long)routine.BodyKind),
@@ -79,7 +81,8 @@ internal static class ObjectTables
     public static UserType ToType(SqlValue[] row) => new(row[0].Integer, row[1].Text, row[2].Text, (UserTypeKind)row[3].Integer)
     {
         Labels = Unpack(row[4], static label => new EnumLabel(label[0].Integer, label[1].Text, label[2].Integer, (float)label[3].Float)),
-        Parts = Unpack(row[5], static part => new TypePart(part[0].Text, (uint)part[1].Integer, (int)part[2].Integer)),
+        Parts = [.. Unpack(row[5], static part => new TypePart(part[0].Text, (uint)part[1].Integer, (int)part[2].Integer))
+            .Select((part, i) => part with { Collation = Collation.LoadAt(row[9], i) })],
         IsNotNull = row[6].Boolean,
         Default = TextOf(row[7]),
         Checks = Unpack(row[8], static check => new DomainCheck(check[0].Integer, check[1].Text, check[2].Text, check[3].Boolean)),

@@ -26,6 +26,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// 50 row traces   (key of a row)    see RowTrace
 /// 65 row rules    (relation)        see RowRuleTable
 /// 70 text search                    see TextSearchTables
+/// 80 collations   (id)              see CollationTable
 /// 85 to 88        databases         see DatabaseTables, AdvisoryRows
 /// 95 to 97        transaction ids   see TransactionIdRows
 /// </code>
@@ -50,7 +51,7 @@ internal static class SystemTables
         4, "columns", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("position", SqlTypes.Int4), ("name", SqlTypes.Text),
         ("type", SqlTypes.Oid), ("modifier", SqlTypes.Int4), ("is_not_null", SqlTypes.Boolean), ("is_hidden", SqlTypes.Boolean),
         ("identity", SqlTypes.Int2), ("default", SqlTypes.Text), ("missing", SqlTypes.Text), ("sequence", SqlTypes.Int8),
-        ("generated", SqlTypes.Text), ("settings", SettingCells.SettingsType));
+        ("generated", SqlTypes.Text), ("settings", SettingCells.SettingsType), ("collation", SqlTypes.Text));
 
     public static readonly Table Indexes = Define(
         5, "indexes", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("is_unique", SqlTypes.Boolean),
@@ -58,7 +59,8 @@ internal static class SystemTables
         ("expressions", SqlTypes.Text.Array), ("classes", SqlTypes.Text.Array), ("included", SqlTypes.Int4.Array),
         ("condition", SqlTypes.Text), ("placed_by", SqlTypes.Int4.Array), ("timing", SqlTypes.Int2),
         ("is_nulls_not_distinct", SqlTypes.Boolean), ("is_hash", SqlTypes.Boolean), ("options", SqlTypes.Text.Array),
-        ("data_version", SqlTypes.Text), ("marks", SqlTypes.Int4), ("method", SqlTypes.Text), ("operators", SqlTypes.Text.Array));
+        ("data_version", SqlTypes.Text), ("marks", SqlTypes.Int4), ("method", SqlTypes.Text), ("operators", SqlTypes.Text.Array),
+        ("collation_version", SqlTypes.Text));
 
     public static readonly Table Constraints = Define(
         6, "constraints", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("condition", SqlTypes.Text),
@@ -80,7 +82,7 @@ internal static class SystemTables
         LastCatalogId, "views", 1, ("id", SqlTypes.Int8), ("schema", SqlTypes.Text), ("name", SqlTypes.Text), ("query", SqlTypes.Text),
         ("columns", StoredLists.ListOf(SqlTypes.Text, SqlTypes.Oid, SqlTypes.Int4)), ("sources", SqlTypes.Int8.Array),
         ("reads", StoredLists.ListOf(SqlTypes.Int8, SqlTypes.Int4, SqlTypes.Text, SqlTypes.Boolean)), ("options", SqlTypes.Text.Array),
-        ("is_materialized", SqlTypes.Boolean), ("is_populated", SqlTypes.Boolean));
+        ("is_materialized", SqlTypes.Boolean), ("is_populated", SqlTypes.Boolean), ("collations", SqlTypes.Text.Array));
 
     public static readonly Table SequenceValues = Define(
         20, "sequence_values", 1, ("id", SqlTypes.Int8), ("last", SqlTypes.Int8), ("is_called", SqlTypes.Boolean), ("node", SqlTypes.Text),

@@ -8,8 +8,9 @@ internal static class KeyTypes
     /// <summary>
     /// Returns whether equal values of the two types have the same key encoding, and key order agrees with the comparison operator.
     /// </summary>
-    public static bool HaveSameKeys(SqlType column, SqlType value) => column == value || (IsInteger(column) && IsInteger(value))
-        || (IsFloat(column) && IsFloat(value)) || (IsText(column) && IsText(value));
+    public static bool HaveSameKeys(SqlType column, SqlType value) => Collation.HaveSameOrder(column.Collation, value.Collation)
+        && (column == value || (IsInteger(column) && IsInteger(value)) || (IsFloat(column) && IsFloat(value))
+            || (IsText(column) && IsText(value)));
 
     public static bool IsInteger(SqlType type) => type == SqlTypes.Int2 || type == SqlTypes.Int4 || type == SqlTypes.Int8;
 

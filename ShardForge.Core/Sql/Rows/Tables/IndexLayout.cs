@@ -6,6 +6,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Inverted;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Indexing;
 
@@ -54,6 +55,17 @@ internal sealed class IndexLayout
         Classes = index.Method is not { } method ? []
             : [.. index.Columns.Select((column, i) => OperatorClasses.Get(method, column.OperatorClass, Columns[i].Type))];
         DataVersion = IndexDataVersion.Of([.. Expressions, Condition], Classes.Any(static each => each.Tokens == TokenScheme.Trigrams));
+        CollationVersion = IndexCollations.VersionOf(Columns.Select(static column => column.Type)
+            .Concat(Expressions.Append(Condition).SelectMany(static each => each?.Types ?? [])));
+        if (index.CollationVersion is not null && CollationVersion is not null && CollationVersion != index.CollationVersion)
+        {
+            // No key can be computed with this type, and no condition or order matches it, so every way to the index is closed.
+            Collation refusing = IndexCollations.Refuse(table, index, CollationVersion);
+            Columns = [.. Columns.Select(
+                column => IndexCollations.NeedsIcu(column.Type) ? column with { Type = SqlTypes.Text.WithCollation(refusing) } : column)];
+            Refusal = refusing.Refusal;
+        }
+
         DependsOnSession = Expressions.Append(Condition).Any(static each => each is { DependsOnSession: true } or { UsesRowType: true });
         Prefix = PrefixOf(table, index);
         _head = NamespaceKey.Prefix(KeyNamespace.Tables, Prefix).Start.ToArray();
@@ -101,6 +113,12 @@ internal sealed class IndexLayout
     /// </summary>
     public bool IsOutdated => DataVersion is not null && DataVersion != Index.DataVersion;
 
+    /// <summary>The version of ICU with which this node computes keys, or null if it needs none.</summary>
+    public string? CollationVersion { get; }
+
+    /// <summary>Creates the error for a write, if the index was built with another version of ICU. Queries do not read it.</summary>
+    public Func<SqlException>? Refusal { get; }
+
     /// <summary>See <see cref="RowExpression.DependsOnSession"/>.</summary>
     public bool DependsOnSession { get; }
 
@@ -121,7 +139,8 @@ internal sealed class IndexLayout
         Ordinals[position] is >= 0 and int ordinal ? row[ordinal] : Expressions[position]!.Evaluate(row);
 
     /// <summary>Whether a row satisfies the predicate, if there is one.</summary>
-    public bool Includes(SqlValue[] row) => Condition?.Evaluate(row) is null or { IsNull: false, Boolean: true };
+    public bool Includes(SqlValue[] row) =>
+        Refusal is not null ? throw Refusal() : Condition?.Evaluate(row) is null or { IsNull: false, Boolean: true };
 
     /// <summary>Returns a row's storage key. Valid only for the primary key's layout.</summary>
     public byte[] KeyOfRow(ReadOnlySpan<SqlValue> row)

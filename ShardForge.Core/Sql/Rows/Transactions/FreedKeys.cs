@@ -30,7 +30,7 @@ internal sealed class FreedKeys
         TableStorage storage = table.Storage;
         TableIndex[] indexes =
             [.. table.Indexes.Where(index => table.Catalog?.UnreadableIndexes?.Contains(index) != true && !storage.IsOutdated(index)
-                && storage.InvertedOf(index) is null)];
+                && storage.InvertedOf(index) is null && storage.LayoutOf(index).Refusal is null)];
         IEnumerable<long> ids = indexes.Select(static index => (long)index.StorageId);
         if (!_byStorage.TryGetValue(table.StorageId, out OfTable? freed))
             _byStorage.Add(table.StorageId, freed = new(RowSnapshot.RangeOf(storage.TablePrefix).Keys, [.. ids]));

@@ -10,10 +10,11 @@ namespace ShardForge.Sql.Session.Copying;
 /// data   | signature 11 | flags 4 | extension length 4 | extension | row ... | -1, 2 bytes |        big-endian
 /// row    | field count 2 | length 4, -1 for NULL | bytes | length 4 | bytes | ...
 /// </code></remarks>
-internal sealed class BinaryRowParser(string tableName, Column[] columns) : RowParser(tableName)
+internal sealed class BinaryRowParser(string tableName, Column[] columns, EvaluationContext context) : RowParser(tableName)
 {
     private const int SignatureBytes = 11;
 
+    private readonly ClientEncoding? _encoding = ClientValues.EncodingOf(context);
     private bool _hasBegun;
     private bool _hasEnded;
 
@@ -91,7 +92,8 @@ internal sealed class BinaryRowParser(string tableName, Column[] columns) : RowP
     {
         try
         {
-            return TypeModifier.Apply(column.Type, column.Type.Format.Read(bytes), column.Modifier, isExplicit: false);
+            SqlValue value = ClientValues.Read(_encoding, column.Type, bytes, context);
+            return TypeModifier.Apply(column.Type, value, column.Modifier, isExplicit: false);
         }
         catch (SqlException error)
         {

@@ -26,7 +26,7 @@ internal sealed class CopyOptions
 {
     private readonly Dictionary<string, OptionItem> _given = new(StringComparer.Ordinal);
 
-    public CopyOptions(Copy copy)
+    public CopyOptions(Copy copy, ClientEncoding? ofClient)
     {
         foreach (OptionItem option in copy.Options)
         {
@@ -49,7 +49,7 @@ internal sealed class CopyOptions
         GetFlag("freeze", "a Boolean value");
         Header = string.Equals(_given.GetValueOrDefault("header")?.Value, "match", StringComparison.OrdinalIgnoreCase) ? CopyHeader.Match
             : GetFlag("header", "a Boolean value or \"match\"") ? CopyHeader.Present : CopyHeader.None;
-        EncodingName = GetText("encoding") ?? "UTF8";
+        EncodingName = GetText("encoding") ?? ofClient?.Name ?? "UTF8";
         if (!ServerEncoding.IsKnown(EncodingName))
             throw Invalid("argument to option \"encoding\" must be a valid encoding name").At(_given["encoding"].Position);
         IsUtf8 = ServerEncoding.Find(EncodingName, "source") is UTF8Encoding;

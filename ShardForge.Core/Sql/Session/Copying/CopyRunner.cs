@@ -23,7 +23,7 @@ namespace ShardForge.Sql.Session.Copying;
 /// </remarks>
 internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script, TransactionStore store, PlanContext plan)
 {
-    private readonly CopyOptions _options = new(copy);
+    private readonly CopyOptions _options = new(copy, session.Settings.View.ClientEncoding);
 
     private ICopyChannel Channel => session.CopyChannel
         ?? throw new SqlException(SqlState.FeatureNotSupported, "COPY without a stream for its data is not supported")
@@ -73,7 +73,7 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         session.Transaction.RequireWritable("COPY FROM", plan.Catalog, plan.Targets);
         await store.LockTablesAsync(loader.Plan, cancellationToken).ConfigureAwait(false);
         RowParser parser = _options.IsBinary
-            ? new BinaryRowParser(table.Name, columns)
+            ? new BinaryRowParser(table.Name, columns, plan.Evaluation)
             : new TextRowParser(table.Name, columns, _options, plan.Evaluation)
             {
                 ForcesNull = _options.GetColumns("force_null", names, name => FindColumn(table, name)),

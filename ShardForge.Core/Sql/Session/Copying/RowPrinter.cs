@@ -10,6 +10,7 @@ internal sealed class RowPrinter(CopyOptions options, SqlType[] types, bool[] fo
 {
     private readonly ArrayBufferWriter<byte> _row = new();
     private readonly ArrayBufferWriter<byte> _value = new();
+    private readonly ClientEncoding? _encoding = ClientValues.EncodingOf(context);
     private readonly SearchValues<byte> _special = options.IsCsv
         ? SearchValues.Create([.. "\r\n"u8, options.Delimiter, options.Quote])
         : SearchValues.Create([.. "\b\t\n\v\f\r\\"u8, options.Delimiter]);
@@ -57,7 +58,9 @@ internal sealed class RowPrinter(CopyOptions options, SqlType[] types, bool[] fo
 
     private void WriteBinary(SqlValue value, SqlType type)
     {
-        if (!value.IsNull)
+        if (!value.IsNull && _encoding is not null)
+            ClientValues.Write(_encoding, type, value, isBinary: true, _value, context);
+        else if (!value.IsNull)
             type.Format.Write(value, _value);
         BinaryPrimitives.WriteInt32BigEndian(_row.GetSpan(sizeof(int)), value.IsNull ? -1 : _value.WrittenCount);
         _row.Advance(sizeof(int));

@@ -39,10 +39,13 @@ internal sealed class BlockPlanCache
     private readonly record struct Key(long Trigger, uint Relation, uint User, string? Settings, string? Conflict,
         IReadOnlyList<string> Path, IReadOnlyList<SqlType> Inputs)
     {
+        private static readonly EqualityComparer<SqlType> s_sameTypes =
+            EqualityComparer<SqlType>.Create(static (left, right) => left == right && left?.Collation == right?.Collation);
+
         public bool Equals(Key other) =>
             (Trigger, Relation, User, Settings, Conflict) == (other.Trigger, other.Relation, other.User, other.Settings, other.Conflict)
             && (ReferenceEquals(Path, other.Path) || Path.SequenceEqual(other.Path, StringComparer.Ordinal))
-            && (ReferenceEquals(Inputs, other.Inputs) || Inputs.SequenceEqual(other.Inputs));
+            && (ReferenceEquals(Inputs, other.Inputs) || Inputs.SequenceEqual(other.Inputs, s_sameTypes));
 
         public override int GetHashCode() => HashCode.Combine(Trigger, Relation, User, Settings);
     }

@@ -98,6 +98,8 @@ internal sealed record BlockVariable(string Name, Func<DeclaredTypes, TypeField>
 
     public bool IsNotNull { get; init; }
 
+    public ObjectName? Collation { get; init; }
+
     /// <summary>The query of a bound cursor, or null for any other variable.</summary>
     public BoundCursor? Cursor { get; init; }
 

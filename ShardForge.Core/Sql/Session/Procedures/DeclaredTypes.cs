@@ -30,6 +30,11 @@ internal sealed class DeclaredTypes
                 (_, SqlType type, Modifiers[slot]) = variable.Resolve(this);
                 Types[slot] = variable.Line > 0 && (type.Element ?? type) is { IsPseudo: true, Fields: null } && type != SqlTypes.Record
                     ? throw new SqlException(SqlState.FeatureNotSupported, $"variable \"{variable.Name}\" has pseudo-type {type}") : type;
+
+                // A variable without a collation of its own has that of the call's arguments.
+                if (type.Collation is null && inputs.FirstOrDefault(static input => input.Collation is not null) is { } collated)
+                    type = type.WithCollation(collated.Collation);
+                Types[slot] = CollationBinder.Collate(_plan, type, variable.Collation);
                 AreOpen[slot] = type is { IsRow: true, Fields: null, Parent: null } || type == SqlTypes.Any;
             }
 

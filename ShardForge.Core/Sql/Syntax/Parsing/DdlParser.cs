@@ -68,6 +68,9 @@ internal sealed class DdlParser(Grammar grammar)
             case "database":
                 _tokens.Take();
                 return new CreateDatabase(position, _tokens.Name(), new DatabaseParser(_grammar).ParseOptions());
+            case "collation":
+                _tokens.Take();
+                return CollationParser.ParseCreate(_grammar, position);
             case "extension":
                 _tokens.Take();
                 return ParseExtension(position);
@@ -453,6 +456,7 @@ internal sealed class DdlParser(Grammar grammar)
             "database" => ObjectKind.Database,
             "role" or "user" or "group" => ObjectKind.Role,
             "extension" => ObjectKind.Extension,
+            "collation" => ObjectKind.Collation,
             "function" => ObjectKind.Function,
             "procedure" => ObjectKind.Procedure,
             "routine" => ObjectKind.Routine,

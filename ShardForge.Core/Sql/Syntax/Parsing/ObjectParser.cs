@@ -22,7 +22,10 @@ internal sealed class ObjectParser(Grammar grammar)
     public CreateComposite ParseComposite(int position, ObjectName name) =>
         new(position, name, _tokens.Accept("(", ")") ? [] : _tokens.ListInBrackets(ParseField));
 
-    private ColumnDefinition ParseField() => new(_tokens.Position, _tokens.Name(), grammar.Types.Parse(), []);
+    private ColumnDefinition ParseField() => new(_tokens.Position, _tokens.Name(), grammar.Types.Parse(), [])
+    {
+        Collation = _tokens.Accept("collate") ? _tokens.ObjectName() : null,
+    };
 
     /// <summary>
     /// Parses the ALTER actions that are specific to an object type. Returns null and consumes nothing for RENAME TO, OWNER TO and SET
@@ -35,6 +38,7 @@ internal sealed class ObjectParser(Grammar grammar)
         return kind switch
         {
             ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary => [new TextSearchParser(grammar).ParseAction(kind)],
+            ObjectKind.Collation when _tokens.Accept("refresh", "version") => [new RefreshVersion(_tokens.Position)],
             ObjectKind.Domain => [ParseDomainAction(_tokens.Position)],
             ObjectKind.Type when _tokens.Peek().Is("attribute") => _tokens.List(ParseFieldAction),
             ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine =>

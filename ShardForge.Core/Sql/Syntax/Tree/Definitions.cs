@@ -24,6 +24,7 @@ internal enum ObjectKind
     Extension,
     TextSearchConfiguration,
     TextSearchDictionary,
+    Collation,
     Function,
     Procedure,
     Routine,

@@ -5,6 +5,13 @@ internal abstract record ObjectStatement(int Position) : Statement(Position);
 
 internal sealed record CreateComposite(int Position, ObjectName Name, IReadOnlyList<ColumnDefinition> Fields) : ObjectStatement(Position);
 
+/// <summary>CREATE COLLATION. <paramref name="Source"/> is the collation after FROM.</summary>
+internal sealed record CreateCollation(int Position, ObjectName Name, bool IfNotExists, IReadOnlyList<OptionItem> Options,
+    ObjectName? Source)
+    : ObjectStatement(Position);
+
+internal sealed record RefreshVersion(int Position) : AlterAction(Position);
+
 /// <summary>CREATE DOMAIN. <paramref name="Value"/> holds the base type and the constraints, in the form of a column definition.</summary>
 internal sealed record CreateDomain(int Position, ObjectName Name, ColumnDefinition Value) : ObjectStatement(Position);
 

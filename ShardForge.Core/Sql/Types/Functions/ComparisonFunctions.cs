@@ -122,6 +122,12 @@ internal static class ComparisonFunctions
         }
     }
 
+    public static FunctionBody Bind(string symbol, TypeFormat format)
+    {
+        Orders holds = Array.Find(s_symbols, each => each.Symbol == symbol).Holds;
+        return (arguments, _) => Test(holds, format.Compare(arguments[0], arguments[1]));
+    }
+
     private static void AddPairs(FunctionCatalog table, SqlType[] types, Comparison compare)
     {
         foreach (SqlType left in types)

@@ -24,6 +24,9 @@ internal sealed record SqlCast(SqlType Source, SqlType Target, CastContext Conte
     /// The conversion for a cast that needs the target's length, as in <c>5::bit(4)</c>, which is 0101. Null for other casts.
     /// </summary>
     public Func<SqlValue, int, SqlValue>? ConvertToLength { get; init; }
+
+    /// <summary>Whether the cast changes only the collation.</summary>
+    public bool IsCollation { get; init; }
 }
 
 /// <summary>Finds the cast between two types that is allowed in a context.</summary>

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Collating;
 
 namespace ShardForge.Sql.Types.Overloads;
 
@@ -34,7 +35,7 @@ internal static class CommonType
                 common = type;
         }
 
-        return common ?? SqlTypes.Text;
+        return CollationDerivation.Of(types, position: 0).ApplyTo(common ?? SqlTypes.Text);
     }
 
     private static bool CanBecome(SqlType type, SqlType common) =>

@@ -6,7 +6,13 @@ namespace ShardForge.Sql.Types.Overloads;
 /// <remarks>
 /// <paramref name="Arguments"/> has the type that each argument must be cast to. Variadic arguments are listed individually.
 /// </remarks>
-internal sealed record ResolvedFunction(SqlFunction Function, IReadOnlyList<SqlType> Arguments, SqlType Result);
+internal sealed record ResolvedFunction(SqlFunction Function, IReadOnlyList<SqlType> Arguments, SqlType Result)
+{
+    /// <summary>The body for the collation of the arguments, or null if that makes no difference.</summary>
+    public FunctionBody? CollatedBody { get; init; }
+
+    public FunctionBody Bind() => CollatedBody ?? Function.Bind(Arguments);
+}
 
 /// <summary>Chooses the overload of a function or operator, by the rules in PostgreSQL's chapter on type conversion.</summary>
 /// <remarks><code>

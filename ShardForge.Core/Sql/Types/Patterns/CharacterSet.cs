@@ -9,6 +9,7 @@ internal sealed class CharacterSet(bool ignoresCase)
     private readonly List<(int First, int Last)> _ranges = [];
     private readonly HashSet<int> _otherCases = [];
     private readonly List<Func<Rune, bool>> _classes = [];
+    private bool _isAscii;
 
     public bool IsNegated { get; init; }
 
@@ -63,7 +64,16 @@ internal sealed class CharacterSet(bool ignoresCase)
             : [.. _ranges.SelectMany(static range => Enumerable.Range(range.First, range.Last - range.First + 1)).Union(_otherCases)
                 .Where(Rune.IsValid)];
 
-    public bool Contains(Rune character) => IsNegated != (_otherCases.Contains(character.Value)
+    public CharacterSet Limit(bool toAscii)
+    {
+        _isAscii = toAscii;
+        return this;
+    }
+
+    // U+FFFF is in no class, so it stands for any other character than ASCII under the C collation.
+    public bool Contains(Rune character) => Contains(character, _isAscii && !character.IsAscii ? new Rune(0xFFFF) : character);
+
+    private bool Contains(Rune character, Rune classified) => IsNegated != (_otherCases.Contains(classified.Value)
         || _ranges.Exists(range => character.Value >= range.First && character.Value <= range.Last)
-        || _classes.Exists(members => members(character)));
+        || _classes.Exists(members => members(classified)));
 }

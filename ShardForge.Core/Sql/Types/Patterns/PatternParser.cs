@@ -14,13 +14,16 @@ namespace ShardForge.Sql.Types.Patterns;
 /// </remarks>
 internal sealed class PatternParser
 {
+    /// <summary>The flag for the C collation, under which only ASCII characters have a class and a case. No SQL text has it.</summary>
+    public const char AsciiFlag = '\0';
+
     private const int GroupsMax = 1_000, RepeatsMax = 255;
 
     private static readonly SearchValues<char> s_options = SearchValues.Create("bceimnpqstwx");
 
     private readonly CharacterReader _reader;
     private readonly List<GroupPattern?> _groups = [];      // null while the group is still open
-    private bool _ignoresCase, _stopsAtLines, _knowsLines, _skipsBlanks, _isLiteral;
+    private bool _isAscii, _ignoresCase, _stopsAtLines, _knowsLines, _skipsBlanks, _isLiteral;
     private int _lookAroundDepth;
 
     private PatternParser(string pattern) => _reader = new CharacterReader(pattern);
@@ -59,6 +62,9 @@ internal sealed class PatternParser
                     break;
                 case 'q' or 'e':
                     _isLiteral = flag == 'q';
+                    break;
+                case AsciiFlag:
+                    _isAscii = true;
                     break;
                 case 'b':
                     throw SqlException.NotSupported("A basic regular expression");
@@ -218,18 +224,18 @@ internal sealed class PatternParser
         if (_reader.Rest is ['*' or '+' or '?', ..] || IsBoundNext)
             throw NothingToRepeat();
         if (_reader.Accept("["))
-            return new CharacterPattern(_reader.ReadBracketExpression(_ignoresCase, _stopsAtLines));
+            return new CharacterPattern(_reader.ReadBracketExpression(_ignoresCase, _stopsAtLines).Limit(_isAscii));
         if (_reader.Accept("."))
             return new CharacterPattern(new CharacterSet(ignoresCase: false).Add(each => !_stopsAtLines || each.Value != '\n'));
         if (_reader.TryReadShorthand() is { } members)
-            return new CharacterPattern(new CharacterSet(ignoresCase: false).Add(members));
+            return new CharacterPattern(new CharacterSet(ignoresCase: false).Add(members).Limit(_isAscii));
         return TryReadBackReference() ?? (PatternNode)Only(_reader.ReadCharacter());
     }
 
     private CharacterPattern Only(int character)
     {
         Interrupts.Check();
-        return new CharacterPattern(new CharacterSet(_ignoresCase).Add(character, character));
+        return new CharacterPattern(new CharacterSet(_ignoresCase).Add(character, character).Limit(_isAscii));
     }
 
     private PatternNode ReadUpToBracket()

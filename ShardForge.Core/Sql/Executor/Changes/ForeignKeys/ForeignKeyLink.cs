@@ -135,9 +135,11 @@ internal sealed class ForeignKeyLink
     {
         ArrayBufferWriter<byte> lefts = new(32);
         ArrayBufferWriter<byte> rights = new(32);
-        foreach (int ordinal in _ordinals)
+        foreach ((int ordinal, int target) in _ordinals.Zip(_targetOrdinals))
         {
-            KeyColumn column = KeyColumn.Ascending(Table.Columns[ordinal].Type);
+            // A citext that references a text has another parent after a change of its case.
+            KeyColumn column = KeyColumn.Ascending(
+                Table.Columns[ordinal].Type is { Template: null } type ? type : Target.Columns[target].Type);
             KeyEncoding.Append(lefts, column, left[ordinal]);
             KeyEncoding.Append(rights, column, right[ordinal]);
         }
@@ -211,7 +213,7 @@ internal sealed class ForeignKeyLink
     /// </summary>
     public IRunnablePlan PlanAction(ReferentialAction action, bool isDelete, EvaluationContext evaluation)
     {
-        SqlType[] types = Array.ConvertAll(_targetOrdinals, ordinal => Target.Columns[ordinal].Type);
+        SqlType[] types = Array.ConvertAll(_targetOrdinals, ordinal => Target.Columns[ordinal].Type.Plain);
         if (action is ReferentialAction.NoAction or ReferentialAction.Restrict && _denial.Value is { } denied)
             throw Authorization.Denied(denied);
         return Plan(TextOf(action, isDelete), [.. types, .. types], evaluation, checksNothing: action < ReferentialAction.Cascade);
@@ -224,10 +226,15 @@ internal sealed class ForeignKeyLink
         SqlValue[] values = Array.ConvertAll(_ordinals, ordinal => row[ordinal]);
         if (Array.Exists(values, static value => value.IsNull) && !IsMixed(row))
             return null;
-        IEnumerable<string> tests = ColumnNames.Select((column, i) => values[i].IsNull ? $"{column} IS NULL" : $"{column} = ${i + 1}");
+        IEnumerable<string> tests = ColumnNames.Select(
+            (column, i) => values[i].IsNull ? $"{column} IS NULL" : $"{column} {EqualityOf(Table.Columns[_ordinals[i]])} ${i + 1}");
         string text = $"SELECT FROM ONLY {TableName} WHERE {string.Join(" AND ", tests)} LIMIT 1";
         return (Plan(text, Array.ConvertAll(_ordinals, ordinal => Table.Columns[ordinal].Type), evaluation, checksNothing: true), values);
     }
+
+    // The session's search path may lack the schema of an extension's type.
+    private static string EqualityOf(Column column) =>
+        column.Type is { Template: not null, IsArray: false } ? $"OPERATOR({Identifiers.Quote(column.Type.Schema)}.=)" : "=";
 
     private IRunnablePlan Plan(string text, SqlType[] parameters, EvaluationContext evaluation, bool checksNothing)
     {
@@ -249,7 +256,8 @@ internal sealed class ForeignKeyLink
     private string TextOf(ReferentialAction action, bool isDelete)
     {
         (string table, string[] columns) = (TableName, ColumnNames);
-        string where = string.Join(" AND ", columns.Select(static (column, i) => $"{column} = ${i + 1}"));
+        string where =
+            string.Join(" AND ", columns.Select((column, i) => $"{column} {EqualityOf(Target.Columns[_targetOrdinals[i]])} ${i + 1}"));
         IEnumerable<string> changed = isDelete && Key.OnDeleteColumns.Count > 0
             ? Key.OnDeleteColumns.Select(id => Identifiers.Quote(Table.Columns[Table.IndexOfColumn(id)].Name)) : columns;
         return action switch

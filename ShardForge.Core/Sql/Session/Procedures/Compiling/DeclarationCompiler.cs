@@ -93,8 +93,7 @@ internal sealed class DeclarationCompiler(ProgramBuilder code)
     {
         bool isConstant = code.Accept("constant");
         BlockVariable variable = new(name, ParseType()) { Line = code.Current.Line, IsConstant = isConstant };
-        if (code.Accept("collate") && code.Tokens.ObjectName() is { Name: not ("C" or "POSIX" or "default") } collation)
-            throw SqlException.NotSupported($"Collation {collation} for a variable");
+        variable = variable with { Collation = code.Accept("collate") ? code.Tokens.ObjectName() : null };
         variable = variable with { IsNotNull = code.Tokens.Accept("not", "null") };
 
         // The default cannot see the variable itself, so "x int := x + 1" reads an outer x.

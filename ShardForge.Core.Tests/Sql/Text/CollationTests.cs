@@ -1,0 +1,62 @@
+using ShardForge.Sql;
+using ShardForge.Sql.Types.Collating;
+using ShardForge.Tests.Sql.Definitions;
+using ShardForge.Tests.Sql.Execution;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.Text;
+
+/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again. It must be built with ICU.</remarks>
+public sealed class CollationTests
+{
+    [SetUp]
+    public void RequireIcu() => Assume.That(Icu.Instance, Is.Not.Null, "The host has no ICU (Debian: the package libicu72).");
+
+    [Test]
+    public async Task Collations_match_PostgreSQL()
+    {
+        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
+        {
+            using PostgresServer? postgres = PostgresServer.TryStart(tellsDetails: true);
+            if (postgres is null)
+                Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
+            GoldenCases.Check("Collations.txt", postgres!.Answer);
+            return;
+        }
+
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        GoldenCases.Check("Collations.txt", statement => DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
+    }
+
+    [Test]
+    public async Task An_index_serves_only_its_own_collation_also_when_sorts_and_joins_spill()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync("""
+            create collation ci (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+            create table t (id int primary key, a text collate ci, b text);
+            insert into t select i, w, w from generate_series(1, 3000) i, concat(chr(65 + i % 2 * 32), 'é', i / 2) w;
+            create index own on t (a); create index other on t (b collate ci); analyze t; set work_mem = '64kB'
+            """);
+
+        Assert.That(await connection.RunAsync("explain select id from t where a = 'AÉ7'"), Does.Contain("own"));
+        Assert.That(await connection.RunAsync("explain select id from t order by b collate ci limit 1"), Does.Contain("other"));
+        Assert.That(await connection.RunAsync("explain select id from t where b = 'Aé7'"), Does.Not.Contain("other"));
+        Assert.That(await connection.RunAsync("select id from t where a = 'AÉ7' order by id"), Is.EqualTo("14 15"));
+        Assert.That(await connection.RunAsync("select count(*) from (select from t group by a || '') s"), Is.EqualTo("1501"));
+        Assert.That(await connection.RunAsync("select count(*) from t x join t y on x.a || '' = y.b || ''"), Is.EqualTo("5998"));
+        Assert.That(await connection.RunAsync("select id from t order by a || '', id"),
+            Is.EqualTo(await connection.RunAsync("select id from t order by lower(b), id")));
+        await node.AssertIndexesAgreeAsync();
+    }
+
+    [TestCase("select 'a' collate \"en_US.utf8\"")]
+    [TestCase("create collation c (locale = 'de_DE')")]
+    [TestCase("create collation c (provider = icu, locale = 'und', rules = '&a < g')")]
+    public async Task A_collation_whose_order_cannot_be_given_is_refused(string statement)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        Assert.That(await node.RunAsync(statement).StateAsync(), Is.EqualTo("0A000"));
+    }
+}
