@@ -11,7 +11,8 @@ public sealed class DefinitionTests
 {
     [Test]
     public async Task DDL_statements_match_PostgreSQL(
-        [Values("Indexes.txt", "Migrations.txt", "References.txt", "Settings.txt", "Tables.txt")] string file)
+        [Values("Indexes.txt", "Migrations.txt", "PartitionDdl.txt", "PartitionedRows.txt", "References.txt", "Settings.txt",
+            "Tables.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

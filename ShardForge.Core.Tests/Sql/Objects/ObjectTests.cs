@@ -22,7 +22,7 @@ public sealed class ObjectTests
 
     [TestCase("create table u of pair")]
     [TestCase("create table if not exists public.u of pair (primary key (a))")]
-    [TestCase("create table u partition of t for values in (1)")]
+    [TestCase("create table u (a int[]) partition by hash (a)")]
     [TestCase("create table u (c int) inherits (t)")]
     [TestCase("alter index sums alter column 1 set statistics 100")]
     public async Task Unsupported_PostgreSQL_syntax_is_rejected_as_not_supported(string statement)

@@ -92,7 +92,10 @@ internal abstract class BindContext
     /// Collects name bindings for a definition that the catalog stores as text. Null for other statements, and while a nested stored
     /// definition is bound.
     /// </summary>
-    public UsedNames? Names { get => IsInStoredText ? null : field; set; }
+    public UsedNames? Names { get => IsInStoredText ? null : field; set => (field, OnlyBinds) = (value, value is not null); }
+
+    /// <summary>Whether the plan is made only to collect <see cref="Names"/>, and never runs.</summary>
+    public bool OnlyBinds { get; private set; }
 
     /// <summary>The table locks that the statement needs, in the order in which it names the relations.</summary>
     public List<TableLock> TableLocks { get; } = [];

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Collections.Immutable;
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Storage;
 
@@ -244,15 +245,25 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
 
     // ---- by what they refer to
 
-    /// <summary>Returns the foreign keys that reference a table, including the table's own.</summary>
+    /// <summary>
+    /// Returns the foreign keys that reference a table, including the table's own. For a partition they include those that reference its
+    /// ancestors, with the partition's column ids.
+    /// </summary>
     public IReadOnlyList<Reference> ReferencesTo(long table) => CatalogDependencies.NoteAll(_references.GetOrAdd(table,
-        static (id, catalog) => [.. catalog.Links.ChildrenOf(id).Select(catalog.GetTable).SelectMany(
-            child => child.ForeignKeys.Where(key => key.ReferencedTable == id).Select(key => new Reference(child, key)))], this));
+        static (id, catalog) => [
+            .. from target in catalog.FindTable(id) is { } own ? catalog.LineOf(own) : []
+               from child in catalog.Links.ChildrenOf(target.Id).Select(catalog.GetTable)
+               from key in child.ForeignKeys
+               where key.ReferencedTable == target.Id
+               select new Reference(child, key.ToPartition(catalog, catalog.GetTable(id))),
+        ], this));
 
     public bool IsReferenced(long table)
     {
         CatalogDependencies.Note(CatalogLookupKind.Referenced, table);
-        return _contents.Links.ChildrenOf(table).Any();
+        return _contents.Links.ChildrenOf(table).Any()
+            || (_contents.Tables.GetValueOrDefault(table) is { Parent: not 0 } partition
+                && IsReferenced(StackGuard.Descend(partition).Parent));
     }
 
     /// <summary>Returns the views and materialized views that read a relation.</summary>

@@ -154,6 +154,8 @@ internal sealed class CatalogLinks
         List<long> keys = [.. NameKeys(table.Schema, table.Name), KeyOf(Kind.Part, table.Oid)];
         keys.AddRange(TypeKeys(table.Columns.Select(static column => column.DeclaredType.Oid)));
         keys.AddRange(MarkIf(table.Statistics.Count > 0, CatalogMark.Statistics));
+        if (table.Parent != 0)
+            keys.Add(UseOf(table.Parent));
         foreach (Column column in table.Columns)
         {
             if ((column.Default ?? column.Generated) is { } text)

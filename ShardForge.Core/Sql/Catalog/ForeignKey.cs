@@ -48,6 +48,9 @@ internal sealed record ForeignKey
     /// <summary>False for a NOT VALID constraint, which existing rows were not checked against.</summary>
     public bool IsValidated { get; init; } = true;
 
+    /// <summary>The <see cref="Oid"/> of the partitioned table's foreign key of which this is a partition's copy, or 0.</summary>
+    public long Parent { get; init; }
+
     /// <summary>Returns the unique index that the foreign key references.</summary>
     public TableIndex FindTarget(Table referenced) => TryFindTarget(referenced)!;
 

@@ -88,6 +88,9 @@ internal sealed record Trigger(long Id, string Name, TriggerType Type) : RowRule
 
     public ConstraintTiming Timing { get; init; }
 
+    /// <summary>The id of the partitioned table's row trigger of which this is a partition's copy, or 0.</summary>
+    public long Parent { get; init; }
+
     public static IReadOnlyDictionary<uint, string> BuiltInFunctions { get; } = new Dictionary<uint, string>
     {
         [1_291] = "suppress_redundant_updates_trigger",

@@ -58,6 +58,26 @@ internal sealed record Table
 
     public IReadOnlyList<ExtendedStatistics> Statistics { get; init; } = [];
 
+    /// <summary>A partitioned table has a definition and storage like any other, but its rows are stored in its partitions.</summary>
+    public PartitionStrategy Strategy { get; init; }
+
+    /// <summary>The id of the table of which this is a partition, or 0.</summary>
+    public long Parent { get; init; }
+
+    /// <summary>
+    /// The bound of a partition: the values of a list, the lower and then the upper bound of a range, or a modulus and a remainder. It is
+    /// empty for a default partition.
+    /// </summary>
+    public IReadOnlyList<BoundDatum> Bound { get; init; } = [];
+
+    public bool IsPartitioned => Strategy != PartitionStrategy.None;
+
+    /// <summary>
+    /// The columns and expressions after PARTITION BY. They are stored as a hidden index, which never has entries, so that they are bound
+    /// and follow renames as the keys of indexes do.
+    /// </summary>
+    public TableIndex GetPartitionKey() => Indexes.First(static index => index.IsPartitionKey);
+
     public TableIndex PrimaryKey => Indexes[0];
 
     /// <summary>Where the Rows stage keeps the table's key and row layout, which it reads as <c>Storage</c>.</summary>

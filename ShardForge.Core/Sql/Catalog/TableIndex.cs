@@ -8,6 +8,8 @@ internal sealed record TableIndex
     /// <summary>The index id of every primary key.</summary>
     public const int PrimaryId = 1;
 
+    public const string PartitionKeyName = "(partition key)";
+
     public required int Id { get; init; }
 
     /// <summary>
@@ -71,6 +73,12 @@ internal sealed record TableIndex
 
     /// <summary>The version of ICU that computed the keys (<see cref="IndexCollations"/>), or null if they need none.</summary>
     public string? CollationVersion { get; init; }
+
+    /// <summary>The <see cref="Oid"/> of the index of the partitioned table to which this index is attached, or 0.</summary>
+    public long Parent { get; init; }
+
+    /// <summary>See <see cref="Table.GetPartitionKey"/>.</summary>
+    public bool IsPartitionKey => Name == PartitionKeyName;
 
     public bool IsPrimary => Id == PrimaryId;
 

@@ -39,10 +39,12 @@ internal sealed class DdlLocks(DdlContext context)
         if (!IsOfTemporaryTable(statement))
             await TakeAsync(new TableLock(0, ofCatalog, LockTargetKind.Catalog)).ConfigureAwait(false);
         await context.ObjectLocks.TakeBeforeAsync(statement).ConfigureAwait(false);
-        foreach ((long? relation, TableLockMode mode) in FindNamed(statement))
+        bool addsIndex = statement is CreateIndex index && !context.Schema.HasOlderNodes
+            && context.CreatePlan().FindTable(index.Table)?.IsPartitioned != true;
+        foreach ((long? relation, TableLockMode mode) in FindNamed(statement).SelectMany(each => WithPartitions(statement, each)))
         {
             if (relation is { } id)
-                await TakeAsync(id, mode, addsIndex: statement is CreateIndex && !context.Schema.HasOlderNodes).ConfigureAwait(false);
+                await TakeAsync(id, mode, addsIndex).ConfigureAwait(false);
 
             // Two changes to the privileges on one relation are serialized.
             if (statement is Grant && relation is { } granted)
@@ -54,6 +56,19 @@ internal sealed class DdlLocks(DdlContext context)
             await TakeNameAsync(table.Schema, name).ConfigureAwait(false);
         await context.Schema.BeginAsync(Catalog, context.Cancellation).ConfigureAwait(false);
     }
+
+    /// <summary>
+    /// Adds the partitions that a statement changes with a table. Dropping a partition first locks its parent, because writers lock the two
+    /// in that order.
+    /// </summary>
+    private IEnumerable<(long?, TableLockMode)> WithPartitions(Statement statement, (long? Relation, TableLockMode Mode) named) =>
+        named.Relation is not { } id || Catalog.FindTable(id) is not { } table
+            || statement is Grant or Comment or CreateStatistics or CreateIndex { IsOnly: true }
+                or Alter { Kind: ObjectKind.Index }
+                or Alter { Actions: [AttachPartition or DetachPartition or RenameTo or SetSchema or SetOwner] }
+            || (statement is CreateTable && named.Mode != TableLockMode.ShareRowExclusive) ? [named]
+        : Catalog.TreeOf(table).Select(static each => each.Id).Prepend(statement is Drop { Kind: ObjectKind.Table } ? table.Parent : 0)
+            .Where(static each => each != 0).Select(each => ((long?)each, named.Mode));
 
     private bool IsOfTemporaryTable(Statement statement) =>
         statement is CreateTable { Persistence: TablePersistence.Temporary } or CreateTableAs { Persistence: TablePersistence.Temporary }
@@ -108,12 +123,13 @@ internal sealed class DdlLocks(DdlContext context)
         }
     }
 
-    public async ValueTask RefusePendingEventsAsync(Table table, string command)
+    public async ValueTask RefusePendingEventsAsync(Table whole, string command)
     {
-        if (context.Store.Deferred.Count > 0 && await context.Store.Deferred
-            .HasEventsOfAsync(table.Id, Catalog, context.CreateRun(context.CreatePlan())).ConfigureAwait(false))
+        foreach (Table table in context.Store.Deferred.Count > 0 ? Catalog.TreeOf(whole) : [])
         {
-            throw new SqlException(SqlState.ObjectInUse, $"cannot {command} \"{table.Name}\" because it has pending trigger events");
+            if (await context.Store.Deferred.HasEventsOfAsync(table.Id, Catalog, context.CreateRun(context.CreatePlan()))
+                .ConfigureAwait(false))
+                throw new SqlException(SqlState.ObjectInUse, $"cannot {command} \"{table.Name}\" because it has pending trigger events");
         }
     }
 
@@ -127,6 +143,9 @@ internal sealed class DdlLocks(DdlContext context)
             [(Find(name), reindex.IsConcurrent ? TableLockMode.ShareUpdateExclusive : TableLockMode.Share)],
         CreateTable create =>
         [
+            .. create.PartitionOf is { } of && !(create.IfNotExists && context.CreatePlan().FindTable(create.Name) is not null)
+                ? [(Find(of.Parent), TableLockMode.AccessExclusive)] : Enumerable.Empty<(long?, TableLockMode)>(),
+            .. FindReferenced(create.PartitionOf?.Actions.OfType<AddConstraint>().Select(static add => add.Constraint) ?? []),
             .. create.Likes.Select(like => (Find(like.Name), TableLockMode.AccessShare)),
             .. FindReferenced(create.Constraints.Concat(create.Columns.SelectMany(static column => column.Constraints))),
         ],
@@ -162,6 +181,7 @@ internal sealed class DdlLocks(DdlContext context)
     {
         ValidateConstraint or SetColumnOption or SetOptions or SetClusterIndex or SetColumnSetting { Setting.Name: "statistics" } =>
             TableLockMode.ShareUpdateExclusive,
+        AttachPartition or DetachPartition { IsConcurrent: true } => TableLockMode.ShareUpdateExclusive,
         AddConstraint { Constraint: ForeignKeyConstraint } or SetTriggerMode => TableLockMode.ShareRowExclusive,
         _ => TableLockMode.AccessExclusive,
     };
@@ -225,6 +245,8 @@ internal sealed class DdlLocks(DdlContext context)
         if (table is null)
         {
             await RefusePendingEventsAsync(old, "DROP TABLE").ConfigureAwait(false);
+            if (old.Parent != 0)
+                await TakeAsync(old.Parent, TableLockMode.AccessExclusive).ConfigureAwait(false);
             await TakeAsync(old.Id, TableLockMode.AccessExclusive).ConfigureAwait(false);
         }
         else if (!HoldsLockAgainstDdl(old))
@@ -324,7 +346,7 @@ internal sealed class DdlLocks(DdlContext context)
         return true;
     }
 
-    private async ValueTask TakeAsync(long relation, TableLockMode mode, bool addsIndex = false)
+    public async ValueTask TakeAsync(long relation, TableLockMode mode, bool addsIndex = false)
     {
         Table? table = Catalog.FindTable(relation);
         if (table is not null ? Tables.IsOwn(table)

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Ddl.Partitions;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Ddl.Security;
 using ShardForge.Sql.Ddl.Tables;
@@ -29,6 +30,7 @@ internal sealed class DdlRunner(DdlContext context)
             Reindex { IsConcurrent: true } => "REINDEX CONCURRENTLY",
             Reindex => "REINDEX",
             Truncate => "TRUNCATE",
+            Alter { Actions: [DetachPartition { IsConcurrent: true }] } => "ALTER TABLE ... DETACH CONCURRENTLY",
             _ => "ALTER TABLE",
         };
         if (context.Command.EndsWith("CONCURRENTLY", StringComparison.Ordinal)
@@ -68,7 +70,10 @@ internal sealed class DdlRunner(DdlContext context)
         new DdlPrivileges(context).Check(statement);
         if (SecurityRunner.CanRun(statement))
             return await new SecurityRunner(context).RunAsync(statement).ConfigureAwait(false);
-        switch (statement)
+        PartitionRunner partitions = new(context);
+        if (await partitions.TryRunAsync(statement).ConfigureAwait(false) is { } ofPartitions)
+            return ofPartitions;
+        switch (partitions.Expand(statement))
         {
             case CreateTable create:
                 await CreateAsync(create).ConfigureAwait(false);
@@ -119,6 +124,8 @@ internal sealed class DdlRunner(DdlContext context)
             return;
         }
 
+        if (create.Persistence == TablePersistence.Unlogged && SchemaNames.IsTemporary(schema))
+            throw new SqlException(SqlState.InvalidTableDefinition, "only temporary relations may be created in temporary schemas");
         TableBuilder builder = new(context, schema, create.Name.Name, context.Change.TakeId());
         Table table = builder.Build(SelfReferencingDefaults.TakeOut(create, out AlterAction[] later));
         foreach (TableIndex index in table.Indexes)
@@ -128,6 +135,8 @@ internal sealed class DdlRunner(DdlContext context)
         }
 
         await IndexMethods.RequireLevelAsync(context, table).ConfigureAwait(false);
+        if (create.PartitionBy is not null)
+            table = await new PartitionRunner(context).AddKeyAsync(table, create).ConfigureAwait(false);
         context.Change.Replace(null, table);
         builder.WriteComments();
         ForeignKeyBuilder references = new(context);

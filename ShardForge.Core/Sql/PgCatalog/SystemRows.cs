@@ -14,7 +14,7 @@ internal abstract class SystemRows
 {
     private static readonly ILookup<string, SystemRows> s_byRelation = Collect(
         [
-            ExtendedStatisticsRelations.All,
+            ExtendedStatisticsRelations.All, PartitionRelations.All,
             ObjectRelations.All, TypeRelations.All, ServerRelations.All, DefinitionViews.All, InformationTables.All,
             InformationConstraints.All, InformationOthers.All, CommentRelations.All, UserTypeRelations.All,
             RoutineRelations.All, PrivilegeRelations.All, SessionRelations.All, DependencyRelations.All, DependencyRelations.OfDefaults,

@@ -72,10 +72,13 @@ internal sealed class PlanContext : BindContext
     /// </summary>
     public string? UnpopulatedView { get; set; }
 
+    /// <summary>Whether the statement names a partitioned table, whose rows it may also reach through a partition.</summary>
+    public bool HasPartitions { get; set; }
+
     // Whether the statement may read the table that it modifies. Relations lists that table once for the write, so a second entry means a
     // read. Any view may read the table too.
     private bool MayReadTarget =>
-        Relations.Count(read => Targets.Contains(read.Id)) > 1
+        Relations.Count(read => Targets.Contains(read.Id)) > 1 || (HasPartitions && Relations.Count > 1)
             || Relations.Exists(read => Catalog.TryGetView(read.Schema, read.Name, out _));
 
     /// <summary>

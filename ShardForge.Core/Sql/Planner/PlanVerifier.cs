@@ -8,6 +8,7 @@ using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Partitions;
 using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Rows.Encodings;
@@ -131,6 +132,8 @@ internal sealed class PlanVerifier
             case InsertNode insert:
                 Require(insert.Values.Length == insert.Table.Columns.Count, node, "has another width than its table");
                 return FillAll(Read(node, insert.Values, Visit(inputs[0], seed)));
+            case PartitionInsertNode:
+                return FillAll(Visit(inputs[0], seed));
             case UpdateNode update:
                 Require(update.Values.Count == update.Table.Columns.Count, node, "has another width than its table");
                 return Read(node, update.Values, Visit(inputs[0], seed));

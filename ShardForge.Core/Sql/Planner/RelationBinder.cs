@@ -25,6 +25,13 @@ internal sealed class RelationBinder(PlanContext plan)
         ScopeColumn[] columns = BindColumns(source, table.Id, table.Schema, table.Columns, needed);
         if (needed.HasFlag(Privileges.Insert) && Authorization.FindIndexDenial(plan.Evaluation, table, table.Indexes) is { } denial)
             throw denial;
+        ScopeColumn? oid = table.IsPartitioned ? ScopeColumn.OfSystem(plan.Layout, "tableoid", SqlTypes.Oid) : null;
+        if (oid is not null)
+        {
+            oid.PermissionError = Array.Find(columns, static column => column.PermissionError is not null)?.PermissionError;
+            columns = [.. columns, oid];
+        }
+
         if (!Array.Exists(columns, static column => column.Name == "xmin"))
         {
             ScopeColumn xmin = ScopeColumn.OfSystem(plan.Layout, "xmin", SqlTypes.Xid);
@@ -32,14 +39,24 @@ internal sealed class RelationBinder(PlanContext plan)
             columns = [.. columns, xmin];
         }
 
-        return new TableItem(table, new ScopeTable(source.Alias?.Name ?? table.Name, columns)
+        TableItem item = new(table, new ScopeTable(source.Alias?.Name ?? table.Name, columns)
         {
             Schema = source.Alias is null ? table.Schema : null,
             RelationOid = Oids.Of(table.Id),
-            Table = table,
-            NeverNull = columns[table.IndexOfColumn(table.PrimaryKey.Columns[0].ColumnId)],
+            Table = !table.IsPartitioned || HasKeyOfLeaves(table) ? table : null,
+            NeverNull = oid ?? columns[table.IndexOfColumn(table.PrimaryKey.Columns[0].ColumnId)],
         });
+
+        // DDL binds views while it has altered only some of the partitions.
+        if (table.IsPartitioned && !plan.OnlyBinds)
+            item.Partitions = new PartitionTree(plan, item) { IsEmpty = source.IsOnly };
+        plan.HasPartitions |= table.IsPartitioned;
+        return item;
     }
+
+    // Otherwise the table's key does not identify a row, and there is no ctid.
+    private bool HasKeyOfLeaves(Table table) =>
+        plan.Catalog.TreeOf(table).TrueForAll(each => each.PrimaryKey.IsHidden == table.PrimaryKey.IsHidden);
 
     /// <summary>
     /// Binds a relation's columns. Inside a view, the relation has the columns and names that it had when the view was created.

@@ -64,7 +64,7 @@ internal sealed class DependencyGraph(DdlContext context)
         return source.Definition is UserType or Extension or TextSearchObject or CollationDefinition
             ? _allUsers ??= Index(TextUsers.All(_catalog))
             : Index(source.Kind == ObjectKind.Schema ? _catalog.Links.In(source.Name)
-                : TextUsers.Of(_catalog, id, source.Name).Union(_catalog.Links.ChildrenOf(id)).Order());
+                : TextUsers.Of(_catalog, id, source.Name).Union(_catalog.ReferencesTo(id).Select(static each => each.Table.Id)).Order());
 
         ILookup<uint, Dependent> Index(IEnumerable<long> objects) =>
             objects.SelectMany(EdgesOf).ToLookup(static edge => edge.Needed, static edge => edge.Part);
@@ -97,6 +97,7 @@ internal sealed class DependencyGraph(DdlContext context)
             { Relation.View: { } view } =>
                 [.. _texts.Bind(view).Needs, .. view.Sources.Select(Oids.Of),
                     .. view.Columns.SelectMany(static column => (uint[])[column.TypeOid, column.Collation?.Oid ?? 0])],
+            { Relation.Table: { } stored } => NeedsOfPartitioning(stored),
             _ => [],
         };
         Dependent whole =
@@ -104,6 +105,12 @@ internal sealed class DependencyGraph(DdlContext context)
         return [whole, .. item.Definition is UserType type ? PartsOf(item, type) : item.Relation?.Table is { } table
             ? PartsOf(item, table) : [], .. new RuleConditions(context).PartsOf(item, whole.Description)];
     }
+
+    /// <summary>A table cannot exist without its parent, or without the types and functions of its partition key.</summary>
+    private IEnumerable<uint> NeedsOfPartitioning(Table table) => table.Indexes.Where(static index => index.IsPartitionKey)
+        .SelectMany(key => key.Expressions.SelectMany(text => _texts.Bind(text, table.Columns).Needs)
+            .Concat(table.Columns.Where(key.DependsOn).Select(static column => column.DeclaredType.Oid)))
+        .Concat(table.Parent == 0 ? [] : [Oids.Of(table.Parent)]);
 
     private IEnumerable<uint> NeedsOf(Routine routine) =>
     [
@@ -148,10 +155,14 @@ internal sealed class DependencyGraph(DdlContext context)
         foreach (TableCheckConstraint check in table.Checks)
             yield return new Dependent(item, $"constraint {check.Name} on {name}", NeedsBeyondColumns(check.Condition),
                 WithoutConstraint(item, check.Name));
-        foreach (ForeignKey key in table.ForeignKeys)
-            yield return new Dependent(item, $"constraint {key.Name} on {name}", [Oids.Of(key.ReferencedTable)],
-                WithoutConstraint(item, key.Name));
-        foreach (TableIndex index in table.Indexes)
+        foreach (ForeignKey key in table.ForeignKeys.Where(static key => key.Parent == 0))
+        {
+            yield return new Dependent(item, $"constraint {key.Name} on {name}",
+                _catalog.TreeOf(_catalog.GetTable(key.ReferencedTable)).Select(static each => Oids.Of(each.Id)),
+                    WithoutConstraint(item, key.Name));
+        }
+
+        foreach (TableIndex index in table.Indexes.Where(static index => index is { IsPartitionKey: false, Parent: 0 }))
         {
             yield return new Dependent(item, index.IsExclusion ? $"constraint {index.Name} on {name}"
                 : $"index {SearchPaths.Qualify(table.Schema, index.Name, context.Evaluation)}",

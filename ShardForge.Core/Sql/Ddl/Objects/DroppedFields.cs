@@ -1,6 +1,8 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 
@@ -33,6 +35,9 @@ internal sealed class DroppedFields(UserType composite, string[] names)
     /// <summary>Rewrites a table for the new <paramref name="types"/>, after its stored texts have been rewritten.</summary>
     public async ValueTask RewriteAsync(DdlContext context, Table old, UserTypes types)
     {
+        if (old.IsPartitioned && old.Storage.KeyColumnsOf(old.GetPartitionKey()).Any(key => key.Type.Contains(composite.Oid)))
+            throw SqlException.NotSupported("DROP ATTRIBUTE of a type in a partition key");
+
         // The pending texts can be bound only in the new catalog, so checks and generated columns are left out of the copy.
         Table current = context.Change.GetCurrent(old.Id);
         Column[] columns =

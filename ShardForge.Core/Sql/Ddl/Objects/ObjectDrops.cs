@@ -58,6 +58,8 @@ internal sealed class ObjectDrops(DdlContext context)
     {
         if (targets.Count == 0)
             return;
+        targets = [.. targets.SelectMany(each => each is { Kind: ObjectKind.Table, Relation.Table: { IsPartitioned: true } table }
+            ? context.Catalog.TreeOf(table).Select(part => NamedObject.Of(context.Catalog.Objects.GetRelation(part.Id))) : [each])];
         foreach (NamedObject target in targets)
             await context.ObjectLocks.TakeExclusiveAsync(target).ConfigureAwait(false);
         DependencyGraph graph = new(context);

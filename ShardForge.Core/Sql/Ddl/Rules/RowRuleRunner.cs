@@ -34,6 +34,7 @@ internal sealed class RowRuleRunner(DdlContext context)
             Authorization.CheckOwner(context.Evaluation, target);
         if (CatalogObjects.IsSystem(relation.Schema))
             throw AccessErrors.Denied($"permission denied: \"{relation.Name}\" is a system catalog");
+        new TriggerCopies(context).Check(statement, relation, rules);
         await PutAsync(statement switch
         {
             CreateTrigger create => rules.With(new TriggerBuilder(context, relation).Build(create, rules)),
@@ -41,6 +42,8 @@ internal sealed class RowRuleRunner(DdlContext context)
             RenameRowRule rename => rules.With(Rename(Get(rules, rename.Kind, rename.Name, relation), rename.NewName, relation, rules)),
             _ => rules.Without(Get(rules, statement.Kind, statement.Name, relation)),
         }).ConfigureAwait(false);
+        if (relation.Table is { IsPartitioned: true } table && statement.Kind == ObjectKind.Trigger)
+            new TriggerCopies(context).Update(context.Catalog.TreeOf(table).Skip(1), (statement as CreateTrigger)?.Name);
         context.Change.Finish();
         string verb = statement is DropRowRule ? "DROP" : statement is CreateTrigger or DefinePolicy { IsNew: true } ? "CREATE" : "ALTER";
         return $"{verb} {word.ToUpperInvariant()}";

@@ -56,7 +56,8 @@ internal sealed class RuleConditions(DdlContext context)
 
     /// <summary>Returns a relation's triggers and policies with what each depends on.</summary>
     public IEnumerable<Dependent> PartsOf(NamedObject item, string description) =>
-        (context.Catalog.FindRules(Oids.IdOf(item.Oid))?.All ?? []).OrderBy(static rule => rule.Id).Select(rule => new Dependent(item,
+        (context.Catalog.FindRules(Oids.IdOf(item.Oid))?.All ?? []).Where(static rule => rule is not Trigger { Parent: not 0 })
+            .OrderBy(static rule => rule.Id).Select(rule => new Dependent(item,
             $"{NamedObject.WordOf(rule.Kind)} {rule.Name} on {description}",
             [.. rule.Conditions.SelectMany(each => _texts.Bind(each, item.Relation!).Needs), (rule as Trigger)?.Function ?? 0],
             new DropRowRule(0, rule.Kind, rule.Name, new ObjectName(0, item.Schema, item.Name), IfExists: true)));

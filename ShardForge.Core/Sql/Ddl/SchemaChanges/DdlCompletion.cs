@@ -50,7 +50,8 @@ internal static class DdlCompletion
         {
             if (old.StorageId != table.StorageId)
                 await context.Locks.RefusePendingEventsAsync(old, context.Command).ConfigureAwait(false);
-            if (old.StorageId != table.StorageId && !work.IsPrivate(old) && change.GetReferences(table.Id).Any())
+            if (old.StorageId != table.StorageId && !work.IsPrivate(old)
+                && (change.GetReferences(table.Id).Any() || (old.Parent != 0 && context.Catalog.IsReferenced(old.Parent))))
                 await RequireNoNewChildrenAsync(context, old).ConfigureAwait(false);
 
             // No other transaction has a plan for new storage, so it needs no epoch.

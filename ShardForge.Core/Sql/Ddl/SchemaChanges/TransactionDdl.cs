@@ -113,8 +113,11 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
     /// <summary>Makes pending bulk loads, and their rollbacks, visible to the next statement.</summary>
     public ValueTask SettleAsync(CancellationToken cancellationToken) => _load?.SettleAsync(cancellationToken) ?? default;
 
-    /// <returns>The loader, or null if other transactions know the table, or if a constraint must read the inserted rows.</returns>
-    public ITableLoad? FindLoad(Table table) => IsPrivate(table) && !table.ForeignKeys.Any(key => key.ReferencedTable == table.Id)
+    /// <returns>
+    /// The loader, or null if other transactions know the table, if it is a partition, or if a constraint must read the inserted rows.
+    /// </returns>
+    public ITableLoad? FindLoad(Table table) => IsPrivate(table) && table.Parent == 0
+        && !table.ForeignKeys.Any(key => key.ReferencedTable == table.Id)
         && !table.Indexes.Any(static index => index.IsCheckedAfterwards) ? _load ??= new TableLoad(this, store) : null;
 
     public ValueTask RebaseAsync(Timestamp before, CancellationToken cancellationToken) => Merge.RebaseAsync(before, cancellationToken);

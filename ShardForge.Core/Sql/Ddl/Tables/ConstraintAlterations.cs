@@ -213,7 +213,7 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
     public Table WithoutForeignKeys(Table table, Func<ForeignKey, bool> isGone)
     {
         Table changed = table with { ForeignKeys = [.. table.ForeignKeys.Where(key => !isGone(key))] };
-        TableIndex[] unused = [.. changed.Indexes.Where(index => index is { IsHidden: true, IsPrimary: false }
+        TableIndex[] unused = [.. changed.Indexes.Where(index => index is { IsHidden: true, IsPrimary: false, IsPartitionKey: false }
             && !changed.ForeignKeys.Any(key => ForeignKeyLink.FindIndex(changed, key.Columns) == index))];
         foreach (TableIndex index in unused)
             context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));

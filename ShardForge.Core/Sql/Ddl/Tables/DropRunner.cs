@@ -94,6 +94,9 @@ internal sealed class DropRunner(DdlContext context)
     /// <summary>Drops the collected tables and views together, so that dependencies among them do not need CASCADE.</summary>
     private void DropAll(string what, string? schema, bool isCascade)
     {
+        Table[] all = [.. _tables.SelectMany(context.Catalog.TreeOf).DistinctBy(static table => table.Id)];
+        _tables.Clear();
+        _tables.AddRange(all);
         List<string> dependents = [];
         if (schema is not null)
         {
@@ -110,8 +113,11 @@ internal sealed class DropRunner(DdlContext context)
             {
                 if (dropped.Contains(reference.Table.Id))
                     continue;
+                if (references.Exists(known => known.Key.Oid == reference.Key.Oid))
+                    continue;
                 references.Add(reference);
-                dependents.Add($"{Dependents.Describe(reference, context.Evaluation)} depends on table {NameOf(table)}");
+                if (reference.Key.Parent == 0)
+                    dependents.Add($"{Dependents.Describe(reference, context.Evaluation)} depends on table {NameOf(table)}");
             }
         }
 

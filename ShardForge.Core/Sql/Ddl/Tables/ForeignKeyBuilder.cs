@@ -23,6 +23,12 @@ internal sealed class ForeignKeyBuilder(DdlContext context)
         if (target.IsUnlogged && !table.IsUnlogged)
             throw new SqlException(SqlState.InvalidTableDefinition, "constraints on permanent tables may reference only permanent tables");
         int[] targetColumns = FindTargetColumns(target, constraint);
+        if (target.Indexes.Any(index => index.Marks.HasFlag(IndexMarks.Incomplete) && index.IsKey
+            && index.Columns.All(part => targetColumns.Contains(part.ColumnId))))
+        {
+            throw new SqlException(SqlState.InvalidForeignKey, $"the unique index of referenced table \"{target.Name}\" is not valid");
+        }
+
         string name = constraint.Name ?? context.ChooseName(table.Schema, [table.Name, .. names, "fkey"], NamesOf(table));
         if (NamesOf(table).Contains(name))
             throw new SqlException(SqlState.DuplicateObject, $"constraint \"{name}\" for relation \"{table.Name}\" already exists");
@@ -73,8 +79,9 @@ internal sealed class ForeignKeyBuilder(DdlContext context)
     /// <summary>Starts a new epoch of the referenced table, so that writers who do not know the new foreign key cannot commit.</summary>
     public void StartNewEpochOf(long tableId)
     {
-        Table table = context.Change.GetCurrent(tableId);
-        new TableChange(context).ReplaceWithNewEpoch(table, table);
+        Table whole = context.Change.GetCurrent(tableId);
+        foreach (Table table in context.Catalog.TreeOf(whole).Select(each => context.Change.GetCurrent(each.Id)))
+            new TableChange(context).ReplaceWithNewEpoch(table, table);
     }
 
     private static int Find(Table table, string column, int position)

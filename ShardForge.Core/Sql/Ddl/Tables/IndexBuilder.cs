@@ -176,7 +176,8 @@ internal sealed class IndexBuilder(DdlContext context)
     private static TableIndex? FindHidden(Table table, TableIndex index) =>
         index is not { IsUnique: false, Condition: null, Included: [], PlacedBy: [], Method: null } ? null
             : table.Indexes.FirstOrDefault(each =>
-            each is { IsHidden: true, IsPrimary: false, Included: [], PlacedBy: [] } && each.Columns.SequenceEqual(index.Columns));
+            each is { IsHidden: true, IsPrimary: false, IsPartitionKey: false, Included: [], PlacedBy: [] }
+                && each.Columns.SequenceEqual(index.Columns));
 
     private static void RejectUnsupported(CreateIndex create)
     {

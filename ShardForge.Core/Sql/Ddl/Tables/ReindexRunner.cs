@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Partitions;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
@@ -17,7 +18,12 @@ internal sealed class ReindexRunner(DdlContext context)
 
     public async ValueTask RunAsync(Reindex reindex)
     {
-        foreach (Table found in FindTables(reindex))
+        Table[] named = [.. FindTables(reindex)];
+        HashSet<long> wanted = reindex.Kind != ObjectKind.Index ? [] : [.. PartitionRunner
+            .TreeOf(context.Catalog, named[0], named[0].Indexes.First(index => index.Name == reindex.Name!.Name))
+                .Select(static each => each.Index.Oid)];
+        foreach (Table found in named.SelectMany(context.Catalog.TreeOf).Where(static table => !table.IsPartitioned)
+            .DistinctBy(static table => table.Id))
         {
             Table table = context.Change.GetCurrent(found.Id);
             if (table.Storage.LayoutOf(table.PrimaryKey).Refusal is not null)
@@ -29,7 +35,7 @@ internal sealed class ReindexRunner(DdlContext context)
             }
 
             TableIndex[] old =
-                [.. table.Indexes.Skip(1).Where(index => reindex.Kind != ObjectKind.Index || index.Name == reindex.Name!.Name)];
+                [.. table.Indexes.Skip(1).Where(index => reindex.Kind != ObjectKind.Index || wanted.Contains(index.Oid))];
             if (old.Length == 0)
                 continue;
             TableIndex[] indexes = [.. table.Indexes.Select(index => old.Contains(index) ? index with { StorageId = NoRangeYet } : index)];

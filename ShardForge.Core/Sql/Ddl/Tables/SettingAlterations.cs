@@ -34,7 +34,7 @@ internal sealed class SettingAlterations(DdlContext context)
         Table table = context.CreatePlan().GetTable(cluster.Table);
         if (cluster.Index is null && !table.Indexes.Any(static index => index.Marks.HasFlag(IndexMarks.Clustered)))
             throw new SqlException(SqlState.UndefinedObject, $"there is no previously clustered index for table \"{table.Name}\"");
-        if (cluster.Index is null)
+        if (cluster.Index is null || (table.IsPartitioned && FindClusterable(table, cluster.Index) is not null))
             return;
         context.Change.Replace(table, Apply(table, new SetClusterIndex(cluster.Position, cluster.Index)));
         context.Change.Finish();
@@ -54,7 +54,7 @@ internal sealed class SettingAlterations(DdlContext context)
 
     private TableIndex FindClusterable(Table table, string name) => FindIndex(table, name) switch
     {
-        { IsHash: true } => throw new SqlException(
+        { MethodName: not ("btree" or "gist") } => throw new SqlException(
             SqlState.FeatureNotSupported, $"cannot cluster on index \"{name}\" because access method does not support clustering"),
         { Condition: not null } => throw new SqlException(SqlState.FeatureNotSupported, $"cannot cluster on partial index \"{name}\""),
         var index => index,

@@ -199,6 +199,7 @@ internal sealed class TableBuilder
                 Name = _context.ChooseName(_schema, parts, _indexes.Select(static other => other.Name)),
                 Oid = 0,
                 Marks = IndexMarks.None,
+                Parent = 0,
                 Columns = [.. index.Columns.Select(column => column with { ColumnId = ids.GetValueOrDefault(column.ColumnId) })],
                 Included = [.. index.Included.Select(id => ids[id])],
                 StorageId = 0,

@@ -4,6 +4,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Executor.Changes.Triggers;
+using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Rows;
@@ -190,8 +191,14 @@ internal sealed class InsertNode : PlanNode, IRowChange
         }
     }
 
-    private Upsert? CreateUpsert(StatementRun run) =>
-        OnConflict is null ? null : new Upsert(Table, OnConflict, Rules, Triggers, run);
+    private Upsert? CreateUpsert(StatementRun run)
+    {
+        // The operator of a partition runs once for each batch, and has to remember the rows that it has affected.
+        Upsert? upsert = OnConflict is null ? null : run.FindResult<Upsert>(this) ?? new Upsert(Table, OnConflict, Rules, Triggers, run);
+        if (upsert is not null && Source is WorkTableScanNode)
+            run.KeepResult(this, upsert);
+        return upsert;
+    }
 
     private async ValueTask<List<SqlValue[]>> WriteAsync(List<SqlValue[]> shown, Upsert? upsert, StatementRun run)
     {

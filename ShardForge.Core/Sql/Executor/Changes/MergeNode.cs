@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Executor.Partitions;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
@@ -112,7 +113,7 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
 
         // Run deletes and updates first, because they free unique values that inserts may need.
         return steps.Where(static step => step.Change is not null)
-            .OrderBy(static step => step.Change switch { DeleteNode => 0, UpdateNode => 1, _ => 2 })
+            .OrderBy(static step => Deletes(step) ? 0 : step.IsMatched ? 1 : 2)
             .Select(step => (step, chosen.Where(each => ReferenceEquals(each.Step, step)).Select(static each => each.Row).ToList()));
     }
 
@@ -120,6 +121,8 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
     {
         Hint = "Ensure that not more than one source row matches any one target row.",
     };
+
+    private static bool Deletes(MergeStep step) => step.Change is DeleteNode or PartitionChangeNode { IsDelete: true };
 
     private static bool ChangesTarget((SqlValue[] Row, MergeStep Step) each) => each.Step is { IsMatched: true, Change: not null };
 
@@ -146,8 +149,8 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
             .Chunk(BatchRowsMax))
         {
             LockedRow[] locked = await RowVersions.LockAsync(Array.ConvertAll(some, each => new RowToLock(
-                target.Table, each.Row[target.KeySlot].Bytes, each.Row[target.ValueSlot].Bytes,
-                each.Step.Change is DeleteNode ? DeleteNode.Level : new RowLockLevel(RowLockMode.NoKeyUpdate, Writes: true))), run)
+                target.Of(each.Row).Table, each.Row[target.KeySlot].Bytes, each.Row[target.ValueSlot].Bytes,
+                Deletes(each.Step) ? DeleteNode.Level : new RowLockLevel(RowLockMode.NoKeyUpdate, Writes: true))), run)
                 .ConfigureAwait(false);
             foreach (((SqlValue[] row, _), LockedRow newest) in some.Zip(locked)
                 .Where(static each => each.Second.State != RowState.Unchanged))
@@ -158,7 +161,7 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
                 reopened.Add(row);
                 run.Transaction.Rows.KeepLockOnly(newest.Key);
                 if (newest.State == RowState.Changed)
-                    target.ReplaceVersion(newest.Key, newest.Value!, row);
+                    target.Of(row).ReplaceVersion(newest.Key, newest.Value!, row);
                 if (newest.State == RowState.Changed && await recheck.HoldsAsync(row, run).ConfigureAwait(false))
                     continue;
                 RowRecheck.SetNull([target.Names], row);

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Partitions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -12,6 +13,9 @@ internal sealed class RowConstraints(
     Table table, ScopeTable names, IReadOnlyList<(TableCheckConstraint Rule, BoundExpression Condition)> checks,
     IReadOnlyList<(int Ordinal, BoundExpression Value)> generated)
 {
+    /// <summary>The bounds of a partition, or null for any other table.</summary>
+    public PartitionConstraint? Partition { get; init; }
+
     /// <summary>
     /// Computes the generated columns. The other columns are first copied into <paramref name="shown"/>, the statement's row.
     /// </summary>
@@ -77,6 +81,16 @@ internal sealed class RowConstraints(
                 SchemaName = table.Schema,
                 TableName = table.Name,
                 ConstraintName = rule.Name,
+            };
+        }
+
+        if (Partition?.Holds(values) == false)
+        {
+            throw new SqlException(SqlState.CheckViolation, $"new row for relation \"{table.Name}\" violates partition constraint")
+            {
+                Detail = Describe(values, run),
+                SchemaName = table.Schema,
+                TableName = table.Name,
             };
         }
     }

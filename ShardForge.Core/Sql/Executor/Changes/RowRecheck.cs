@@ -14,6 +14,15 @@ namespace ShardForge.Sql.Executor.Changes;
 /// </summary>
 internal sealed record LockedTable(Table Table, ScopeTable Names, int KeySlot, int ValueSlot)
 {
+    /// <summary>The leaves of a partitioned table by their oids, or null for any other table.</summary>
+    public IReadOnlyDictionary<long, LockedTable>? Leaves { get; init; }
+
+    /// <summary>The slot of a partitioned table's <c>tableoid</c>.</summary>
+    public int OidSlot { get; init; } = -1;
+
+    /// <summary>Returns the table that stores a row.</summary>
+    public LockedTable Of(SqlValue[] row) => Leaves is null ? this : Leaves[row[OidSlot].Integer];
+
     /// <summary>Replaces the version that was read with another version of the stored row.</summary>
     public void ReplaceVersion(byte[] key, byte[] value, SqlValue[] row)
     {

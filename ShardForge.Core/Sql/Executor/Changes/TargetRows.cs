@@ -29,6 +29,9 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
 
     public bool AreLocked => recheck is null;
 
+    /// <summary>Returns the same for rows of one partition, which <paramref name="rows"/> supplies.</summary>
+    public TargetRows With(PlanNode rows, LockedTable partition) => new(rows, partition, recheck);
+
     /// <summary>
     /// Reads the target rows. All are found before the first is changed, unless a volatile function must see each change before the next
     /// row, or they are many and come from a plain scan. That scan does not see the statement's writes.
@@ -128,7 +131,7 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
     private async ValueTask<bool> WasPassedAsync(SqlValue[] row, StatementRun run)
     {
         run.Transaction.FreedKeys?.RequireOwnRow(KeyOf(row), row[target.ValueSlot].Bytes);
-        if (recheck is null || !run.Transaction.Rows.LocksRowsOf(target.Table))
+        if (recheck is null || !run.Transaction.Rows.LocksRowsOf(target.Of(row).Table))
             return false;
         await run.Transaction.Transaction.Staging.RecallAsync([KeyOf(row)], run.Cancellation).ConfigureAwait(false);
         return !run.Transaction.Transaction.Writes.Contains(KeyOf(row));

@@ -32,7 +32,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     public Table Table => clauses[0].Target.Table;
 
     // What a blocked KEY SHARE does depends on the version that the statement has read, so it takes the general path.
-    public bool IsSingleRow => clauses is [{ Mode: > RowLockMode.KeyShare }] && limit is null && offset is null
+    public bool IsSingleRow => clauses is [{ Mode: > RowLockMode.KeyShare, Target.Leaves: null }] && limit is null && offset is null
         && input is TableScanNode { IsPureLookup: true };
 
     public bool ReadsOnlyItsKeys => input is TableScanNode { HasFilter: false };
@@ -75,7 +75,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             while (rows.Count < rows.Capacity && candidates.TryDequeue(out SqlValue[]? row))
                 rows.Add(row);
             int tried = rows.Count;
-            listing = skips && left < BatchRowsMax && clauses is [{ Target.Table: var table }]
+            listing = skips && left < BatchRowsMax && clauses is [{ Target: { Leaves: null, Table: var table } }]
                 ? new LockListing(RowSnapshot.RowsOf(table).Keys.Start.ToArray()) : null;
             rows = await LockAsync(rows, listing, run).ConfigureAwait(false);
 
@@ -95,7 +95,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     {
         List<SqlValue[]> probed = [.. candidates.Take(count)];
         foreach (LockingClause clause in clauses.Where(each =>
-            each.Wait == LockWait.SkipLocked && run.Transaction.Rows.LocksRowsOf(each.Target.Table)))
+            each.Wait == LockWait.SkipLocked && run.Transaction.Rows.LocksRowsOf(each.Target.Table) && each.Target.Leaves is null))
         {
             bool[] isSkipped =
                 await RowVersions.FindSkippedAsync([.. probed.Select(row => RowOf(clause, row))], listing, run).ConfigureAwait(false);
@@ -105,7 +105,8 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         return new(probed.Concat(candidates.Skip(count)));
     }
 
-    private static RowToLock RowOf(LockingClause clause, SqlValue[] row) => new(clause.Target.Table, row[clause.Target.KeySlot].Bytes,
+    private static RowToLock RowOf(LockingClause clause, SqlValue[] row) =>
+        new(clause.Target.Of(row).Table, row[clause.Target.KeySlot].Bytes,
         row[clause.Target.ValueSlot].Bytes, new RowLockLevel(clause.Mode), clause.Wait);
 
     /// <summary>Locks rows, and returns those that were locked and still satisfy the query's conditions.</summary>
@@ -135,7 +136,8 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             {
                 if (locked[i].State != RowState.Changed)
                     continue;
-                some[i % some.Length].Target.ReplaceVersion(locked[i].Key, locked[i].Value!, rows[i / some.Length]);
+                some[i % some.Length].Target.Of(rows[i / some.Length])
+                    .ReplaceVersion(locked[i].Key, locked[i].Value!, rows[i / some.Length]);
                 changed.Add(rows[i / some.Length]);
             }
 

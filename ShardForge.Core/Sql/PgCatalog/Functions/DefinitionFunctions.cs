@@ -18,7 +18,8 @@ internal static class DefinitionFunctions
     public static void AddTo(FunctionCatalog catalog)
     {
         Add(catalog, "pg_get_expr(pg_node_tree, oid, bool?) text", static (arguments, server, context) =>
-            server.Objects.TryGetRelation(OidOf(arguments[1]), out RelationEntry? relation)
+            PartitionRelations.TryPrintBound(arguments[0].Text, server, context) is { } bound ? Text(bound)
+            : server.Objects.TryGetRelation(OidOf(arguments[1]), out RelationEntry? relation)
                 ? Text(DefinitionText.OfExpression(arguments[0].Text, relation, FlagOf(arguments, 2), context)) : SqlValue.Null);
         Add(catalog, "pg_get_constraintdef(oid, bool?) text", static (arguments, server, context) =>
             server.Objects.FindConstraint(OidOf(arguments[0])) is { } constraint

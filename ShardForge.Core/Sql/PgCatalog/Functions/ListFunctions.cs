@@ -24,7 +24,6 @@ internal static class ListFunctions
             }
         }
 
-        catalog.AddRows("pg_partition_ancestors(regclass) regclass", static _ => static (_, _) => []);
         catalog.AddRows("pg_options_to_table(text[]) record", static _ => static (arguments, _) =>
             arguments[0].Array.Elements.Select(static option =>
         {

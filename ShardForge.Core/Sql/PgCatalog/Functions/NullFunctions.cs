@@ -16,7 +16,6 @@ internal static class NullFunctions
 
         // Definitions of objects that cannot be created here.
         "pg_get_ruledef(oid) text", "pg_get_ruledef(oid, bool) text",
-        "pg_get_partkeydef(oid) text", "pg_get_partition_constraintdef(oid) text",
         "pg_describe_object(oid, oid, int4) text",
         "pg_last_xact_replay_timestamp() timestamptz",
         "pg_xact_commit_timestamp(xid) timestamptz",

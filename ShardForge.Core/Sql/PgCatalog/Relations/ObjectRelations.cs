@@ -36,16 +36,22 @@ internal static class ObjectRelations
             ["relacl"] = static relation => Access(relation.Access),
             ["relam"] = static relation => Number(
                 relation.Index is { } index ? TypeRelations.OidOfMethod(index.MethodName)
-                    : relation.Table is not null || relation.Kind == 'r' ? HeapMethod : 0),
+                    : relation.Table is { } table ? table.IsPartitioned ? 0 : HeapMethod : relation.Kind == 'r' ? HeapMethod : 0),
             ["reloptions"] = static relation => (relation.Index?.Options ?? relation.Table?.Options)
                 ?.Where(static option => !option.StartsWith("toast.", StringComparison.Ordinal)).ToArray() is [_, ..] options
                 ? Cell.Array(SqlTypes.Text, options.Select(Text)) : SqlValue.Null,
-            ["relfilenode"] = static relation => Number(relation.Kind == 'v' ? 0 : relation.Oid),
+            ["relfilenode"] = static relation => Number(relation.Kind == 'v' || relation.Table?.IsPartitioned == true ? 0 : relation.Oid),
             ["relhasindex"] = static relation => Flag(relation is { Kind: 'r', Table.Indexes.Count: > 0 }),
             ["reltype"] = static relation => Number(CatalogTypes.RowOidOf(relation)),
             ["relpersistence"] = static relation =>
                 Letter(SchemaNames.IsTemporary(relation.Schema.Name) ? 't' : relation.Table?.IsUnlogged == true ? 'u' : 'p'),
-            ["relkind"] = static relation => Letter(relation.Kind),
+            ["relkind"] = static relation =>
+                Letter(relation.Table?.IsPartitioned != true ? relation.Kind : relation.Index is null ? 'p' : 'I'),
+            ["relispartition"] = static relation => Flag(PartitionRelations.ParentOf(relation) != 0),
+            ["relhassubclass"] = static relation => Flag(relation.Table is { IsPartitioned: true, Catalog: { } catalog }
+                && PartitionRelations.PartitionsOf(relation, catalog).Any()),
+            ["relpartbound"] = static relation =>
+                Text(relation is { Index: null, Table.Parent: not 0 } ? PartitionRelations.BoundOf(relation) : null),
             ["relnatts"] = static relation => Number(relation.Columns.Count),
             ["relchecks"] = static relation => Number(relation.Kind == 'r' ? relation.Table?.Checks.Count ?? 0 : 0),
             ["relispopulated"] = static relation => Flag(relation.View?.IsPopulated != false),
@@ -81,7 +87,8 @@ internal static class ObjectRelations
                 IdentityKind.ByDefault => "d",
                 _ => "",
             }),
-            ["attislocal"] = static _ => Flag(true),
+            ["attislocal"] = static column => Flag(column.Relation is not { Index: null, Table.Parent: not 0 }),
+            ["attinhcount"] = static column => Number(column.Relation is { Index: null, Table.Parent: not 0 } ? 1 : 0),
             ["attstattarget"] = static column => Number(column.Column?.Settings.StatisticsTarget ?? -1),
         }.With("attcollation", static (column, context) => Number(CollationRelations.CollationOf(column.Type, context.Server!.Catalog)))
             .With("attacl", static (column, context) =>
@@ -113,7 +120,8 @@ internal static class ObjectRelations
             ["indisprimary"] = static index => Flag(index.Index!.IsPrimary),
             ["indimmediate"] = static index => Flag(index.Index!.Timing == ConstraintTiming.Immediate),
             ["indisexclusion"] = static index => Flag(index.Index!.IsExclusion),
-            ["indisvalid"] = static index => Flag(index.Owner!.Table?.Storage.IsOutdated(index.Index!) != true),
+            ["indisvalid"] = static index => Flag(index.Table!.IsPartitioned
+                ? !index.Index!.Marks.HasFlag(IndexMarks.Incomplete) : !index.Table.Storage.IsOutdated(index.Index!)),
             ["indisclustered"] = static index => Flag(index.Index!.Marks.HasFlag(IndexMarks.Clustered)),
             ["indisreplident"] = static index => Flag(index.Index!.Marks.HasFlag(IndexMarks.ReplicaIdentity)),
             ["indisready"] = static _ => Flag(true),
@@ -144,8 +152,11 @@ internal static class ObjectRelations
             ["confmatchtype"] = static constraint => Letter(constraint.ForeignKey is { } key ? key.IsMatchFull ? 'f' : 's' : ' '),
             ["confkey"] = static constraint => constraint.ForeignKey is null ? SqlValue.Null
                 : Cell.Array(SqlTypes.Int2, constraint.ReferencedColumns.Select(static number => Number(number))),
-            ["conislocal"] = static _ => Flag(true),
-            ["connoinherit"] = static constraint => Flag(constraint.Kind != 'c'),
+            ["conislocal"] = static constraint => Flag(!PartitionRelations.IsInherited(constraint)),
+            ["coninhcount"] = static constraint => Number(PartitionRelations.IsInherited(constraint) ? 1 : 0),
+            ["conparentid"] = static constraint => Number(PartitionRelations.ParentOf(constraint)),
+            ["connoinherit"] = static constraint => Flag(constraint.Kind != 'c' && !PartitionRelations.IsInherited(constraint)
+                && constraint is not { Kind: 'f', Relation.Table.IsPartitioned: true }),
             ["conkey"] = static constraint => Cell.Array(SqlTypes.Int2, constraint.Columns.Select(static number => Number(number))),
             ["conbin"] = static constraint => Text(constraint.Check?.Condition),
         },

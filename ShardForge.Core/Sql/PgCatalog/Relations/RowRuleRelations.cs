@@ -34,6 +34,7 @@ internal static class RowRuleRelations
             IsCached = true,
             ["oid"] = static each => Oid(each.Rule.Id),
             ["tgrelid"] = static each => Number(each.Relation.Oid),
+            ["tgparentid"] = static each => Oid(each.Rule.Parent),
             ["tgname"] = static each => Text(each.Rule.Name),
             ["tgfoid"] = static each => Number(each.Rule.Function),
             ["tgtype"] = static each => Number((long)each.Rule.Type),

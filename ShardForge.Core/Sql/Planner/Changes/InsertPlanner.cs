@@ -87,7 +87,8 @@ internal sealed class InsertPlanner(PlanContext plan)
         };
         plan.NeedsLocks |= node.NeedsLocks;
         target.Names.Inserted = new InsertedRows(node.OnConflict?.Excluded);
-        PlanNode change = IsOfMerge ? node : TriggerPlanner.Around(node, node.Triggers, node.OnConflict?.Update?.Triggers);
+        PlanNode change = new PartitionChangePlanner(plan, target.Item).Insert(node);
+        change = IsOfMerge ? change : TriggerPlanner.Around(change, node.Triggers, node.OnConflict?.Update?.Triggers);
         return _changes.AddReturning(target.Finish(change, hasNewRows: true), insert.Returning, scope);
     }
 

@@ -89,11 +89,8 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         PlanNode choice = new FilterNode(SubqueryBinder.Apply(rows, scope), condition);
         PlanNode? change = branch.Action switch
         {
-            MergeDelete => new DeleteNode(new TargetRows(rows, RecheckPlanner.Describe(item), recheck: null))
-            {
-                Triggers = _onDelete,
-                Policies = target.Security?.CheckOld(PolicyCommand.Delete, "target row"),
-            },
+            MergeDelete => new PartitionChangePlanner(plan, item).Delete(new TargetRows(rows, RecheckPlanner.Describe(item), recheck: null),
+                _onDelete, target.Security?.CheckOld(PolicyCommand.Delete, "target row")),
             MergeUpdate update => BindUpdate(update, target, rows, scope),
             MergeInsert insert => BindInsert(insert, target, rows, scope),
             _ => null,
@@ -101,12 +98,12 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         return new MergeStep(branch.IsMatched, rows, SubqueryBinder.Apply(choice, scope), change);
     }
 
-    private UpdateNode BindUpdate(MergeUpdate update, ModifyTarget target, PlanNode rows, Scope scope)
+    private PlanNode BindUpdate(MergeUpdate update, ModifyTarget target, PlanNode rows, Scope scope)
     {
         TableItem item = target.Item;
         BoundExpression?[] values = _changes.BindAssignments(target, update.Assignments, scope);
         (RowConstraints rules, AsyncChecks? checks) = _changes.BindRules(item.Table, item.Names);
-        return new UpdateNode(
+        return new PartitionChangePlanner(plan, item).Update(
             new TargetRows(rows, RecheckPlanner.Describe(item), recheck: null),
             new RowUpdate(item.Table, values, rules, checks, Condition: null)
             {

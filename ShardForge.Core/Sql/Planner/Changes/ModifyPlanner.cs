@@ -10,6 +10,7 @@ using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Partitions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -43,11 +44,12 @@ internal sealed class ModifyPlanner(PlanContext plan)
         };
         (RowConstraints rules, AsyncChecks? checks) = BindRules(target.Table, target.Names);
         TriggerSet? triggers = new TriggerPlanner(plan).BindUpdate(target.Table, values);
-        PlanNode node = TriggerPlanner.Around(new UpdateNode(found, new RowUpdate(target.Table, values, rules, checks, Condition: null)
+        RowUpdate change = new(target.Table, values, rules, checks, Condition: null)
         {
             Triggers = triggers,
             Policies = named.Security?.CheckNew(PolicyCommand.Update),
-        }), triggers);
+        };
+        PlanNode node = TriggerPlanner.Around(new PartitionChangePlanner(plan, target).Update(found, change), triggers);
         return AddReturning(named.Finish(node, hasNewRows: true), update.Returning, scope);
     }
 
@@ -65,12 +67,10 @@ internal sealed class ModifyPlanner(PlanContext plan)
         if (named.HasTriggersInstead)
             return PlanInstead(named, TriggerType.Delete, source, [], delete.Returning, scope);
         RowRecheck recheck = new RecheckPlanner(plan, [target]).Plan(items, conditions, []);
-        DeleteNode node = new(
-            new TargetRows(source, RecheckPlanner.Describe(target), recheck) { Cursor = (delete.Where as CurrentRowOf)?.Cursor })
-        {
-            Triggers = new TriggerPlanner(plan).Bind(target.Table, TriggerType.Delete),
-        };
-        return AddReturning(named.Finish(TriggerPlanner.Around(node, node.Triggers), hasNewRows: false), delete.Returning, scope);
+        TriggerSet? triggers = new TriggerPlanner(plan).Bind(target.Table, TriggerType.Delete);
+        PlanNode node = new PartitionChangePlanner(plan, target).Delete(
+            new TargetRows(source, RecheckPlanner.Describe(target), recheck) { Cursor = (delete.Where as CurrentRowOf)?.Cursor }, triggers);
+        return AddReturning(named.Finish(TriggerPlanner.Around(node, triggers), hasNewRows: false), delete.Returning, scope);
     }
 
     /// <summary>Plans a change of a view by its INSTEAD OF triggers. <paramref name="source"/> has the old rows, or the new ones.</summary>
@@ -119,6 +119,8 @@ internal sealed class ModifyPlanner(PlanContext plan)
     private IEnumerable<BoundExpression> BindCurrentRow(ModifyTarget target, CurrentRowOf current)
     {
         Table table = target.IsView ? throw SqlException.NotSupported("WHERE CURRENT OF on a view", current.Position) : target.Item.Table;
+        if (table.IsPartitioned)
+            throw SqlException.NotSupported("WHERE CURRENT OF on a partitioned table", current.Position);
         IEnumerable<BoundExpression> key = target.Item.ReadKey().Select((column, i) => Equal(column, i, cursor => cursor.KeyIn(table)[i]));
 
         // A transaction that has reused a key sees two rows with it (FreedKeys). A cursor on the new row means only that one.
@@ -268,9 +270,13 @@ internal sealed class ModifyPlanner(PlanContext plan)
         (TableCheckConstraint, BoundExpression)[] checks =
             [.. table.Checks.Select(check =>
             (check, plan.Expressions.BindCondition(SqlParser.ParseExpression(check.Condition), scope, "CHECK")))];
-        RowConstraints rules = new(table, names, checks, generated);
+        // DDL passes a changed copy of the table, whose rows are in the right partition already.
+            PartitionConstraint? partition = table.Parent != 0 && !plan.OnlyBinds
+                && ReferenceEquals(table, plan.Catalog.FindTable(table.Id))
+                ? PartitionConstraint.Of(plan.Catalog, table) : null;
+            RowConstraints rules = new(table, names, checks, generated) { Partition = partition };
         plan.HideWritesFrom(scope);
         AsyncChecks? steps = scope.Subqueries.Count == 0 ? null : new AsyncChecks(SubqueryBinder.Apply(new SingleRowNode(), scope), rules);
-        return (steps is null ? rules : new RowConstraints(table, names, [], generated), steps);
+        return (steps is null ? rules : new RowConstraints(table, names, [], generated) { Partition = partition }, steps);
     });
 }

@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner.Changes;
 
@@ -14,7 +15,12 @@ internal sealed class RecheckPlanner(PlanContext plan, IReadOnlyList<TableItem> 
     private readonly List<RecheckStep> _steps = [];
     private readonly List<JoinItem> _changing = [.. locked];
 
-    public static LockedTable Describe(TableItem item) => new(item.Table, item.Names, item.KeySlot, item.ValueSlot);
+    public static LockedTable Describe(TableItem item) => new(item.Table, item.Names, item.KeySlot, item.ValueSlot)
+    {
+        Leaves = item.Partitions?.Leaves.ToDictionary(static leaf => (long)Oids.Of(leaf.Id), leaf =>
+            Describe(item.Partitions.ItemOf(leaf))),
+        OidSlot = item.Partitions?.TableOid.Slot ?? -1,
+    };
 
     /// <param name="items">The joined items.</param>
     /// <param name="conditions">The conditions that every joined row must satisfy.</param>

@@ -33,7 +33,14 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
     public override bool HasSideEffects => Barriers.Exists(static barrier => barrier.Exists(VolatilityCheck.IsVolatile));
 
     public TableItem WithoutLastBarrier() =>
-        new(Table, Names) { KeySlot = KeySlot, ValueSlot = ValueSlot, _tables = _tables, Barriers = Barriers[..^1] };
+        new(Table, Names) { KeySlot = KeySlot, ValueSlot = ValueSlot, _tables = _tables, Barriers = Barriers[..^1],
+            Partitions = Partitions };
+
+    /// <summary>The partitions that stand in for the table's own storage, or null.</summary>
+    public PartitionTree? Partitions { get; set; }
+
+    /// <summary>Makes the scan of a partition store its rows' keys and values in the slots of the partitioned table.</summary>
+    public void ShareEntries(TableItem whole) => (KeySlot, ValueSlot) = (whole.KeySlot, whole.ValueSlot);
 
     /// <summary>Adds hidden slots for each row's storage key and stored value, which are needed to lock or modify the row.</summary>
     public void KeepEntries(RowLayout layout)
@@ -44,6 +51,7 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
         ScopeColumn value = new(layout, "value", SqlTypes.Bytea, TypeModifier.None);
         (KeySlot, ValueSlot) = (key.Slot, value.Slot);
         _tables = [Names, new ScopeTable("", [key, value])];
+        _ = Partitions?.TableOid.Slot;
     }
 
     /// <summary>Reads the primary key columns, without checking the user's column privileges.</summary>
@@ -58,12 +66,13 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
         ?.Read(table: null, isStored: true) ?? (BoundExpression)new ConstantValue(SqlTypes.Xid, SqlValue.Null);
 
     public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
-        Barriers.Count > 0 ? SecuredScan.Plan(plan, this, conditions, goal) : new AccessPlanner(plan, this).Choose(conditions, goal.Order);
+        Barriers.Count > 0 ? SecuredScan.Plan(plan, this, conditions, goal)
+            : Partitions?.Plan(conditions, goal) ?? new AccessPlanner(plan, this).Choose(conditions, goal.Order);
 
     /// <summary>
     /// Estimates the row count as at least 10, because a table that was nearly empty a moment ago is probably being filled.
     /// </summary>
-    public double CountRows(PlanContext plan) => Math.Max(plan.Estimates.Of(Table).Rows, 10);
+    public double CountRows(PlanContext plan) => Math.Max(Partitions?.Rows ?? plan.Estimates.Of(Table).Rows, 10);
 
     /// <summary>
     /// Returns whether an expression can be evaluated once before the scan: it reads no column of this table and is not volatile.
@@ -78,7 +87,7 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
         if (FindColumn(slot) is not { } column)
             return null;
         double rows = CountRows(plan);
-        ColumnStatistics? statistics = plan.Estimates.Of(Table).Find(column);
+        ColumnStatistics? statistics = Partitions is null ? plan.Estimates.Of(Table).Find(column) : Partitions.Describe(column);
         double distinct = Table.Indexes.Any(index => index.Columns is [var only] && only.ColumnId == column.Id && index.IsKey) ? rows
             : statistics is { Distinct: not 0 } ? statistics.CountDistinct(rows) : ColumnEstimate.DistinctDefault;
         return new ColumnEstimate(Math.Clamp(distinct, 1, rows), rows, statistics);

@@ -213,6 +213,9 @@ internal sealed class CatalogBuilder
             IsUnlogged = row[8].Boolean,
         ReplicaIdentity = row[9].IsNull ? ReplicaIdentityKind.Default : (ReplicaIdentityKind)row[9].Integer,
         Statistics = SettingCells.ToStatistics(row[10]),
+        Strategy = (PartitionStrategy)row[11].Integer,
+        Parent = row[12].Integer,
+        Bound = SettingCells.ToBound(row[13]),
         Oid = row[5].Integer,
             Columns = [.. columns],
             Indexes = [.. indexes.Select(ToIndex)],
@@ -272,6 +275,7 @@ internal sealed class CatalogBuilder
             Marks = (IndexMarks)row[18].Integer,
             Method = row[19].IsNull ? null : row[19].Text,
             Operators = row[20].IsNull ? [] : [.. row[20].Array.Elements.Select(static symbol => symbol.Text)],
+            Parent = row[21].Integer,
         };
     }
 
@@ -289,6 +293,7 @@ internal sealed class CatalogBuilder
         Timing = (ConstraintTiming)row[10].Integer,
         IsValidated = row[11].Boolean,
         Oid = row[12].Integer,
+        Parent = row[13].Integer,
     };
 
     private static int[] Numbers(SqlValue array) => [.. array.Array.Elements.Select(static element => (int)element.Integer)];

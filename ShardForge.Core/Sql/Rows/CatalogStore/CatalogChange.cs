@@ -167,6 +167,8 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     private Table Check(Table table)
     {
         RequireNoType(table.Schema, table.Name);
+        if (table.IsPartitioned)
+            RequirePartitionKeyInKeys(table);
         foreach (Column column in table.Columns)
             RequireStorable(column.Name, column.DeclaredType);
         if (table.ForeignKeys.Any(key =>
@@ -175,6 +177,36 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         return table;
 
         static bool IsTemporary(Table each) => SchemaNames.IsTemporary(each.Schema);
+    }
+
+    /// <summary>Each partition checks only its own rows, so equal keys must lie in the same partition.</summary>
+    private static void RequirePartitionKeyInKeys(Table table)
+    {
+        if (table.Indexes.Any(static index => index.IsExclusion))
+            throw new SqlException(SqlState.FeatureNotSupported, "exclusion constraints are not supported on partitioned tables");
+        foreach (TableIndex index in table.Indexes.Where(static index => !index.IsHidden && (index.IsUnique || index.IsDeferrable)))
+        {
+            string kind = index.IsPrimary ? "PRIMARY KEY" : "UNIQUE";
+            foreach (IndexColumn part in table.GetPartitionKey().Columns)
+            {
+                if (part.Expression is not null)
+                {
+                    throw new SqlException(SqlState.FeatureNotSupported, $"unsupported {kind} constraint with partition key definition")
+                    {
+                        Detail = $"{kind} constraints cannot be used when partition keys include expressions.",
+                    };
+                }
+
+                if (index.Columns.Any(column => column.ColumnId == part.ColumnId))
+                    continue;
+                throw new SqlException(
+                    SqlState.FeatureNotSupported, "unique constraint on partitioned table must include all partitioning columns")
+                {
+                    Detail = $"{kind} constraint on table \"{table.Name}\" lacks column "
+                        + $"\"{table.Columns[table.IndexOfColumn(part.ColumnId)].Name}\" which is part of the partition key.",
+                };
+            }
+        }
     }
 
     /// <summary>Throws if a type has the name, because every table or view also defines a row type.</summary>
@@ -219,7 +251,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         HasCollations |= table.Indexes.Any(static index => index.CollationVersion is not null);
         return !table.Columns.Any(static column => IndexCollations.NeedsIcu(column.Type)) ? table : table with
         {
-            Indexes = [.. table.Indexes.Select(index => index.CollationVersion is null && !index.Expressions.Any()
+            Indexes = [.. table.Indexes.Select(index => index.CollationVersion is null && !index.Expressions.Any() && !table.IsPartitioned
                 && table.Storage.LayoutOf(index).CollationVersion is { } version ? index with { CollationVersion = version } : index)],
         };
     }

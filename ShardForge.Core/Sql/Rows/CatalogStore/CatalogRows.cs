@@ -49,7 +49,8 @@ internal static class CatalogRows
         yield return Row(SystemTables.Tables, id, Text(table.Schema), Text(table.Name), SqlValue.From((long)table.NextPartId),
             table.Epoch is { } epoch ? SqlValue.From(epoch) : SqlValue.Null, SqlValue.From(table.Oid),
             SqlValue.From(table.StorageId), Texts(table.Options),
-            SqlValue.From(table.IsUnlogged), SqlValue.From((long)table.ReplicaIdentity), SettingCells.Of(table.Statistics));
+            SqlValue.From(table.IsUnlogged), SqlValue.From((long)table.ReplicaIdentity), SettingCells.Of(table.Statistics),
+            SqlValue.From((long)table.Strategy), SqlValue.From(table.Parent), SettingCells.Of(table.Bound));
         for (int i = 0; i < table.Columns.Count; i++)
         {
             Column column = table.Columns[i];
@@ -78,7 +79,7 @@ internal static class CatalogRows
                 SqlValue.From(key.ReferencedTable), Numbers(key.ReferencedColumns), SqlValue.From(key.IsMatchFull),
                 SqlValue.From((long)key.OnUpdate), SqlValue.From((long)key.OnDelete), Numbers(key.OnDeleteColumns),
                 SqlValue.From((long)key.Timing), SqlValue.From(key.IsValidated),
-                SqlValue.From(key.Oid));
+                SqlValue.From(key.Oid), SqlValue.From(key.Parent));
         }
     }
 
@@ -90,7 +91,7 @@ internal static class CatalogRows
         Numbers(index.PlacedBy), SqlValue.From((long)index.Timing), SqlValue.From(index.IsNullsNotDistinct),
         SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion),
         SqlValue.From((long)index.Marks), Text(index.Method), index.IsExclusion ? Texts(index.Operators) : SqlValue.Null,
-        Text(index.CollationVersion));
+        SqlValue.From(index.Parent), Text(index.CollationVersion));
 
     private static SqlValue Numbers(IReadOnlyList<int> numbers) =>
         SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. numbers.Select(static number => SqlValue.From((long)number))]));

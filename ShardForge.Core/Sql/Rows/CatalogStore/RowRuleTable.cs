@@ -11,14 +11,15 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// <summary>The system table that stores triggers and policies, and the conversion to and from its rows.</summary>
 /// <remarks><code>
 /// 65 row rules   (relation)   triggers, policies, has row security, forces it, disabled constraints
-///    a trigger:  id, name, type, function, mode, columns, arguments, condition, old table, new table, constraint, from, timing
+///    a trigger:  id, name, type, function, mode, columns, arguments, condition, old table, new table, constraint, from, timing,
+///                parent
 ///    a policy:   id, name, command, is restrictive, roles, USING and its alias, WITH CHECK and its alias
 /// </code></remarks>
 internal static class RowRuleTable
 {
     public static readonly Table Table = SystemTables.Define(65, "row_rules", 1, ("relation", SqlTypes.Int8),
         ("triggers", ListOf(SqlTypes.Int8, SqlTypes.Text, SqlTypes.Int4, SqlTypes.Oid, SqlTypes.Int2, SqlTypes.Int4.Array,
-            SqlTypes.Text.Array, SqlTypes.Text, SqlTypes.Text, SqlTypes.Text, SqlTypes.Int8, SqlTypes.Int8, SqlTypes.Int2)),
+            SqlTypes.Text.Array, SqlTypes.Text, SqlTypes.Text, SqlTypes.Text, SqlTypes.Int8, SqlTypes.Int8, SqlTypes.Int2, SqlTypes.Int8)),
         ("policies", ListOf(SqlTypes.Int8, SqlTypes.Text, SqlTypes.Int2, SqlTypes.Boolean, SqlTypes.Oid.Array, SqlTypes.Text,
             SqlTypes.Text, SqlTypes.Text, SqlTypes.Text)),
         ("has_row_security", SqlTypes.Boolean), ("forces_row_security", SqlTypes.Boolean), ("disabled", SqlTypes.Int8.Array));
@@ -29,7 +30,7 @@ internal static class RowRuleTable
             Number(each.Id), Text(each.Name), Number((long)each.Type), Number(each.Function), Number((long)each.Mode),
             Cell.Array(SqlTypes.Int4, each.Columns.Select(static id => Number(id))), Cell.Array(SqlTypes.Text, each.Arguments.Select(Text)),
             Text(each.When?.Text), Text(each.OldTable), Text(each.NewTable), Number(each.Constraint), Number(each.Referenced),
-            Number((long)each.Timing),
+            Number((long)each.Timing), Number(each.Parent),
         ]),
         Pack(rules.Policies, static each =>
         [
@@ -53,6 +54,7 @@ internal static class RowRuleTable
             Constraint = each[10].Integer,
             Referenced = each[11].Integer,
             Timing = (ConstraintTiming)each[12].Integer,
+            Parent = each[13].Integer,
         }),
         Policies = Unpack(row[2], static each => new Policy(each[0].Integer, each[1].Text, (PolicyCommand)each[2].Integer, each[3].Boolean)
         {

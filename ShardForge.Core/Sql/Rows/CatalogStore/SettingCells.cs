@@ -7,8 +7,8 @@ using static ShardForge.Sql.Types.Cell;
 namespace ShardForge.Sql.Rows.CatalogStore;
 
 /// <summary>
-/// Converts column settings and extended statistics to and from cells of the <see cref="SystemTables"/>. NULL stands for none, as in
-/// the rows of older versions.
+/// Converts column settings, extended statistics and partition bounds to and from cells of the <see cref="SystemTables"/>. NULL stands
+/// for none, as in the rows of older versions.
 /// </summary>
 internal static class SettingCells
 {
@@ -38,6 +38,12 @@ internal static class SettingCells
         Target = (int)each[6].Integer,
         Comment = TextOf(each[7]),
     });
+
+    public static SqlValue Of(IReadOnlyList<BoundDatum> bound) => bound.Count == 0 ? SqlValue.Null
+        : Pack(bound, static each => [Number(each.Infinity), each.Stored is null ? SqlValue.Null : SqlValue.From(each.Stored)]);
+
+    public static BoundDatum[] ToBound(SqlValue cell) =>
+        cell.IsNull ? [] : Unpack(cell, static each => new BoundDatum((int)each[0].Integer, each[1].IsNull ? null : each[1].Bytes));
 
     private static SqlValue Of(IReadOnlyList<string> texts) => Cell.Array(SqlTypes.Text, texts.Select(Text));
 

@@ -45,7 +45,8 @@ internal static class SystemTables
     public static readonly Table Tables = Define(
         3, "tables", 1, ("id", SqlTypes.Int8), ("schema", SqlTypes.Text), ("name", SqlTypes.Text), ("next_part_id", SqlTypes.Int4),
         ("epoch", SqlTypes.Uuid), ("oid", SqlTypes.Int8), ("storage", SqlTypes.Int8), ("options", SqlTypes.Text.Array),
-        ("is_unlogged", SqlTypes.Boolean), ("replica_identity", SqlTypes.Int2), ("statistics", SettingCells.StatisticsType));
+        ("is_unlogged", SqlTypes.Boolean), ("replica_identity", SqlTypes.Int2), ("statistics", SettingCells.StatisticsType),
+        ("strategy", SqlTypes.Int2), ("parent", SqlTypes.Int8), ("bound", StoredLists.ListOf(SqlTypes.Int2, SqlTypes.Bytea)));
 
     public static readonly Table Columns = Define(
         4, "columns", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("position", SqlTypes.Int4), ("name", SqlTypes.Text),
@@ -60,7 +61,7 @@ internal static class SystemTables
         ("condition", SqlTypes.Text), ("placed_by", SqlTypes.Int4.Array), ("timing", SqlTypes.Int2),
         ("is_nulls_not_distinct", SqlTypes.Boolean), ("is_hash", SqlTypes.Boolean), ("options", SqlTypes.Text.Array),
         ("data_version", SqlTypes.Text), ("marks", SqlTypes.Int4), ("method", SqlTypes.Text), ("operators", SqlTypes.Text.Array),
-        ("collation_version", SqlTypes.Text));
+        ("parent", SqlTypes.Int8), ("collation_version", SqlTypes.Text));
 
     public static readonly Table Constraints = Define(
         6, "constraints", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("condition", SqlTypes.Text),
@@ -76,7 +77,8 @@ internal static class SystemTables
         8, "references", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text),
         ("columns", SqlTypes.Int4.Array), ("target", SqlTypes.Int8), ("target_columns", SqlTypes.Int4.Array),
         ("is_match_full", SqlTypes.Boolean), ("on_update", SqlTypes.Int2), ("on_delete", SqlTypes.Int2),
-        ("on_delete_columns", SqlTypes.Int4.Array), ("timing", SqlTypes.Int2), ("is_validated", SqlTypes.Boolean), ("oid", SqlTypes.Int8));
+        ("on_delete_columns", SqlTypes.Int4.Array), ("timing", SqlTypes.Int2), ("is_validated", SqlTypes.Boolean), ("oid", SqlTypes.Int8),
+            ("parent", SqlTypes.Int8));
 
     public static readonly Table Views = Define(
         LastCatalogId, "views", 1, ("id", SqlTypes.Int8), ("schema", SqlTypes.Text), ("name", SqlTypes.Text), ("query", SqlTypes.Text),

@@ -13,6 +13,9 @@ namespace ShardForge.Sql.Rows.Locks;
 /// </remarks>
 internal readonly record struct RowTraces(ImmutableDictionary<byte[], byte[]>? Origins)
 {
+    /// <summary>The trace of a row that an update has moved to another partition. It is too short to be a key.</summary>
+    public static byte[] OtherPartition { get; } = [0];
+
     /// <summary>Call before a row gives up its key. <paramref name="to"/> is the new key, or null if the row is deleted.</summary>
     public RowTraces Leave(ClientTransaction transaction, byte[] from, byte[]? to)
     {
@@ -34,6 +37,9 @@ internal readonly record struct RowTraces(ImmutableDictionary<byte[], byte[]>? O
         if (transaction.Writes.Contains(key) && !transaction.Writes.Contains(RowTrace.KeyOf(key)))
             Put(transaction, key, to: null);
     }
+
+    /// <summary>Call after a row was deleted in order to move. <paramref name="origin"/> is its key before the transaction.</summary>
+    public static void NoteMoveToOtherPartition(ClientTransaction transaction, byte[] origin) => Put(transaction, origin, OtherPartition);
 
     private static void Put(ClientTransaction transaction, byte[] from, byte[]? to) =>
         transaction.PutOwned(RowTrace.KeyOf(from), to ?? [], RowTrace.LifeMilliseconds);

@@ -50,6 +50,12 @@ internal static class RowVersions
             RowLockResult result = results[i];
             while (result.MovedTo is { } moved && run.Transaction.Snapshot.IsZero)
             {
+                if (moved.AsSpan().SequenceEqual(RowTraces.OtherPartition))
+                {
+                    throw new SqlException(SqlState.SerializationFailure,
+                        "tuple to be locked was already moved to another partition due to concurrent update");
+                }
+
                 result = (await run.Transaction.Rows.LockAsync([KeyOf(rows[i] with { Key = key = moved })], result.EndedAt,
                     knowsValues: false, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false))[0];
             }

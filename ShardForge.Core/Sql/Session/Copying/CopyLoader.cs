@@ -30,7 +30,8 @@ internal sealed class CopyLoader
     public CopyLoader(Copy copy, Table table, Column[] columns, CopyOptions options, PlanContext plan)
     {
         _columns = columns;
-        _refersToItself = table.ForeignKeys.Any(key => key.ReferencedTable == table.Id);
+        _refersToItself = plan.Catalog.TreeOf(table).Exists(each => each.ForeignKeys.Any(
+            key => plan.Catalog.LineOf(each).Any(own => own.Id == key.ReferencedTable)));
         ScopeColumn[] names = [.. columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))];
         OutputColumn[] values = [.. names.Select(
             static name => new OutputColumn(name.Name, new SlotValue(name.Type, name.Modifier, name.Slot)))];

@@ -52,6 +52,14 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         }
 
         Table? table = copy.Table is null ? null : standIn ?? plan.GetTable(copy.Table with { Position = 0 });
+        if (table is { IsPartitioned: true } && !copy.IsFrom)
+        {
+            throw new SqlException(SqlState.WrongObjectType, $"cannot copy from partitioned table \"{table.Name}\"")
+            {
+                Hint = "Try the COPY (SELECT ...) TO variant.",
+            };
+        }
+
         long count = copy.IsFrom ? await LoadAsync(table!, cancellationToken).ConfigureAwait(false)
             : await SendAsync(table, cancellationToken).ConfigureAwait(false);
         return new StatementResult { Tag = "COPY", ChangedCount = count };

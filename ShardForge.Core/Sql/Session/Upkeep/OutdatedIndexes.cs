@@ -57,7 +57,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         [
             .. from table in tables.Select(catalog.FindTable).OfType<Table>()
                from index in table.Indexes
-               where !SchemaNames.IsTemporary(table.Schema) && table.Storage.IsOutdated(index)
+               where !SchemaNames.IsTemporary(table.Schema) && !table.IsPartitioned && table.Storage.IsOutdated(index)
                select (table, index),
         ];
         _upToDate = outdated.Length == 0 ? catalog : null;

@@ -31,6 +31,8 @@ internal sealed class AlterParser(Grammar grammar)
             return new Alter(position, kind, name, ifExists, [new UpdateExtension(position, version)]);
         }
 
+        if (_grammar.Partitions.TryParseAction(kind) is { } ofPartition)
+            return new Alter(position, kind, name, ifExists, [ofPartition]);
         if (kind == ObjectKind.Type && _tokens.Accept("rename", "value"))
             return ParseRenameLabel(position, name);
         if (_tokens.Is("rename"))

@@ -16,7 +16,13 @@ internal sealed class ConstraintParser(Grammar grammar)
         TypeReference type = _grammar.Types.Parse();
         List<OptionItem> settings = _grammar.TableSettings.ParseColumnSettings();
 
-        ObjectName? collation = null;
+        List<Constraint> constraints = ParseColumnClauses(out ObjectName? collation);
+        return new ColumnDefinition(position, name, type, constraints) { Collation = collation, Settings = settings };
+    }
+
+    public List<Constraint> ParseColumnClauses(out ObjectName? collation)
+    {
+        collation = null;
         List<Constraint> constraints = [];
         while (true)
         {
@@ -25,7 +31,7 @@ internal sealed class ConstraintParser(Grammar grammar)
             else if (ParseColumnConstraint() is { } constraint)
                 constraints.Add(ParseAttributes(constraint, ofTable: false));
             else
-                return new ColumnDefinition(position, name, type, constraints) { Collation = collation, Settings = settings };
+                return constraints;
         }
     }
 

@@ -108,6 +108,8 @@ internal sealed class DdlParser(Grammar grammar)
         Token behindName = _tokens.Peek(distance + 1);
         if (behindName.Is("of"))
             throw SqlException.NotSupported("CREATE TABLE … OF a type", position);
+        if (behindName.Is("partition"))
+            return ParsePartition(position, persistence);
         Token behindColumn = _tokens.Peek(distance + 3);
         if (!behindName.Is("(") || (TokenReader.IsName(_tokens.Peek(distance + 2)) && (behindColumn.Is(",") || behindColumn.Is(")"))))
             return ParseTableAs(position, persistence, isMaterializedView: false);
@@ -138,6 +140,19 @@ internal sealed class DdlParser(Grammar grammar)
             Columns = columns,
             Constraints = constraints,
             Likes = likes,
+            PartitionBy = _grammar.Partitions.TryParseKey(),
+            Options = ParseTableOptions(out OnCommitAction onCommit),
+            OnCommit = onCommit,
+        };
+    }
+
+    private CreateTable ParsePartition(int position, TablePersistence persistence)
+    {
+        bool ifNotExists = _grammar.Options.AcceptIfNotExists();
+        return new CreateTable(position, _tokens.ObjectName(), persistence, ifNotExists)
+        {
+            PartitionOf = _grammar.Partitions.ParseParent(),
+            PartitionBy = _grammar.Partitions.TryParseKey(),
             Options = ParseTableOptions(out OnCommitAction onCommit),
             OnCommit = onCommit,
         };
@@ -164,7 +179,7 @@ internal sealed class DdlParser(Grammar grammar)
 
     private List<OptionItem> ParseTableOptions(out OnCommitAction onCommit)
     {
-        if (_tokens.IsAny("inherits", "partition", "using"))
+        if (_tokens.IsAny("inherits", "using"))
             throw SqlException.NotSupported(_tokens.Current.Text.ToUpperInvariant(), _tokens.Position);
         List<OptionItem> options = _tokens.Is("with", "(") && _tokens.Accept("with") ? _grammar.Options.ParseAssigned() : [];
         if (_tokens.Is("without"))
@@ -223,10 +238,11 @@ internal sealed class DdlParser(Grammar grammar)
         bool ifNotExists = _grammar.Options.AcceptIfNotExists();
         string? name = ifNotExists || !_tokens.Is("on") ? _tokens.Name() : null;
         _tokens.Expect("on");
-        ObjectName table = _grammar.Sources.ParseRelation().Name;
+        NamedTable table = _grammar.Sources.ParseRelation();
         string? method = _tokens.Accept("using") ? _tokens.Name() : null;
-        CreateIndex index = new(position, name, table, _tokens.ListInBrackets(ParseIndexItem))
+        CreateIndex index = new(position, name, table.Name, _tokens.ListInBrackets(ParseIndexItem))
         {
+            IsOnly = table.IsOnly,
             IsUnique = isUnique,
             IsConcurrent = isConcurrent,
             IfNotExists = ifNotExists,

@@ -45,6 +45,8 @@ internal sealed class Grammar
 
     public TableSettingParser TableSettings => field ??= new TableSettingParser(this);
 
+    public PartitionParser Partitions => field ??= new PartitionParser(this);
+
     public GrantParser Grants => field ??= new GrantParser(this);
 
     public RowRuleParser RowRules => field ??= new RowRuleParser(this);

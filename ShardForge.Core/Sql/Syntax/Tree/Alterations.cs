@@ -5,6 +5,9 @@ internal sealed record Alter(int Position, ObjectKind Kind, ObjectName Name, boo
     : Statement(Position)
 {
     public bool IsOnly { get; init; }
+
+    /// <summary>Whether this is the step for one table of a statement that alters a whole tree of partitions.</summary>
+    public bool IsStep { get; init; }
 }
 
 /// <summary>REINDEX. <paramref name="Name"/> is null for REINDEX DATABASE without a name.</summary>

@@ -40,6 +40,10 @@ internal sealed record CreateTable(int Position, ObjectName Name, TablePersisten
 
     public IReadOnlyList<LikeTable> Likes { get; init; } = [];
 
+    public PartitionBy? PartitionBy { get; init; }
+
+    public PartitionOf? PartitionOf { get; init; }
+
     /// <summary>The options of the WITH clause, such as <c>fillfactor = 100</c> or <c>placed_by = 'tenant_id'</c>.</summary>
     public IReadOnlyList<OptionItem> Options { get; init; } = [];
 
@@ -160,6 +164,9 @@ internal sealed record GeneratedConstraint(int Position, string? Name, Expressio
 internal sealed record CreateIndex(int Position, string? Name, ObjectName Table, IReadOnlyList<IndexItem> Items) : Statement(Position)
 {
     public bool IsUnique { get; init; }
+
+    /// <summary>Whether ONLY precedes the table, so that its partitions get no index.</summary>
+    public bool IsOnly { get; init; }
 
     public bool IsConcurrent { get; init; }
 

@@ -86,7 +86,7 @@ internal sealed class DeferredConstraints : IDeferredChecks
     private static ForeignKeyLink? Refresh(ForeignKeyLink link, bool isParentEvent, CatalogImage catalog, StatementRun run) =>
         catalog.FindTable(link.Table.Id) is not { } children
             || Array.Find(catalog.GetReferences(children).Outgoing, each => each.Key.Id == link.Key.Id) is not { } now ? null
-        : run.Transaction.Schema is not null
+        : run.Transaction.Schema is not null && link.Target.Id == now.Target.Id
             && HasSameColumns(isParentEvent ? link.Target : link.Table, isParentEvent ? now.Target : now.Table) ? now : link;
 
     private static bool HasSameColumns(Table then, Table now) => ReferenceEquals(then, now)
@@ -127,11 +127,27 @@ internal sealed class DeferredConstraints : IDeferredChecks
             {
                 if (timing == ConstraintTiming.Immediate && set.AreDeferred)
                     throw new SqlException(SqlState.WrongObjectType, $"constraint \"{name.Name}\" is not deferrable");
-                _chosen = _chosen.SetItem((table, id), set.AreDeferred);
+                _chosen = _chosen.SetItems(WithCopies(catalog, table, id).Select(each => KeyValuePair.Create(each, set.AreDeferred)));
             }
         }
 
         return set.AreDeferred ? default : CompleteAsync(catalog, run, isCommit: false);
+    }
+
+    /// <summary>Returns a constraint with its copies in the table's partitions, which may have other names.</summary>
+    private static IEnumerable<(long Table, int Key)> WithCopies(CatalogImage catalog, long root, int id)
+    {
+        yield return (root, id);
+        HashSet<long> oids = [];
+        foreach (Table table in catalog.TreeOf(catalog.GetTable(root)))
+        {
+            foreach ((int own, long oid, long parent) in table.ForeignKeys.Select(static key => (key.Id, key.Oid, key.Parent))
+                .Concat(table.Indexes.Select(static index => (index.Id, index.Oid, index.Parent))))
+            {
+                if ((table.Id == root ? own == id : oids.Contains(parent)) && oids.Add(oid))
+                    yield return (table.Id, own);
+            }
+        }
     }
 
     private static IEnumerable<(long, int, ConstraintTiming)> Find(ObjectName name, CatalogImage catalog, EvaluationContext context) =>

@@ -4,6 +4,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Partitions;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -24,6 +25,7 @@ internal sealed class ForeignKeyLink
     private readonly int[] _targetOrdinals;
     private readonly SqlCast?[] _casts;
     private readonly ConcurrentDictionary<(string Text, string Settings), IRunnablePlan> _plans = new();
+    private readonly ConcurrentDictionary<long, ForeignKeyLink> _toLeaves = new();
     private readonly Lazy<NamedObject?> _denial;
     private readonly Lazy<NamedObject?> _targetDenial;
 
@@ -41,7 +43,7 @@ internal sealed class ForeignKeyLink
         _targetOrdinals = [.. Key.ReferencedColumns.Select(Target.IndexOfColumn)];
         _casts = [.. _ordinals.Select((ordinal, i) => FindCast(Table.Columns[ordinal].Type, Target.Columns[_targetOrdinals[i]].Type))];
         _denial = new(() => Authorization.FindKeyDenial(catalog, Table, Key.Columns));
-        _targetDenial = new(() => Authorization.FindKeyDenial(catalog, Target, Key.ReferencedColumns));
+        _targetDenial = new(() => Authorization.FindKeyDenial(catalog, Referenced, Key.ReferencedColumns.IdsIn(Target, Referenced)));
         bool haveSameKeys = Array.TrueForAll(_casts, static cast => cast is null);
         ChildIndex = haveSameKeys ? FindIndex(Table, Key.Columns) : null;
         ChecksChildren = catalog.FindRules(Table.Id)?.DisabledConstraints.Contains(Key.Oid) != true;
@@ -67,7 +69,7 @@ internal sealed class ForeignKeyLink
     /// <summary>
     /// Whether the foreign key references the parent's primary key, so that a child's values give the parent's row key directly.
     /// </summary>
-    public bool IsToPrimaryKey => _target.IsPrimary;
+    public bool IsToPrimaryKey => _target.IsPrimary && !Target.IsPartitioned;
 
     /// <summary>See <see cref="CatalogImage.UnreadableIndexes"/>.</summary>
     public bool IsIndexUnreadable => Catalog.UnreadableIndexes?.Contains(_target) == true;
@@ -75,7 +77,10 @@ internal sealed class ForeignKeyLink
     /// <summary>The referenced (parent) table.</summary>
     public Table Target { get; }
 
-    private string TableName => $"{Identifiers.Quote(Table.Schema)}.{Identifiers.Quote(Table.Name)}";
+    private string TableName => $"{(Table.IsPartitioned ? "" : "ONLY ")}{Identifiers.Quote(Table.Schema)}.{Identifiers.Quote(Table.Name)}";
+
+    /// <summary>The table that the constraint names, of which <see cref="Target"/> may be a partition.</summary>
+    private Table Referenced => Key.ReferencedTable == Target.Id ? Target : Catalog.GetTable(Key.ReferencedTable);
 
     private string[] ColumnNames => Array.ConvertAll(_ordinals, ordinal => Identifiers.Quote(Table.Columns[ordinal].Name));
 
@@ -130,6 +135,15 @@ internal sealed class ForeignKeyLink
         return target;
     }
 
+    /// <summary>
+    /// For a partitioned <see cref="Target"/>, returns the link to the leaf in which a parent with these values would be, or null.
+    /// </summary>
+    public ForeignKeyLink? FindLeaf(SqlValue[] target) =>
+        PartitionRouter.Of(Catalog, Target).Descend(target) is not { IsPartitioned: false } leaf ? null
+        : _toLeaves.GetOrAdd(leaf.Id, static (id, whole) => whole.To(whole.Catalog.GetTable(id)), this);
+
+    private ForeignKeyLink To(Table leaf) => new(Catalog, new Reference(Table, Key.ToPartition(Catalog, leaf)), leaf);
+
     /// <summary>Returns whether two child rows reference the same parent.</summary>
     public bool HasSameValues(SqlValue[] left, SqlValue[] right)
     {
@@ -156,8 +170,9 @@ internal sealed class ForeignKeyLink
             && Array.Exists(_ordinals, ordinal => !row[ordinal].IsNull);
 
     /// <summary>Returns the key of the row or unique index entry that exists as long as a parent with these values exists.</summary>
-    public byte[] EntryKeyOf(SqlValue[] target) =>
-        _target.IsPrimary ? Target.Storage.KeyOf(target) : Target.Storage.EntryOf(_target, target)!.Value.Key;
+    public byte[] EntryKeyOf(SqlValue[] target) => Target.IsPartitioned && FindLeaf(target) is { } leaf
+        ? leaf.EntryKeyOf([.. leaf.Target.Columns.Select(column => column.IsHidden ? default : target[column.OrdinalIn(Target)])])
+        : _target.IsPrimary ? Target.Storage.KeyOf(target) : Target.Storage.EntryOf(_target, target)!.Value.Key;
 
     /// <summary>Returns the parent's row key, given the entry stored at <see cref="EntryKeyOf"/>.</summary>
     public byte[] RowKeyOf(byte[] key, byte[] value) => _target.IsPrimary ? key : Target.Storage.RowKeyOf(_target, key, value);
@@ -228,7 +243,7 @@ internal sealed class ForeignKeyLink
             return null;
         IEnumerable<string> tests = ColumnNames.Select(
             (column, i) => values[i].IsNull ? $"{column} IS NULL" : $"{column} {EqualityOf(Table.Columns[_ordinals[i]])} ${i + 1}");
-        string text = $"SELECT FROM ONLY {TableName} WHERE {string.Join(" AND ", tests)} LIMIT 1";
+        string text = $"SELECT FROM {TableName} WHERE {string.Join(" AND ", tests)} LIMIT 1";
         return (Plan(text, Array.ConvertAll(_ordinals, ordinal => Table.Columns[ordinal].Type), evaluation, checksNothing: true), values);
     }
 
@@ -262,13 +277,14 @@ internal sealed class ForeignKeyLink
             ? Key.OnDeleteColumns.Select(id => Identifiers.Quote(Table.Columns[Table.IndexOfColumn(id)].Name)) : columns;
         return action switch
         {
-            ReferentialAction.NoAction or ReferentialAction.Restrict => $"SELECT 1 FROM ONLY {table} WHERE {where} LIMIT 1 FOR KEY SHARE",
-            ReferentialAction.Cascade when isDelete => $"DELETE FROM ONLY {table} WHERE {where}",
+            ReferentialAction.NoAction or ReferentialAction.Restrict => $"SELECT 1 FROM {table} WHERE {where} LIMIT 1 FOR KEY SHARE",
+            ReferentialAction.Cascade when isDelete => $"DELETE FROM {table} WHERE {where}",
             ReferentialAction.Cascade =>
-                $"UPDATE ONLY {table} SET {string.Join(", ", columns.Select((column, i) => $"{column} = ${columns.Length + i + 1}"))} WHERE {where}",
+                $"UPDATE {table} SET {string.Join(", ", columns.Select((column, i) => $"{column} = ${columns.Length + i + 1}"))} "
+                    + $"WHERE {where}",
             ReferentialAction.SetNull =>
-                $"UPDATE ONLY {table} SET {string.Join(", ", changed.Select(static column => $"{column} = NULL"))} WHERE {where}",
-            _ => $"UPDATE ONLY {table} SET {string.Join(", ", changed.Select(static column => $"{column} = DEFAULT"))} WHERE {where}",
+                $"UPDATE {table} SET {string.Join(", ", changed.Select(static column => $"{column} = NULL"))} WHERE {where}",
+            _ => $"UPDATE {table} SET {string.Join(", ", changed.Select(static column => $"{column} = DEFAULT"))} WHERE {where}",
         };
     }
 
@@ -276,7 +292,7 @@ internal sealed class ForeignKeyLink
 
     public SqlException Missing(SqlValue[] row, EvaluationContext context) => Violation(
         $"insert or update on table \"{Table.Name}\" violates foreign key constraint \"{Key.Name}\"",
-        $"Key ({Describe(Table, _ordinals, row, context)} is not present in table \"{Target.Name}\".");
+        $"Key ({Describe(Table, _ordinals, row, context)} is not present in table \"{Referenced.Name}\".");
 
     public SqlException Mixed() => Violation(
         $"insert or update on table \"{Table.Name}\" violates foreign key constraint \"{Key.Name}\"",

@@ -47,6 +47,12 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     /// <summary>Creates the queue for a statement that runs inside this statement, as in a function body.</summary>
     public ForeignKeyQueue CreateInner(CatalogImage planned) => new(planned, deferred);
 
+    /// <summary>
+    /// The new versions of the rows that are being deleted because they move to another partition, by their old keys. For a foreign key
+    /// that references the partitioned table, that is an update.
+    /// </summary>
+    public IReadOnlyDictionary<byte[], SqlValue[]>? MovedRows { get; set; }
+
     public void NoteInsert(Table table, SqlValue[] row, TransactionStore store)
     {
         bool isChecked = BeginRow(store);
@@ -65,7 +71,10 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
                 store.WriteDerived(table.Storage.GuardKeyOf(index, row), null);
         }
         foreach (ForeignKeyLink link in BeginRow(store) ? references.Incoming : [])
-            Add(new ForeignKeyEvent(link, IsParentEvent: true, row, null));
+        {
+            SqlValue[]? moved = link.Key.ReferencedTable == table.Id ? null : MovedRows?.GetValueOrDefault(table.Storage.KeyOf(row));
+            Add(new ForeignKeyEvent(link, IsParentEvent: true, row, moved));
+        }
     }
 
     public void NoteUpdate(Table table, SqlValue[] old, SqlValue[] row, TransactionStore store)

@@ -45,12 +45,14 @@ internal static class ParentRows
 
         // The event rows have the columns of this side's table, which is locked and can change only through the transaction's own DDL.
         bool isOfChildren = wanted.Id == link.Table.Id;
-        return store.Catalog is not { } catalog || catalog == link.Catalog || link.Table.Id == link.Target.Id ? link
+        return store.Catalog is not { } catalog || catalog == link.Catalog
+            || (link.Table.Id == link.Target.Id && !link.Target.IsPartitioned) ? link
             : catalog.FindTable(link.Table.Id) is not { } children || catalog.FindTable(link.Target.Id) is not { } parents
                 || children.ForeignKeys.FirstOrDefault(key => key.Id == link.Key.Id) is not { } current ? null
-            : CatalogRows.AreEqual(isOfChildren ? link.Table : link.Target, isOfChildren ? children : parents) ? link
-            : new ForeignKeyLink(
-                catalog, new Reference(isOfChildren ? children : link.Table, current), isOfChildren ? link.Target : parents);
+            : (isOfChildren ? children : parents) is { IsPartitioned: false } other
+                && CatalogRows.AreEqual(isOfChildren ? link.Table : link.Target, other) ? link
+            : new ForeignKeyLink(catalog, new Reference(isOfChildren ? children : link.Table, current.ToPartition(catalog, parents)),
+                isOfChildren ? link.Target : parents);
     }
 
     /// <summary>Lists the locks that the checks of a new row will take at the end of its statement.</summary>
@@ -90,6 +92,17 @@ internal static class ParentRows
         if (link is null || release is not null)
             return;
         link.CheckTargetOwner();
+        if (link.Target.IsPartitioned)
+        {
+            foreach (IGrouping<ForeignKeyLink?, SqlValue[]> group in rows.Where(row => !link.NeedsNoParent(row))
+                .GroupBy(row => link.FindLeaf(link.ToTarget(row, run.Context)!)))
+            {
+                await RequireAsync(group.Key ?? throw link.Missing(group.First(), run.Context), [.. group], run).ConfigureAwait(false);
+            }
+
+            return;
+        }
+
         store.Tables!.AddParentFence(link.Target);
         IEnumerable<Parent> parents =
             from row in rows

@@ -9,7 +9,9 @@ internal sealed class TableForeignKeys
     {
         Outgoing = [.. table.ForeignKeys.Select(key =>
             new ForeignKeyLink(catalog, new Reference(table, key), catalog.GetTable(key.ReferencedTable)))];
-        Incoming = [.. catalog.ReferencesTo(table.Id).Select(reference => new ForeignKeyLink(catalog, reference, table))];
+        // The actions of a partitioned table's foreign key run on that table, and so cover the copies in its partitions.
+        Incoming = [.. catalog.ReferencesTo(table.Id).Where(static reference => reference.Key.Parent == 0)
+            .Select(reference => new ForeignKeyLink(catalog, reference, table))];
         Guarded = [.. Incoming.Select(link => link.Key.FindTarget(table)).Distinct()];
         Deferrable = [.. table.Indexes.Where(
             index => index.IsCheckedAfterwards && catalog.FindRules(table.Id)?.DisabledConstraints.Contains(index.Oid) != true)];

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
@@ -24,11 +25,33 @@ internal sealed class TriggerSet(long relation, TriggerType operation, int width
     /// <summary>Whether a BEFORE ROW or INSTEAD OF trigger may fire, which must see the changes of all earlier rows.</summary>
     public bool HasBeforeRow => _beforeRow.Length > 0;
 
-    public bool HasAfterRow => _afterRow.Length > 0 || _keepsOld || _keepsNew;
+    public bool HasAfterRow => _afterRow.Length > 0 || _keepsOld || _keepsNew || Whole is not null;
+
+    /// <summary>
+    /// For a partition, the triggers of the partitioned table that the statement names, if they have transition tables. The ordinals are
+    /// those of that table's columns in the partition.
+    /// </summary>
+    private (TriggerSet Set, int[] Ordinals)? Whole { get; init; }
 
     public bool HasStatementTriggers => _beforeStatement.Length + _afterStatement.Length > 0;
 
     public bool NeedsSnapshot { get; } = triggers.Any(static each => each.NeedsSnapshot);
+
+    /// <summary>
+    /// Returns what a partition fires for a statement on a partitioned table: the row triggers among <paramref name="own"/>, whose rows
+    /// also go into the transition tables of <paramref name="whole"/>.
+    /// </summary>
+    public static TriggerSet? OfPartition(Table partition, TriggerSet? own, Table table, TriggerSet? whole, bool firesBefore = true)
+    {
+        BoundTrigger[] kept = own is null ? [] : [.. firesBefore ? own._beforeRow : [], .. own._afterRow];
+        whole = whole is { _keepsOld: true } or { _keepsNew: true } ? whole : null;
+        return kept.Length == 0 && whole is null ? null
+            : new TriggerSet(partition.Id, TriggerType.None, partition.Columns.Count(static column => !column.IsHidden), kept)
+            {
+                Whole = whole is null ? null
+                    : (whole, [.. table.Columns.Where(static column => !column.IsHidden).Select(column => column.OrdinalIn(partition))]),
+            };
+    }
 
     /// <summary>Fires the BEFORE STATEMENT triggers, unless another part of the statement has.</summary>
     public async ValueTask BeginStatementAsync(StatementRun run)
@@ -87,11 +110,9 @@ internal sealed class TriggerSet(long relation, TriggerType operation, int width
         queue.RowStarts = null;
         starts.Add(run.References.Position);
         Invariant.Check(starts.Count == changes.Count + 1);
-        TriggerState? state = _keepsOld || _keepsNew ? queue.StateOf(relation, operation) : null;
-        if (_keepsOld)
-            state!.RowsOf(isNew: false, run).Add(changes.ConvertAll(change => Show(change.Old)!));
-        if (_keepsNew)
-            state!.RowsOf(isNew: true, run).Add(changes.ConvertAll(change => Show(change.New)!));
+        TriggerState? state = Keep(changes, row => Show(row)!, run);
+        if (Whole is var (set, ordinals))
+            set.Keep(changes, row => Array.ConvertAll(ordinals, ordinal => row[ordinal]), run);
         for (int i = 0; i < changes.Count && _afterRow.Length > 0; i++)
         {
             (SqlValue[]? old, SqlValue[]? row) = (Show(changes[i].Old), Show(changes[i].New));
@@ -102,6 +123,17 @@ internal sealed class TriggerSet(long relation, TriggerType operation, int width
                     queue.Add(new AfterEvent(trigger, state, position, old, row), run);
             }
         }
+    }
+
+    /// <summary>Adds rows to the transition tables. A row that moves between partitions arrives in two halves.</summary>
+    private TriggerState? Keep(List<RowPair> changes, Func<SqlValue[], SqlValue[]> show, StatementRun run)
+    {
+        TriggerState? state = _keepsOld || _keepsNew ? run.References!.Triggers.StateOf(relation, operation) : null;
+        if (_keepsOld)
+            state!.RowsOf(isNew: false, run).Add([.. changes.Select(static change => change.Old).OfType<SqlValue[]>().Select(show)]);
+        if (_keepsNew)
+            state!.RowsOf(isNew: true, run).Add([.. changes.Select(static change => change.New).OfType<SqlValue[]>().Select(show)]);
+        return state;
     }
 
     private SqlValue[]? Show(SqlValue[]? row) => row?.Length > width ? row[..width] : row;

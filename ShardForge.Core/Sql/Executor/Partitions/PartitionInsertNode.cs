@@ -1,0 +1,56 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Executor.Partitions;
+
+/// <summary>
+/// INSERT into a partitioned table. It computes the rows as <paramref name="whole"/>, the table's own operator, would, and routes them.
+/// </summary>
+internal sealed class PartitionInsertNode(InsertNode whole, RowRouting routing) : PlanNode
+{
+    private readonly uint[] _drawn = [.. whole.Sequences.Where((_, i) => whole.Values[i] is null).OfType<Sequence>()
+        .Select(static sequence => Oids.Of(sequence.Id))];
+
+    public override IReadOnlyList<PlanNode> Inputs => whole.Inputs;
+
+    public override IEnumerable<PlanNode> Subplans => whole.Subplans;
+
+    public override string Describe() => whole.Describe();
+
+    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        IAsyncEnumerable<List<SqlValue[]>> source = whole.Source.ReadAsync(run, seed);
+        int batchRows = run.IsRowByRow ? 1 : BatchRowsMax;
+        await foreach (List<SqlValue[]> rows in (run.IsRowByRow ? source : RowBuffer.ReadAllFirstAsync(source, run)).ConfigureAwait(false))
+        {
+            for (int first = 0; first < rows.Count; first += batchRows)
+            {
+                List<SqlValue[]> shown = rows.GetRange(first, Math.Min(batchRows, rows.Count - first));
+                await RouteAsync(shown, run).ConfigureAwait(false);
+                if (await routing.InsertAsync(shown, run, seed).ConfigureAwait(false) is { Count: > 0 } written)
+                    yield return written;
+            }
+        }
+    }
+
+    private async ValueTask RouteAsync(List<SqlValue[]> rows, StatementRun run)
+    {
+        using SequenceBatch numbers = new(run, _drawn, rows.Count);
+        SqlValue[] values = new SqlValue[whole.Values.Length];
+        foreach (SqlValue[] shown in rows)
+        {
+            run.InsertedRow = shown;
+            for (int i = 0; i < routing.Slots.Length; i++)
+            {
+                values[i] = whole.Values[i]?.Evaluate(shown, run) ?? Casts.ToInteger(
+                    await run.Sequences!.NextAsync(whole.Sequences[i]!, run.Cancellation).ConfigureAwait(false),
+                        whole.Table.Columns[i].Type);
+            }
+
+            routing.Route(values, shown, run);
+        }
+    }
+}
