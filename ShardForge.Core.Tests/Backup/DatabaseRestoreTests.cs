@@ -64,7 +64,8 @@ public sealed class DatabaseRestoreTests
         ShardForgeCluster db = await OpenAsync();
         await db.RunAsync("create role clerk; create table t as select 'default' as v");
         await db.RunAsync("create database shop; alter database shop set work_mem = '1MB'");
-        await RunAsync(db, "shop", "create table t (id serial primary key, v text unique); insert into t (v) values ('a'); grant all on t to clerk");
+        await RunAsync(db, "shop", "create table t (id serial primary key, v text unique); insert into t (v) values ('a')");
+        await RunAsync(db, "shop", "grant all on t to clerk");
         await db.RunAsync("create database twin template shop");
         await RunAsync(db, "twin", "update t set v = 'b'");
         await db.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });

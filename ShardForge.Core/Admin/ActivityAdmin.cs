@@ -39,7 +39,7 @@ internal static class ActivityAdmin
     public static async Task<AdminAction> ResetStatementsAsync(SqlEngine sql, CancellationToken cancellationToken)
     {
         (int count, List<string> warnings) =
-            await sql.Monitor.Cluster.ResetStatementsAsync(user: 0, queryId: 0, cancellationToken).ConfigureAwait(false);
+            await sql.Monitor.Cluster.ResetStatementsAsync(user: 0, database: 0, queryId: 0, cancellationToken).ConfigureAwait(false);
         string done = $"The statement statistics were reset on {count} of {count + warnings.Count} nodes.";
         return new AdminAction { IsDone = true, Text = string.Join(' ', warnings.Prepend(done)) };
     }

@@ -355,7 +355,8 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         AdminStream stream = await RentAsync(cancellationToken).ConfigureAwait(false);
         try
         {
-            await stream.SendAsync(new() { Command = AdminCommand.OpenDatabase, Database = database }, cancellationToken).ConfigureAwait(false);
+            await stream.SendAsync(new() { Command = AdminCommand.OpenDatabase, Database = database }, cancellationToken)
+                .ConfigureAwait(false);
             await stream.ReceiveAsync(cancellationToken).ConfigureAwait(false);
             return new RemoteSqlSession(stream);
         }

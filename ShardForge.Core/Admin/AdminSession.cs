@@ -178,7 +178,8 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
             AdminCommand.Events => Answer(await admin.GetEventsAsync(request.Limit ?? throw Missing("limit"), cancellationToken)
                 .ConfigureAwait(false), json.ClusterListingClusterEvent),
             AdminCommand.RecordAction => await RecordActionAsync(request, cancellationToken).ConfigureAwait(false),
-            AdminCommand.OpenDatabase => await OpenDatabaseAsync(Needed(request.Database, "database"), cancellationToken).ConfigureAwait(false),
+            AdminCommand.OpenDatabase =>
+                await OpenDatabaseAsync(Needed(request.Database, "database"), cancellationToken).ConfigureAwait(false),
             AdminCommand.TablesInDatabase => Answer(
                 await admin.GetTablesInDatabaseAsync(Needed(request.Database, "database"), cancellationToken).ConfigureAwait(false),
                 json.IReadOnlyListTableOverview),

@@ -26,7 +26,8 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
 
     private static readonly TransactionOptions s_reading = new() { Timeout = TransactionOptions.PatientTimeoutMax, IsPatient = true };
 
-    private readonly string _name = (catalog.Database.IsDefault ? "" : $"{Identifiers.Quote(catalog.Databases.Find(catalog.Database)!.Name)}.")
+    private readonly string _name =
+        (catalog.Database.IsDefault ? "" : $"{Identifiers.Quote(catalog.Databases.Find(catalog.Database)!.Name)}.")
         + $"{Identifiers.Quote(table.Schema)}.{Identifiers.Quote(table.Name)}";
 
     private readonly Dictionary<(string Name, string Description), ConsistencyProblem> _problems = [];

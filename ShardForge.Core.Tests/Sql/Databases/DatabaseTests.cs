@@ -1,7 +1,9 @@
 using Npgsql;
 using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Types;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Tests.Sql.Wire;
@@ -40,7 +42,8 @@ public sealed class DatabaseTests
         Assert.That(await RunAsync(2, "copied", "insert into small (name) values ('c') returning id, obj_description('small'::regclass)"),
             Is.EqualTo("3|few"));
         Assert.That(await StateAsync(RunAsync(1, "copied", "insert into small (name) values ('a')")), Is.EqualTo("23505"));
-        await RunAsync(1, "copied", "delete from large where id > 100; alter sequence small_id_seq increment 10; alter table small add z int");
+        await RunAsync(1, "copied",
+            "delete from large where id > 100; alter sequence small_id_seq increment 10; alter table small add z int");
         Assert.That(await RunAsync(0, "model", "insert into small (name) values ('d') returning *"), Is.EqualTo("3||d"));
         Assert.That(await RunAsync(0, "model", Look), Is.EqualTo("3|3000|77|1"));
         Assert.That(await StateAsync(_cluster[0].RunAsync("table small")), Is.EqualTo("42P01"));
@@ -92,7 +95,8 @@ public sealed class DatabaseTests
         const string Lock = "begin; lock table t nowait; commit", Try = "select pg_try_advisory_xact_lock(7)";
         Assert.That(await StateAsync(RunAsync(1, "locks2", Lock)), Is.EqualTo("done"));
         Assert.That(await StateAsync(RunAsync(1, "locks", Lock)), Is.EqualTo("55P03"));
-        Assert.That((await RunAsync(1, "locks2", Try), await RunAsync(1, "locks", Try), await _cluster[1].RunAsync(Try)), Is.EqualTo(("t", "f", "t")));
+        Assert.That((await RunAsync(1, "locks2", Try), await RunAsync(1, "locks", Try), await _cluster[1].RunAsync(Try)),
+            Is.EqualTo(("t", "f", "t")));
         Assert.That(await _cluster[2].RunAsync($"""
             select distinct locktype, d.datname, a.datname from pg_locks join pg_database d on d.oid = database
             join pg_stat_activity a using (pid) where pid = {holder.ProcessID} and a.datid = d.oid order by 1
@@ -122,9 +126,11 @@ public sealed class DatabaseTests
         Assert.That(await StateAsync(_cluster[2].RunAsync("drop role bob")), Is.EqualTo("2BP01"));
         await _cluster[2].RunAsync("""
             grant connect on database anns to bob; alter database anns connection limit 1;
-            alter role bob set work_mem = '2MB'; alter role bob set timezone = 'Asia/Tokyo'; alter role bob in database anns set work_mem = '3MB'
+            alter role bob set work_mem = '2MB'; alter role bob set timezone = 'Asia/Tokyo';
+            alter role bob in database anns set work_mem = '3MB'
             """);
-        const string Settings = "select concat_ws(' ', current_setting('work_mem'), current_setting('lock_timeout'), current_setting('timezone'))";
+        const string Settings =
+            "select concat_ws(' ', current_setting('work_mem'), current_setting('lock_timeout'), current_setting('timezone'))";
         await using NpgsqlConnection bob = await _cluster[0].ConnectAsync("Username=bob;Database=anns;Timezone=Europe/Oslo");
         await bob.AskAsync("set work_mem = '9MB'; reset all");
         Assert.That(await bob.AskAsync(Settings), Is.EqualTo("3MB 3s Europe/Oslo"));
@@ -155,7 +161,8 @@ public sealed class DatabaseTests
     public async Task A_database_that_is_used_on_another_node_is_not_dropped_renamed_or_copied()
     {
         await _cluster[0].RunAsync("create database used1; create database used2; create database used3");
-        await using NpgsqlConnection first = await _cluster[1].ConnectAsync("Database=used1"), second = await _cluster[2].ConnectAsync("Database=used2");
+        await using NpgsqlConnection first = await _cluster[1].ConnectAsync("Database=used1"),
+            second = await _cluster[2].ConnectAsync("Database=used2");
         await using ShardForgeConnection third = await _cluster[2].Sql.ForDatabase("used3").OpenConnectionAsync();
         string[] statements = ["create database never template used1", "alter database used2 rename to other", "drop database used3"];
         Assert.That(await Task.WhenAll(statements.Select(text => StateAsync(_cluster[0].RunAsync(text)))), Is.All.EqualTo("55006"));
@@ -190,9 +197,11 @@ public sealed class DatabaseTests
             cluster[i].Hurry();
         await cluster[0].RunAsync("create database big");
         await using (ShardForgeConnection big = await cluster[0].Sql.ForDatabase("big").OpenConnectionAsync())
-            await big.RunAsync("create table t (id serial, pad text); insert into t (pad) select repeat('x', 200) from generate_series(1, 20000)");
+            await big.RunAsync(
+                "create table t (id serial, pad text); insert into t (pad) select repeat('x', 200) from generate_series(1, 20000)");
         Task copying = cluster[0].RunAsync("create database half template big");
-        await SqlCalls.UntilAsync(async () => copying.IsCompleted || await JobRows.ReadAllAsync(cluster[1].Node.Client, default).AnyAsync(), "a claim");
+        await SqlCalls.UntilAsync(async () =>
+            copying.IsCompleted || await JobRows.ReadAllAsync(cluster[1].Node.Client, default).AnyAsync(), "a claim");
         await cluster.KillAsync(0);
         await copying.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         await SqlCalls.UntilAsync(async () => !await JobRows.ReadAllAsync(cluster[1].Node.Client, default).AnyAsync(), "the job's end");
@@ -207,6 +216,38 @@ public sealed class DatabaseTests
         await cluster[2].RunAsync("drop database big");
         await cluster[1].UntilSweptAsync();
         Assert.That(await cluster[1].Node.Client.ScanAsync(DatabaseTables.Everything, new ScanOptions(), default).CountAsync(), Is.Zero);
+    }
+
+    [TestCase("create database postgres", "42P04")]
+    [TestCase("create database x template nothing", "3D000")]
+    [TestCase("create database x owner nobody", "42704")]
+    [TestCase("create database x colour 1", "42601")]
+    [TestCase("create database x connection limit -5", "22023")]
+    [TestCase("create database x encoding 'LATIN1'", "0A000")]
+    [TestCase("create database x locale 'de_DE.UTF-8'", "0A000")]
+    [TestCase("begin; create database x", "25001")]
+    [TestCase("drop database template1", "42809")]
+    [TestCase("drop database nothing", "3D000")]
+    [TestCase("drop database if exists nothing", "done")]
+    [TestCase("alter database postgres allow_connections false", "22023")]
+    [TestCase("alter database postgres rename to x", "0A000")]
+    [TestCase("alter database postgres set nothing = 1", "42704")]
+    [TestCase("alter role all set work_mem = 'much'", "22023")]
+    public async Task A_statement_ends_with(string statement, string state) =>
+        Assert.That(await StateAsync(_cluster[0].RunAsync(statement)), Is.EqualTo(state));
+
+    [Test]
+    public async Task Other_nodes_follow_the_creation_and_the_drop_of_a_large_catalog()
+    {
+        await _cluster[0].RunAsync("create database wide");
+        await RunAsync(0, "wide", $"create table t ({string.Join(", ", Enumerable.Range(1, 300).Select(static i => $"c{i} int"))})");
+        await _cluster[1].RunAsync("create database wide2 template wide; alter database wide rename to wide3");
+        Assert.That(await RunAsync(2, "wide2", "select count(c300) from t"), Is.EqualTo("0"));
+        Assert.That(await RunAsync(0, "wide3", "select count(c300) from t"), Is.EqualTo("0"));
+        DatabaseId id = _cluster[2].Node.Sql.Catalogs.Versions.Last!.Item2.Databases.Find("wide2", clusterName: "")!.Id;
+        await _cluster[0].RunAsync("drop database wide2");
+        CatalogImage after = await _cluster[2].Node.Sql.Catalogs.ReadLatestAsync(_cluster[2].Node.Client, default);
+        Assert.That(after.Contents.Rows.HasAny(DatabaseTables.RangeOf(id)), Is.False);
     }
 
     private static async Task<string> StateAsync(Task work) => await Connections.StateAsync(work) ?? "done";

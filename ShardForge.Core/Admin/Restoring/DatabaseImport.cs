@@ -65,11 +65,12 @@ internal sealed class DatabaseImport(SqlEngine engine, CatalogImage source, Cata
 
     private void RequireRoles(SortedMapEntry[] rows)
     {
-        uint oid = source.Database.Oid;
-        SecurityImage own = CatalogBuilder
-            .Apply(CatalogImage.Empty, rows.Append(new(CatalogRows.VersionKey, CatalogRows.OfVersion(source.Version, source.NextId).Value)))
-            .Security.WithObjectsOf(source.Security, [oid]);
-        if (source.Security.Roles.FirstOrDefault(role => !IsInTarget(role) && own.IsNeeded(role.Oid)) is { } missing)
+        // The source also knows the owners of all other databases, which do not matter here.
+        CatalogImage own = CatalogBuilder.Apply(
+            CatalogImage.Empty, rows.Append(new(CatalogRows.VersionKey, CatalogRows.OfVersion(source.Version, source.NextId).Value)));
+        SecurityImage ofDatabase = SecurityImage.Empty.WithObjectsOf(source.Security, [source.Database.Oid]);
+        if (source.Security.Roles.FirstOrDefault(role => !IsInTarget(role) && (own.NeedsRole(role.Oid) || ofDatabase.IsNeeded(role.Oid)))
+            is { } missing)
         {
             throw new InvalidOperationException(
                 $"The database needs the role {missing.Name}, which the cluster does not have with the same OID. Restore the whole backup "

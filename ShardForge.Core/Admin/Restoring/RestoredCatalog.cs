@@ -60,14 +60,16 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         if (options.Database is { } name)
         {
             _source = catalogs.Of(_source, _source.Databases.Find(name, engine.ClusterName)?.Id ?? throw new ConfigurationException(
-                "Database", $"There was no database {name} at that moment. The default one is also called postgres. Nothing was restored."));
+                "Database",
+                $"There was no database {name} at that moment. The default one is also called postgres. Nothing was restored."));
         }
 
         _databases = options.IsPartOfSql ? [_source] : [.. catalogs.AllOf(_source)];
         _target = options.TargetDatabase ?? options.Database;
         _chosen = options.Tables.Count == 0 ? null : [.. options.Tables.Select(Find).DistinctBy(static table => table.Id)];
         if (_chosen is null && (_target is not null || _source.Contents.Rows.HasAny(DatabaseTables.Everything.Keys)))
-            await engine.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database").ConfigureAwait(false);
+            await engine.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database")
+                .ConfigureAwait(false);
     }
 
     public async Task<IReadOnlyList<PrefixMove>> PlaceAsync(CancellationToken cancellationToken)
@@ -124,7 +126,8 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
                 ?? throw new InvalidOperationException($"The cluster has no database {_target}. Create it first. No table was restored."));
             store = new TransactionStore(transaction, engine.Client) { Database = target.Database };
             if (!target.Database.IsDefault)
-                await engine.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database").ConfigureAwait(false);
+                await engine.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database")
+                    .ConfigureAwait(false);
         }
 
         TableDependencies? needs = _chosen is null ? null : new TableDependencies(_source, tables);
@@ -132,7 +135,8 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         foreach (Sequence sequence in needs?.SequencesMissingIn(target) ?? _databases.SelectMany(static each => each.Sequences))
             sequences.Add(await moveState(sequence, cancellationToken).ConfigureAwait(false));
         if (needs is null && _target is not null)
-            await new DatabaseImport(engine, _source, target, store).RunAsync(_target, RowsOf(tables, sequences), cancellationToken).ConfigureAwait(false);
+            await new DatabaseImport(engine, _source, target, store).RunAsync(_target, RowsOf(tables, sequences), cancellationToken)
+                .ConfigureAwait(false);
         else if (needs is null)
             await ReplaceAllAsync(store, target, tables, sequences, cancellationToken).ConfigureAwait(false);
         else

@@ -183,7 +183,7 @@ internal abstract class BindContext
     public IReadOnlyList<string> SchemasOf(ObjectName name)
     {
         // A stored text may name the database as it was called then, or the template from which it was copied.
-        if (View is null)
+        if (View is null && !IsInStoredText)
             Evaluation.RequireOwnDatabase(name);
         return name.Schema is { } schema ? [Evaluation.ResolveSchema(schema)] : View is null ? Evaluation.SearchPath : [];
     }

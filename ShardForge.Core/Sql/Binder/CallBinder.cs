@@ -20,7 +20,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
             return routine;
         if (MissingFeatures.IsFunction(call.Name) && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count == 0)
             throw SqlException.NotSupported($"Function {call.Name.Name}", call.Position);
-        if (call.Name is { Schema: "information_schema", Name: "_pg_expandarray" })
+        if (call.Name is { Schema: "information_schema", Name: ['_', 'p', 'g', '_', ..] })
             call = call with { Name = call.Name with { Schema = null } };
         if (call.Name.Schema is not (null or "pg_catalog") && !ExtensionResolver.HasAggregate(plan, call.Name))
             throw new SqlException(SqlState.UndefinedFunction, $"function {call.Name}() does not exist", call.Position);

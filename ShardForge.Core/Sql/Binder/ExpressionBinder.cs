@@ -2,6 +2,7 @@ using System.Globalization;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -137,6 +138,8 @@ internal sealed class ExpressionBinder
     /// <summary>Resolves a name as a column, then as a whole-row reference to a table, and then as a routine variable.</summary>
     private BoundExpression? BindName(ColumnReference name, Scope scope)
     {
+        if (name is { IsStored: false, Parts: [var database, var schema, var table, _] } && _plan is { View: null, IsInStoredText: false })
+            _plan.Evaluation.RequireOwnDatabase(new ObjectName(name.Position, schema, table) { Catalog = database });
         VariableConflict conflict = !name.IsStored && Block is { } block && block.Find(name.Parts, isRequired: false) is not null
             ? block.Conflict : VariableConflict.UseColumn;
         BoundExpression? column = conflict == VariableConflict.UseVariable ? null

@@ -152,7 +152,8 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
         static IEnumerable<uint> OidsOf(CatalogImage catalog) => NamedObject.AllOf(catalog).Select(static item => item.Oid);
     }
 
-    public CatalogImage Without(IReadOnlySet<TableIndex> unreadable) => new(Version, NextId, _contents) { UnreadableIndexes = unreadable, Cluster = Cluster };
+    public CatalogImage Without(IReadOnlySet<TableIndex> unreadable) =>
+        new(Version, NextId, _contents) { UnreadableIndexes = unreadable, Cluster = Cluster };
 
     // ---- by id
 
@@ -289,6 +290,10 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     public IEnumerable<Sequence> SequencesIn(string schema) =>
         Links.In(schema).Select(FindSequence).OfType<Sequence>().Where(each => each.Schema == schema);
 
+    /// <summary>Whether an object of the database is owned by a role, or names it in a privilege or a policy.</summary>
+    public bool NeedsRole(uint role) =>
+        Security.IsNeeded(role) || Contents.Rules.Values.Any(rules => rules.Policies.Any(policy => policy.Roles.Contains(role)));
+
     // ---- what later stages compute
 
     /// <summary>Returns what a later stage computes from this version of the catalog, and computes it only once for each key.</summary>
@@ -325,7 +330,8 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     // ---- comparing versions
 
     /// <summary>Whether both are plain versions with the same roles, extensions and collations, on which all plans depend.</summary>
-    public bool HasBasisOf(CatalogImage other) => IsPlain && other.IsPlain && Database == other.Database && Security.HasRolesOf(other.Security)
+    public bool HasBasisOf(CatalogImage other) =>
+        IsPlain && other.IsPlain && Database == other.Database && Security.HasRolesOf(other.Security)
         && Defined.TextSearch == other.Defined.TextSearch
         && ReferenceEquals(Defined.Extensions, other.Defined.Extensions) && ReferenceEquals(Defined.Collations, other.Defined.Collations);
 

@@ -251,12 +251,24 @@ internal sealed class CatalogObjects
 
     private string? DefaultOf(Column column)
     {
+        // As in PostgreSQL, a null default is listed only where it passes through a length check or replaces the default of a domain.
+        if (string.Equals(column.Default, "NULL", StringComparison.OrdinalIgnoreCase))
+        {
+            return column.Modifier < 0 && !column.DeclaredType.IsDomain ? null
+                : $"NULL::{NameOfAnyLength(column.Type)}";
+        }
+
         if (column.Default is { } text)
             return text.StartsWith('\'') || text.StartsWith("E'", StringComparison.Ordinal)
-                ? $"({text})::{column.Type.NameIn(EvaluationContext.Default with { SearchPath = [] })}" : text;
+                ? $"({text})::{NameOfAnyLength(column.Type)}" : text;
         return column is { SequenceId: { } id, Identity: IdentityKind.None } && _image.FindSequence(id) is not null
             ? $"nextval({Oids.Of(id)})" : null;
     }
+
+    // A cast to "character" or "bit" would cut the value to a length of 1.
+    private static string NameOfAnyLength(SqlType type) =>
+        (type.Element ?? type) is var single && (single == SqlTypes.Char || single == SqlTypes.Bit)
+            ? $"\"{single.Name}\"{(single == type ? "" : "[]")}" : type.NameIn(EvaluationContext.Default with { SearchPath = [] });
 
     private RelationEntry CreateSequence(Sequence sequence)
     {

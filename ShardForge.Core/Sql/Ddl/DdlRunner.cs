@@ -63,6 +63,16 @@ internal sealed class DdlRunner(DdlContext context)
             return "CLUSTER";
         }
 
+        // A new owner comes last among several actions, because the others need the privileges of the old one.
+        if (statement is Alter { Actions.Count: > 1 } several && several.Actions.OfType<SetOwner>().LastOrDefault() is { } owner)
+        {
+            AlterAction[] others = [.. several.Actions.Where(static action => action is not SetOwner)];
+            if (others.Length > 0)
+                await RunAsync(several with { Actions = others }).ConfigureAwait(false);
+            return await new DdlRunner(await context.ReloadAsync().ConfigureAwait(false)).RunAsync(several with { Actions = [owner] })
+                .ConfigureAwait(false);
+        }
+
         bool isMaterialized = statement is Alter { Kind: ObjectKind.MaterializedView };
         if (ObjectRunner.CanRun(statement) || (statement is Drop needed && ObjectDrops.IsNeeded(needed, context)))
             return await new ObjectRunner(context).RunAsync(statement).ConfigureAwait(false);

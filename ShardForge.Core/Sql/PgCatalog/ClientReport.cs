@@ -15,6 +15,9 @@ internal sealed record ClientReport(int ProcessId, string User, string Database,
 
     public DatabaseId DatabaseId { get; init; }
 
+    /// <summary>The ids of the snapshots that the open transaction has exported, or null.</summary>
+    public string[]? Snapshots { get; init; }
+
     public string? Address { get; init; }
 
     public int? Port { get; init; }

@@ -17,6 +17,8 @@ internal interface IPgCatalogSession : IDdlSession
 
     void Notify(string channel, string payload);
 
+    string ExportSnapshot();
+
     /// <summary>Returns the value of a setting, or null if there is no such setting.</summary>
     string? FindSetting(string name);
 

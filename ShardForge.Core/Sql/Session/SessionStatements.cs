@@ -13,7 +13,7 @@ internal static class SessionStatements
 {
     public static bool CanRun(Statement statement) => statement is BeginTransaction or Commit or Rollback or Savepoint or ReleaseSavepoint
         or RollbackToSavepoint or SetTransaction or SetVariable or ResetVariable or ShowVariable or Discard
-        or Deallocate or Fetch or CloseCursor or Listen or Unlisten or Notify;
+        or Deallocate or Fetch or CloseCursor or Listen or Unlisten or Notify or SetSnapshot;
 
     public static StatementResult Done(string tag) => new() { Tag = tag };
 
@@ -49,6 +49,11 @@ internal static class SessionStatements
                 return Done("SET");
             case SetTransaction set:
                 transaction.SetModes(set.Modes);
+                return Done("SET");
+            case SetSnapshot set:
+                if (transaction.Status == TransactionStatus.Idle)
+                    session.Notices.Add("WARNING", SqlState.NoActiveTransaction, OnlyInBlocks("SET TRANSACTION"));
+                await ExportedSnapshots.ImportAsync(session, set.Id, cancellationToken).ConfigureAwait(false);
                 return Done("SET");
             case SetVariable set:
                 await SettingAccess.SetAsync(session, set.Name, SettingAccess.ValuesOf(set), set.IsLocal, cancellationToken)

@@ -39,6 +39,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 
     public bool IsReadOnly { get; private set; }
 
+    public bool IsInSubtransaction => _savepoints.Count > 0;
+
     /// <summary>
     /// Whether the transaction uses AS OF SYSTEM TIME. It then cannot even write the temporary tables that <see cref="IsReadOnly"/> allows.
     /// </summary>
@@ -144,6 +146,21 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         Store?.Transaction.Rollback();
         Store = new TransactionStore(past, session, lockClock: 0) { Level = SqlIsolationLevel.RepeatableRead, ReadsPast = true };
         (Level, IsReadOnly, ReadsPast, IsUsed) = (SqlIsolationLevel.RepeatableRead, true, true, true);
+    }
+
+    /// <summary>Makes the open transaction, which must be unused, read at the start of another one (SET TRANSACTION SNAPSHOT).</summary>
+    public void UseSnapshot(ClientTransaction imported)
+    {
+        if (session.TableLocks.Mark > 0)
+        {
+            imported.Rollback();
+            throw SqlException.NotSupported("SET TRANSACTION SNAPSHOT after LOCK TABLE");
+        }
+
+        Store?.Transaction.Rollback();
+        Store = new TransactionStore(imported, session, lockClock: 0) { Level = Level };
+        Store.TakeSnapshot();
+        IsUsed = true;
     }
 
     /// <summary>

@@ -87,6 +87,8 @@ internal sealed partial class SqlSession
 
     void IPgCatalogSession.Notify(string channel, string payload) => Channels.Notify(channel, payload);
 
+    string IPgCatalogSession.ExportSnapshot() => ExportedSnapshots.Export(this);
+
     string? IPgCatalogSession.FindSetting(string name) => SettingAccess.Find(this, name);
 
     void IPgCatalogSession.SetConfig(string name, IReadOnlyList<string> values, bool isLocal, SecurityImage security) =>

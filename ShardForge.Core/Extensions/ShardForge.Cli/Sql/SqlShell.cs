@@ -56,7 +56,8 @@ internal sealed class SqlShell : IAsyncDisposable
 
     public ValueTask DisposeAsync() => _script.DisposeAsync();
 
-    private string Prompt(bool isOpen) => SqlCell.Show(_script.Database ?? _cluster) + (isOpen ? "->" : _writer.IsInTransaction ? "*>" : "=>");
+    private string Prompt(bool isOpen) =>
+        SqlCell.Show(_script.Database ?? _cluster) + (isOpen ? "->" : _writer.IsInTransaction ? "*>" : "=>");
 
     /// <returns>False if the shell ends.</returns>
     private async Task<bool> RunAsync(ScriptItem item, CancellationToken cancellationToken)

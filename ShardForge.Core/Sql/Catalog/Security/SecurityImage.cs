@@ -152,7 +152,8 @@ internal sealed record SecurityImage
         this with { Graph = new(roles, members, Graph.DatabaseOwner) };
 
     /// <summary>Returns a copy in which a role is the implicit member of <c>pg_database_owner</c>.</summary>
-    public SecurityImage WithDatabaseOwner(uint role) => role == Graph.DatabaseOwner ? this : this with { Graph = new(Roles, Members, role) };
+    public SecurityImage WithDatabaseOwner(uint role) =>
+        role == Graph.DatabaseOwner ? this : this with { Graph = new(Roles, Members, role) };
 
     /// <summary>Returns a copy with other memberships, for a statement that makes several grants.</summary>
     public SecurityImage WithMembers(IEnumerable<Membership> members) => WithRoles(Roles, members);

@@ -27,7 +27,8 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
     public async ValueTask RunAsync(DatabaseId target)
     {
         (Table[] tables, Sequence[] sequences) = ([.. template.Tables], [.. template.Sequences]);
-        Queue<long> ids = await context.Schema.Service.Ids.TakeForTablesAsync(tables.Length + sequences.Length, _cancellation).ConfigureAwait(false);
+        Queue<long> ids = await context.Schema.Service.Ids.TakeForTablesAsync(tables.Length + sequences.Length, _cancellation)
+            .ConfigureAwait(false);
         Dictionary<long, long> moved = tables.Select(static table => table.StorageId).Concat(sequences.Select(static each => each.StateId))
             .ToDictionary(static id => id, _ => ids.Dequeue());
 
@@ -44,7 +45,8 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
         SequenceServer server = context.Schema.Session.Engine.Sequences.Server;
         foreach (Sequence[] some in sequences.Chunk(ReadsAtOnce))
         {
-            SequenceState[] states = await Task.WhenAll(some.Select(each => server.ReadAsync(SequenceRule.Of(each), _cancellation).AsTask()))
+            SequenceState[] states =
+                await Task.WhenAll(some.Select(each => server.ReadAsync(SequenceRule.Of(each), _cancellation).AsTask()))
                 .ConfigureAwait(false);
             foreach ((Sequence sequence, SequenceState state) in some.Zip(states))
                 _store.WriteDerived(SequenceState.KeyOf(moved[sequence.StateId]), (state with { Node = null }).Write());
@@ -56,7 +58,8 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
         long room = Math.Min(SmallTablesBytesMax, _store.Client.Context.Limits.TransactionBytesMax / 4);
         foreach (Table[] some in tables.Chunk(ReadsAtOnce))
         {
-            List<StoredEntry>?[] small = await Task.WhenAll(some.Select(table => ReadSmallAsync(table, moved[table.StorageId]))).ConfigureAwait(false);
+            List<StoredEntry>?[] small = await Task.WhenAll(some.Select(table => ReadSmallAsync(table, moved[table.StorageId])))
+                .ConfigureAwait(false);
             foreach ((Table table, List<StoredEntry>? entries) in some.Zip(small))
             {
                 byte[] prefix = PrefixOf(moved[table.StorageId]);
@@ -69,7 +72,8 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
                 }
 
                 await context.Schema.Job.ClaimAsync(prefix, _cancellation).ConfigureAwait(false);
-                await BulkEntries.WriteAsync(_store.Client.Context, ReadLargeAsync(table, moved[table.StorageId]), deletes: false, _cancellation)
+                await BulkEntries.WriteAsync(_store.Client.Context, ReadLargeAsync(table, moved[table.StorageId]), deletes: false,
+                    _cancellation)
                     .ConfigureAwait(false);
             }
         }

@@ -50,7 +50,8 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
     public async ValueTask BeginAsync(CatalogImage catalog, CancellationToken cancellationToken)
     {
         if (!store.Database.IsDefault)
-            await store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database").ConfigureAwait(false);
+            await store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database")
+                .ConfigureAwait(false);
         Lowered.Clear();
         Checked.Clear();
         await PrepareIdsAsync(catalog, cancellationToken).ConfigureAwait(false);

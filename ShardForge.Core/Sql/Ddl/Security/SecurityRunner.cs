@@ -222,8 +222,7 @@ internal sealed class SecurityRunner(DdlContext context)
         foreach (Role role in dropped)
         {
             if (role.Oid < Oids.FirstUserOid || _grants.IsGrantor(role)
-                || context.Schema.Session.Engine.Catalogs.AllOf(context.Catalog).Any(each => each.Security.IsNeeded(role.Oid)
-                    || each.Contents.Rules.Values.Any(rules => rules.Policies.Any(policy => policy.Roles.Contains(role.Oid)))))
+                || context.Schema.Session.Engine.Catalogs.AllOf(context.Catalog).Any(each => each.NeedsRole(role.Oid)))
                 throw new SqlException(
                     SqlState.DependentObjectsStillExist, $"role \"{role.Name}\" cannot be dropped because some objects depend on it");
             context.Store.WriteDerived(ObjectTables.RowOf(new CommentKey("pg_authid", role.Oid), text: null).Key, value: null);

@@ -63,6 +63,12 @@ internal sealed class SequenceRunner(DdlContext context)
             return column with { Default = null, SequenceId = sequence };
         }
 
+        if (column is { Modifier: < 0, DeclaredType.IsDomain: false } && (value is NullLiteral
+            || (value is CastExpression { Operand: NullLiteral } typed && context.CreatePlan().Types.Find(typed.Type) == column.Type)))
+        {
+            value = null;
+        }
+
         return column with { Default = value is null ? null : ExpressionText.Write(value), SequenceId = null };
     }
 

@@ -59,6 +59,7 @@ internal static class TableFromQuery
             Columns = [.. columns, hidden],
             Indexes = [key],
             NextPartId = hiddenId + 1,
+            Options = StorageOptions.Read(create.Options.Where(static option => option.Name != "placed_by")),
             IsUnlogged = create.Persistence == TablePersistence.Unlogged,
         });
         context.Change.Finish();

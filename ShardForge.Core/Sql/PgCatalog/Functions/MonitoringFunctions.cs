@@ -37,11 +37,11 @@ internal static class MonitoringFunctions
     {
         if (!server.User.IsSuperuser)
             throw AccessErrors.Denied("permission denied for function pg_stat_statements_reset");
-        if (filter.ElementAtOrDefault(1) is not (0 or Oids.Database))
-            return;
-        (uint user, long queryId) = ((uint)filter.ElementAtOrDefault(0), filter.ElementAtOrDefault(2));
+        (uint user, uint database, long queryId) =
+            ((uint)filter.ElementAtOrDefault(0), (uint)filter.ElementAtOrDefault(1), filter.ElementAtOrDefault(2));
         ActivityRelations.Take(server,
-            await ActivityRelations.MonitorOf(server).ResetStatementsAsync(user, queryId, cancellationToken).ConfigureAwait(false));
+            await ActivityRelations.MonitorOf(server).ResetStatementsAsync(user, database, queryId, cancellationToken)
+                .ConfigureAwait(false));
     }
 
     private static Func<RelationSizes, long> OfRelation(string function, RelationEntry relation, string fork)

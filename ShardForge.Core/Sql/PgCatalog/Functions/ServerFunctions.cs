@@ -27,6 +27,7 @@ internal static class ServerFunctions
         RowRuleRelations.AddTo(catalog);
         PartitionRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);
+        InformationFunctions.AddTo(catalog);
         WaitingFunctions.AddTo(catalog);
         TransactionFunctions.AddTo(catalog);
         NullFunctions.AddTo(catalog);

@@ -23,7 +23,7 @@ internal static class ActivityRelations
         {
             Load = LoadStatementsAsync,
             ["userid"] = static each => Number(each.UserOid),
-            ["dbid"] = static _ => Number(Oids.Database),
+            ["dbid"] = static each => Number(each.Database.Oid),
             ["toplevel"] = static _ => Flag(true),
             ["calls"] = static each => Number(each.Calls),
             ["total_exec_time"] = static each => SqlValue.From(each.Time),

@@ -54,11 +54,13 @@ internal static class DatabaseRelations
         : database.Integer == 0 ? null
         : server.Catalog.Databases.Find(database.Integer == SecondNameOid ? default : DatabaseId.Of((uint)database.Integer));
 
-    private static SqlValue ToValue(string[]? settings) => settings is null ? SqlValue.Null : Cell.Array(SqlTypes.Text, settings.Select(Text));
+    private static SqlValue ToValue(string[]? settings) =>
+        settings is null ? SqlValue.Null : Cell.Array(SqlTypes.Text, settings.Select(Text));
 
     private static IEnumerable<Row> RowsOf(ServerView server)
     {
-        string[] names = server.Loaded.IsDatabaseDropped == true ? [DatabaseImage.Alias] : [server.Session.ClusterName, DatabaseImage.Alias];
+        string[] names = server.Loaded.IsDatabaseDropped == true ? [DatabaseImage.Alias]
+            : [server.Session.ClusterName, DatabaseImage.Alias];
         return names.Distinct(StringComparer.Ordinal).OrderBy(name => name != server.Session.DatabaseName)
             .Select(name => server.FindDatabase(name)!).Where(static each => each.Id.IsDefault)
             .Select(static (each, i) => new Row(i == 0 ? Oids.Database : SecondNameOid, each))

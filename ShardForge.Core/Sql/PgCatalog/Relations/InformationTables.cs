@@ -92,6 +92,7 @@ internal static class InformationTables
             ["udt_schema"] = static column => Text(TypeOf(column).Schema),
             ["udt_name"] = static column => Text(TypeOf(column).Name),
             ["dtd_identifier"] = static column => Text($"{column.Number}"),
+            ["interval_type"] = static column => TypeFacts.IntervalFieldsOf(TypeOf(column), column.Type.ModifierOr(column.Modifier)),
             ["is_self_referencing"] = static _ => Word(false),
             ["is_identity"] = static column => Word(IdentityOf(column) is not null),
             ["identity_generation"] = static column => Text(column.Column?.Identity switch

@@ -37,11 +37,11 @@ internal static class ObjectRelations
             ["relam"] = static relation => Number(
                 relation.Index is { } index ? TypeRelations.OidOfMethod(index.MethodName)
                     : relation.Table is { } table ? table.IsPartitioned ? 0 : HeapMethod : relation.Kind == 'r' ? HeapMethod : 0),
-            ["reloptions"] = static relation => (relation.Index?.Options ?? relation.Table?.Options)
+            ["reloptions"] = static relation => (relation.Index?.Options ?? relation.Table?.Options ?? relation.View?.Options)
                 ?.Where(static option => !option.StartsWith("toast.", StringComparison.Ordinal)).ToArray() is [_, ..] options
                 ? Cell.Array(SqlTypes.Text, options.Select(Text)) : SqlValue.Null,
             ["relfilenode"] = static relation => Number(relation.Kind == 'v' || relation.Table?.IsPartitioned == true ? 0 : relation.Oid),
-            ["relhasindex"] = static relation => Flag(relation is { Kind: 'r', Table.Indexes.Count: > 0 }),
+            ["relhasindex"] = static relation => Flag(relation.Indexes.Count > 0),
             ["reltype"] = static relation => Number(CatalogTypes.RowOidOf(relation)),
             ["relpersistence"] = static relation =>
                 Letter(SchemaNames.IsTemporary(relation.Schema.Name) ? 't' : relation.Table?.IsUnlogged == true ? 'u' : 'p'),

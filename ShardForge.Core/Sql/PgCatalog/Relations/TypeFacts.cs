@@ -14,11 +14,12 @@ internal static class TypeFacts
     public static SqlValue NameOf(SqlType type) => Text(type.IsArray ? "ARRAY" : type.IsUserDefined ? "USER-DEFINED" : type.DisplayName);
 
     public static SqlValue LengthOf(SqlType type, int modifier) =>
-        (type == SqlTypes.VarChar || type == SqlTypes.Char) && modifier >= 0 ? Number(modifier - ModifierHeader) : SqlValue.Null;
+        (type == SqlTypes.VarChar || type == SqlTypes.Char) && modifier >= 0 ? Number(modifier - ModifierHeader)
+        : (type == SqlTypes.Bit || type == SqlTypes.VarBit) && modifier >= 0 ? Number(modifier) : SqlValue.Null;
 
     public static SqlValue BytesOf(SqlType type, int modifier)
     {
-        if (LengthOf(type, modifier) is { IsNull: false } length)
+        if (type.IsString && LengthOf(type, modifier) is { IsNull: false } length)
             return Number(length.Integer * BytesPerCharacter);
         return type == SqlTypes.Text || type == SqlTypes.VarChar || type == SqlTypes.Char ? Number(TextBytesMax) : SqlValue.Null;
     }
@@ -43,6 +44,11 @@ internal static class TypeFacts
             return Number(0);
         return type == SqlTypes.Numeric && modifier >= 0 ? Number((modifier - ModifierHeader) & 0xFFFF) : SqlValue.Null;
     }
+
+    /// <summary>Returns the fields of an interval type, such as <c>DAY TO SECOND(2)</c>.</summary>
+    public static SqlValue IntervalFieldsOf(SqlType type, int modifier) =>
+        Text(type == SqlTypes.Interval && TypeModifier.Format(type, modifier).Split(' ', 2) is [_, var fields] ? fields.ToUpperInvariant()
+            : null);
 
     /// <summary>Returns the number of fractional digits of the seconds.</summary>
     public static SqlValue TimePrecisionOf(SqlType type, int modifier)

@@ -36,7 +36,8 @@ internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine eng
             throw new SqlException(SqlState.InvalidAuthorization, $"role \"{request.User}\" does not exist");
         if (!role.Has(RoleAttributes.Login))
             throw new SqlException(SqlState.InvalidAuthorization, $"role \"{request.User}\" is not permitted to log in");
-        DatabaseLogin login = await DatabaseLogin.FindAsync(engine, cluster, request.Database, role, cancellationToken).ConfigureAwait(false);
+        DatabaseLogin login = await DatabaseLogin.FindAsync(engine, cluster, request.Database, role, cancellationToken)
+            .ConfigureAwait(false);
         channel.Writer.Begin('R');
         channel.Writer.WriteInt32((int)AuthenticationKind.Ok);
         channel.Writer.End();

@@ -5,6 +5,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
 
@@ -30,11 +31,14 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     {
         try
         {
-            return Print(expression);
+            // An oid is another one after a restore, so a name that was cast to one has to stay a name.
+            string text = Print(expression);
+            return text.Contains("'::oid", StringComparison.Ordinal) && stored.Contains("reg", StringComparison.Ordinal) ? Enclose(stored)
+                : text;
         }
         catch (SqlException error) when (error.SqlState == SqlState.FeatureNotSupported)
         {
-            return $"({stored})";
+            return Enclose(stored);
         }
     }
 
@@ -51,15 +55,16 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         SlotValue when names.Columns.Count == 0 => "VALUE",
         DomainValue value => value.DeclaredType.Parent is null
             ? Print(value.Operands[0]) : PrintCast(value.Operands[0], value.DeclaredType.NameIn(context)),
-        RoutineValue call => $"{SearchPaths.Qualify(call.Routine.Schema, call.Routine.Name, context)}({PrintAll(call.Arguments)})",
+        RoutineValue call => SearchPaths.Qualify(call.Routine.Schema, call.Routine.Name, context)
+            + PrintArguments(call.Arguments, call.Routine.Parameters.Any(static each => each.Mode == ParameterMode.Variadic)),
         FunctionValue { Function.Schema: { } schema } call when SymbolOf(call) is null =>
-            $"{SearchPaths.Qualify(schema, call.Function.Name, context)}({PrintAll(call.Operands)})",
+            SearchPaths.Qualify(schema, call.Function.Name, context) + PrintArguments(call.Operands, call.Function.EndsWithVariadicArray),
         FieldValue part => $"({Print(part.Operands[0])}).{Identifiers.Quote(part.Name)}",
         RowValue { Written: null, Type.IsUserDefined: true, Operands: [SlotValue, ..] } =>
             throw SqlException.NotSupported("The text of a row"),
-        RowValue row => $"ROW({PrintAll(row.Operands)})",
+        RowValue row => $"ROW({PrintAll(row.Operands)}){(row.Type.IsUserDefined ? $"::{row.Type.NameIn(context)}" : "")}",
         SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
-        ContextValue value => PrintContext(value),
+        ContextValue value => PrintContext(value) + (value.Modifier < 0 ? "" : FormattableString.Invariant($"({value.Modifier})")),
         CastValue cast => PrintCast(cast.Operand, NameOf(cast.Type, cast.Modifier)),
         FunctionValue call when SymbolOf(call) is not null => PrintOperator(NameOf(call.Function), call.Operands),
         FunctionValue { Function.Name: "extract", Operands: [ConstantValue part, var time] } =>
@@ -80,6 +85,8 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
             $"{PrintOperand(any.Operands[0])} {NameOf(any.Comparison)} {(any.IsAll ? "ALL" : "ANY")} ({Print(any.Operands[1])})"),
         CoalesceValue coalesce => $"COALESCE({PrintAll(coalesce.Operands)})",
         GreatestLeastValue extreme => $"{(extreme.IsGreatest ? "GREATEST" : "LEAST")}({PrintAll(extreme.Operands)})",
+        ArrayValue array when array.Operands.Any(static each => each.DeclaredType.IsDomain) =>
+            throw SqlException.NotSupported("The text of an array of a domain"),
         ArrayValue array => $"ARRAY[{PrintAll(array.Operands)}]",
         CaseValue @case => PrintCase(@case.Operands),
         _ => throw SqlException.NotSupported($"The text of {expression.GetType().Name}"),
@@ -89,7 +96,26 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         + (collation.Schema is null ? Identifiers.Quote(collation.Name!) : SearchPaths.Qualify(collation.Schema, collation.Name!, context))
         + ")";
 
+    // Otherwise each dump and restore would add a pair of parentheses.
+    private static string Enclose(string text)
+    {
+        (int depth, char quote) = (0, default);
+        foreach (char each in text is ['(', .. string inner, ')'] ? inner : ")")
+        {
+            if (each is '\'' or '"' && (quote == default || quote == each))
+                quote ^= each;
+            else if (quote == default && (depth += each == '(' ? 1 : each == ')' ? -1 : 0) < 0)
+                return $"({text})";
+        }
+
+        return text;
+    }
+
     private string PrintAll(IEnumerable<BoundExpression> values) => string.Join(", ", values.Select(Print));
+
+    // The arguments of a variadic parameter are bound as one array.
+    private string PrintArguments(IReadOnlyList<BoundExpression> arguments, bool isVariadic) => isVariadic && arguments is [.., var last]
+        ? $"({string.Join(", ", arguments.SkipLast(1).Select(Print).Append($"VARIADIC {Print(last)}"))})" : $"({PrintAll(arguments)})";
 
     private string Bracket(string text) => isPretty ? text : $"({text})";
 
@@ -185,6 +211,8 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         "time" => "LOCALTIME",
         "timetz" => "CURRENT_TIME",
         "User" => "USER",
+        "CurrentSchema" => "CURRENT_SCHEMA",
+        "CurrentCatalog" => "CURRENT_CATALOG",
         var name => $"{name[..^4]}_{name[^4..]}".ToUpperInvariant(),
     };
 

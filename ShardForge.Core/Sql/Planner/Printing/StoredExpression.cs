@@ -14,6 +14,10 @@ internal static class StoredExpression
 {
     public static string Write(string text, Table? table, CatalogImage catalog, bool isPretty, EvaluationContext context)
     {
+        // A bare NULL gets its type from its place.
+        if (text.Equals("NULL", StringComparison.OrdinalIgnoreCase))
+            return text;
+
         // Literals such as 'users'::regclass need the catalog. No other session state may affect the result.
         EvaluationContext neutral = EvaluationContext.Default with { Host = context.As(Role.Administrator).Host };
         PlanContext plan = new(catalog, neutral, new ParameterTable([], names: null));

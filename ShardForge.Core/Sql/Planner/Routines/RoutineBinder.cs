@@ -78,6 +78,7 @@ internal sealed class RoutineBinder(PlanContext plan)
             Name = routine.Name,
             Schema = routine.Schema,
             Arguments = instance.Inputs,
+            EndsWithVariadicArray = routine.Parameters.Any(static each => each.Mode == ParameterMode.Variadic),
             Result = instance.Result,
             IsStrict = routine.IsStrict,
             Volatility = isStable ? Volatility.Stable : routine.Volatility,

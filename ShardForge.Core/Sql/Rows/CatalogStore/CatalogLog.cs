@@ -10,12 +10,13 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// <remarks><code>
 /// 10 changes   (number % 1,024)   version, previous version, keys: | length | key without its header and slot | …
 /// </code>
+/// If many rows of another database than the default one have changed, as after CREATE DATABASE, their common prefix stands for them.
 /// The log is only a shortcut. A reader follows the versions back to the one that it has, and reads the whole catalog if an entry does not
 /// fit. So a writer may leave the entry out, as older builds, restores and very large changes do.
 /// </remarks>
 internal static class CatalogLog
 {
-    private const int EntriesMax = 1_024, EntryBytesMax = 16 * 1024, OtherFieldsBytes = 128;
+    private const int EntriesMax = 1_024, EntryBytesMax = 16 * 1024, OtherFieldsBytes = 128, DatabaseKeysMax = 256;
 
     private static readonly TableStorage s_changes = SystemTables.Define(10, "changes", 1,
         ("place", SqlTypes.Int4), ("version", SqlTypes.Uuid), ("previous", SqlTypes.Uuid), ("keys", SqlTypes.Bytea)).Storage;
@@ -26,7 +27,9 @@ internal static class CatalogLog
     public static StoredEntry? EntryOf(CatalogImage previous, CatalogImage next, int valueBytesMax)
     {
         ArrayBufferWriter<byte> keys = new();
-        foreach (byte[] key in CatalogDifference.OfKeys(previous.Contents.Rows, next.Contents.Rows))
+        foreach (byte[] key in CatalogDifference.OfKeys(previous.Contents.Rows, next.Contents.Rows).GroupBy(DatabaseTables.HolderOf)
+            .SelectMany(static same => same.Key.IsDefault || same.Count() <= DatabaseKeysMax
+                ? same.AsEnumerable() : [DatabaseTables.KeyOfAll(same.Key)]))
         {
             KeyEncoding.AppendInteger(keys, NamespaceKey.BytesOf(key).Length);
             keys.Write(NamespaceKey.BytesOf(key));

@@ -118,20 +118,30 @@ internal sealed class CatalogVersions
         if (known != CatalogImage.Empty
             && await CatalogLog.ReadKeysAsync(store, known, version, number, cancellationToken).ConfigureAwait(false) is { } keys)
         {
-            return keys.Zip(
-                await store.GetManyAsync([.. keys.Select(static key => (ReadOnlyMemory<byte>)key)], cancellationToken)
-                    .ConfigureAwait(false),
-                static (key, value) => new SortedMapEntry(key, value));
+            PlacedRange[] databases = [.. keys.Select(DatabaseTables.HolderOf).Distinct()
+                .Where(each => !each.IsDefault && keys.Contains(DatabaseTables.KeyOfAll(each)))
+                .Select(static each => DatabaseTables.Everything with { Keys = DatabaseTables.RangeOf(each) })];
+            byte[]?[] values = await store.GetManyAsync([.. keys.Select(static key => (ReadOnlyMemory<byte>)key)], cancellationToken)
+                .ConfigureAwait(false);
+            return keys.Zip(values, static (key, value) => new SortedMapEntry(key, value))
+                .Concat(await ScanAsync(store, known, databases, cancellationToken).ConfigureAwait(false));
         }
 
+        return await ScanAsync(store, known, CatalogRows.Ranges, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Returns the rows in some ranges, and a delete for each row there that only the known catalog has.</summary>
+    private static async ValueTask<IEnumerable<SortedMapEntry>> ScanAsync(
+        IRowStore store, CatalogImage known, IReadOnlyList<PlacedRange> ranges, CancellationToken cancellationToken)
+    {
         SortedMapEditor rows = new(SortedMap.Empty);
-        foreach (PlacedRange range in CatalogRows.Ranges)
+        foreach (PlacedRange range in ranges)
         {
             await foreach ((byte[] key, byte[] value) in store.ScanAsync(range, new ScanOptions(), cancellationToken).ConfigureAwait(false))
                 rows.Put(key, value);
         }
 
-        return rows.ToMap().ToArray().Concat(
-            known.Contents.Rows.ToArray().Where(old => !rows.TryGet(old.Key, out _)).Select(static old => old with { Value = null }));
+        return rows.ToMap().ToArray().Concat(ranges.SelectMany(range => known.Contents.Rows.In(range.Keys, reverse: false))
+            .Where(old => !rows.TryGet(old.Key, out _)).Select(static old => old with { Value = null }));
     }
 }

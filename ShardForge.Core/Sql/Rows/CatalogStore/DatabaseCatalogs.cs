@@ -19,7 +19,8 @@ internal sealed class DatabaseCatalogs
 
     /// <exception cref="SqlException">3D000: that version has no such database.</exception>
     public CatalogImage Get(CatalogImage cluster, DatabaseId database) => database.IsDefault ? cluster
-        : cluster.OfDatabases.GetOrAdd(database, static (id, from) => from.Catalogs.Build(from.Cluster, id), (Catalogs: this, Cluster: cluster));
+        : cluster.OfDatabases.GetOrAdd(database, static (id, from) =>
+        from.Catalogs.Build(from.Cluster, id), (Catalogs: this, Cluster: cluster));
 
     /// <summary>Forgets the databases that a committed version lacks.</summary>
     public void ForgetDropped(CatalogImage cluster)

@@ -40,7 +40,8 @@ internal static class DatabaseTables
         .. s_sharedComments.Select(static prefix => NamespaceKey.Prefix(KeyNamespace.Tables, prefix)),
     ];
 
-    public static StoredEntry RowOf(DatabaseEntry database) => SecurityTables.Row(Databases, Text(database.Id.IsDefault ? "" : database.Name),
+    public static StoredEntry RowOf(DatabaseEntry database) =>
+        SecurityTables.Row(Databases, Text(database.Id.IsDefault ? "" : database.Name),
         Number(database.Id.Number), Flag(database.IsTemplate), Flag(database.AllowsConnections), Number(database.ConnectionLimit));
 
     public static DatabaseEntry ToDatabase(SqlValue[] row) => new(new DatabaseId((uint)row[1].Integer), row[0].Text)
@@ -62,14 +63,17 @@ internal static class DatabaseTables
     public static byte[] Place(DatabaseId database, byte[] key) => database.IsDefault || !CatalogRows.Contains(key) || IsShared(key) ? key
         : NamespaceKey.Create(KeyNamespace.Tables, [.. PrefixOf(database), .. NamespaceKey.BytesOf(key)], SystemTables.Slot);
 
-    /// <summary>Returns the key that a stored catalog row has in another database than the default one, or null if it is not its row.</summary>
+    /// <summary>
+    /// Returns the key that a stored catalog row has in another database than the default one, or null if it is not its row.
+    /// </summary>
     public static byte[]? FindOwnKey(DatabaseId database, byte[] stored)
     {
         ReadOnlySpan<byte> rest = NamespaceKey.BytesOf(stored);
         long table = ReadTable(ref rest);
         if (table != ContentsId)
             return table != Databases.Id && table != Settings.Id && IsShared(stored) ? stored : null;
-        return KeyEncoding.ReadInteger(ref rest) == database.Number ? NamespaceKey.Create(KeyNamespace.Tables, rest, SystemTables.Slot) : null;
+        return KeyEncoding.ReadInteger(ref rest) == database.Number ? NamespaceKey.Create(KeyNamespace.Tables, rest, SystemTables.Slot)
+            : null;
     }
 
     /// <summary>Returns the database inside which a catalog row is stored. For a shared row that is the default one.</summary>
@@ -78,6 +82,9 @@ internal static class DatabaseTables
         ReadOnlySpan<byte> rest = NamespaceKey.BytesOf(stored);
         return ReadTable(ref rest) == ContentsId ? new DatabaseId((uint)KeyEncoding.ReadInteger(ref rest)) : default;
     }
+
+    /// <summary>Returns the key that stands for all rows of a database in the <see cref="CatalogLog"/>. No row has it.</summary>
+    public static byte[] KeyOfAll(DatabaseId database) => NamespaceKey.Create(KeyNamespace.Tables, PrefixOf(database), SystemTables.Slot);
 
     /// <summary>Returns the stored keys of another database than the default one.</summary>
     public static KeyRange RangeOf(DatabaseId database) => NamespaceKey.Prefix(KeyNamespace.Tables, PrefixOf(database));
@@ -97,7 +104,8 @@ internal static class DatabaseTables
         if (table == SecurityTables.Grants.Id || table == SecurityTables.Owners.Id)
             return DatabaseId.IsOid(KeyEncoding.ReadInteger(ref rest));
         return table == SystemTables.Version.Id || table == SecurityTables.Roles.Id || table == SecurityTables.Members.Id
-            || (table >= ContentsId && table <= Settings.Id) || whole.StartsWith(s_sharedComments[0]) || whole.StartsWith(s_sharedComments[1]);
+            || (table >= ContentsId && table <= Settings.Id) || whole.StartsWith(s_sharedComments[0])
+            || whole.StartsWith(s_sharedComments[1]);
     }
 
     private static long ReadTable(ref ReadOnlySpan<byte> key)
@@ -107,7 +115,7 @@ internal static class DatabaseTables
         return table;
     }
 
-    public static byte[] PrefixOf(DatabaseId database)
+    private static byte[] PrefixOf(DatabaseId database)
     {
         ArrayBufferWriter<byte> prefix = new(32);
         TableKey.AppendPrefix(prefix, ContentsId, TableIndex.PrimaryId);

@@ -73,13 +73,15 @@ internal sealed class SessionTableLocks : IDisposable
     }
 
     /// <summary>Returns true if the lock is already held, or is weak and could be taken without queueing.</summary>
-    public bool TryTake(TableLock wanted) => Holds(wanted) || (wanted.Mode.IsWeak() && _cluster.Local.TryTakeAtOnce(Shared, Qualify(wanted)));
+    public bool TryTake(TableLock wanted) =>
+        Holds(wanted) || (wanted.Mode.IsWeak() && _cluster.Local.TryTakeAtOnce(Shared, Qualify(wanted)));
 
     /// <returns>False if the lock is not available immediately, and <paramref name="waits"/> is false.</returns>
     /// <exception cref="SqlException">55P03 after <c>lock_timeout</c>, or 40P01.</exception>
     public ValueTask<bool> TakeAsync(TableLock wanted, bool waits, CancellationToken cancellationToken) =>
         TryTake(wanted) ? new(result: true)
-        : wanted.Mode.IsWeak() ? TakeWeakAsync(Qualify(wanted), waits, cancellationToken) : TakeStrongAsync(Qualify(wanted), waits, cancellationToken);
+        : wanted.Mode.IsWeak() ? TakeWeakAsync(Qualify(wanted), waits, cancellationToken)
+        : TakeStrongAsync(Qualify(wanted), waits, cancellationToken);
 
     /// <summary>
     /// Takes a strong lock without making writers queue behind a long transaction, as CREATE INDEX CONCURRENTLY requires.

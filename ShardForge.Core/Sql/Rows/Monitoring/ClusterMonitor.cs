@@ -17,14 +17,14 @@ internal sealed class ClusterMonitor(SqlMonitor local, StoreClient client, PeerB
 
     public Task<Collected<ClusterStatements>> GetStatementsAsync(CancellationToken cancellationToken) =>
         CollectAsync(new MonitorRequest(MonitorQuestion.Statements), static answers => new ClusterStatements(
-            [.. answers.SelectMany(static answer => answer.Statements!).GroupBy(static each => (each.UserOid, each.QueryId))
+            [.. answers.SelectMany(static answer => answer.Statements!).GroupBy(static each => (each.UserOid, each.Database, each.QueryId))
                 .Select(StatementTotals.Sum).OrderByDescending(static each => each.Time)],
             answers.Sum(static answer => answer.Evictions), answers.Min(static answer => answer.ResetAt)), cancellationToken);
 
     /// <returns>The number of nodes that were reset.</returns>
-    public Task<Collected<int>> ResetStatementsAsync(uint user, long queryId, CancellationToken cancellationToken) =>
-        CollectAsync(new MonitorRequest(MonitorQuestion.ResetStatements, user, queryId), static answers => answers.Count,
-            cancellationToken);
+    public Task<Collected<int>> ResetStatementsAsync(uint user, uint database, long queryId, CancellationToken cancellationToken) =>
+        CollectAsync(new MonitorRequest(MonitorQuestion.ResetStatements, user, queryId, DatabaseOid: database),
+            static answers => answers.Count, cancellationToken);
 
     /// <summary>Returns the slow statements, newest first.</summary>
     public Task<Collected<List<SlowExecution>>> GetSlowAsync(CancellationToken cancellationToken) =>

@@ -16,7 +16,8 @@ internal enum MonitorQuestion
 }
 
 /// <summary>A question with its arguments: the statements to reset, or the shards to measure.</summary>
-internal sealed record MonitorRequest(MonitorQuestion Question, uint UserOid = 0, long QueryId = 0, int[]? Shards = null);
+internal sealed record MonitorRequest(
+    MonitorQuestion Question, uint UserOid = 0, long QueryId = 0, int[]? Shards = null, uint DatabaseOid = 0);
 
 /// <summary>A node's answer. Only the members that belong to the question are set.</summary>
 internal sealed record MonitorAnswer

@@ -99,7 +99,7 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
                 (long evictions, DateTimeOffset resetAt) = Statements.Info;
                 return new MonitorAnswer { Statements = Statements.Read(), Evictions = evictions, ResetAt = resetAt };
             case MonitorQuestion.ResetStatements:
-                Statements.Reset(request.UserOid, request.QueryId);
+                Statements.Reset(request.UserOid, request.DatabaseOid, request.QueryId);
                 return new MonitorAnswer();
             case MonitorQuestion.SlowStatements:
                 lock (_gate)

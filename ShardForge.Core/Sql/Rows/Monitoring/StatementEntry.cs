@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Monitoring;
 
@@ -24,6 +25,8 @@ internal sealed class StatementEntry(StatementTotals totals, NodeUsage usage)
     private double _sample, _weight, _timeWeighed;
 
     public uint UserOid { get; } = totals.UserOid;
+
+    public DatabaseId Database { get; } = totals.Database;
 
     /// <summary>Whether the entry was evicted or reset, so that those who have cached it must look it up again.</summary>
     public bool IsRemoved { get; private set; }

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Monitoring;
 
@@ -9,7 +10,7 @@ internal sealed class StatementTable(NodeUsage usage, TimeProvider time)
 {
     public const int EntriesMax = 2_000, TextLengthMax = 2_048;
 
-    private readonly ConcurrentDictionary<(uint User, long QueryId), StatementEntry> _entries = new();
+    private readonly ConcurrentDictionary<(uint User, DatabaseId Database, long QueryId), StatementEntry> _entries = new();
     private readonly Lock _gate = new();
     private int _count;
     private long _evictions;
@@ -25,13 +26,13 @@ internal sealed class StatementTable(NodeUsage usage, TimeProvider time)
         }
     }
 
-    public StatementEntry? Find(Role user, long queryId) => _entries.GetValueOrDefault((user.Oid, queryId));
+    public StatementEntry? Find(Role user, DatabaseId database, long queryId) => _entries.GetValueOrDefault((user.Oid, database, queryId));
 
-    public StatementEntry Add(Role user, long queryId, string normalized)
+    public StatementEntry Add(Role user, DatabaseId database, long queryId, string normalized)
     {
         lock (_gate)
         {
-            if (Find(user, queryId) is { } entry)
+            if (Find(user, database, queryId) is { } entry)
                 return entry;
             if (_count == EntriesMax)
             {
@@ -40,26 +41,28 @@ internal sealed class StatementTable(NodeUsage usage, TimeProvider time)
             }
 
             _count++;
-            return _entries[(user.Oid, queryId)] = new StatementEntry(new StatementTotals(user.Oid, user.Name, queryId, normalized), usage);
+            return _entries[(user.Oid, database, queryId)] =
+                new StatementEntry(new StatementTotals(user.Oid, user.Name, queryId, normalized) { Database = database }, usage);
         }
     }
 
     public List<StatementTotals> Read() => [.. _entries.Select(static each => each.Value.Read()).Where(static each => each.Calls > 0)];
 
-    /// <summary>Removes the statements of a role and with a query id, where 0 stands for any.</summary>
-    public void Reset(uint user, long queryId)
+    /// <summary>Removes the statements of a role, of a database and with a query id, where 0 stands for any.</summary>
+    public void Reset(uint user, uint database, long queryId)
     {
         lock (_gate)
         {
-            Remove(_entries.Where(each => (user == 0 || each.Key.User == user) && (queryId == 0 || each.Key.QueryId == queryId)));
-            if (user == 0 && queryId == 0)
+            Remove(_entries.Where(each => (user == 0 || each.Key.User == user) && (database == 0 || each.Key.Database.Oid == database)
+                && (queryId == 0 || each.Key.QueryId == queryId)));
+            if (user == 0 && database == 0 && queryId == 0)
                 (_evictions, _resetAt) = (0, time.GetUtcNow());
         }
     }
 
-    private void Remove(IEnumerable<KeyValuePair<(uint User, long QueryId), StatementEntry>> entries)
+    private void Remove(IEnumerable<KeyValuePair<(uint User, DatabaseId Database, long QueryId), StatementEntry>> entries)
     {
-        foreach (KeyValuePair<(uint User, long QueryId), StatementEntry> each in entries)
+        foreach (KeyValuePair<(uint User, DatabaseId Database, long QueryId), StatementEntry> each in entries)
         {
             each.Value.Remove();
             _entries.TryRemove(each);

@@ -1,8 +1,12 @@
+using ShardForge.Sql.Types;
+
 namespace ShardForge.Sql.Rows.Monitoring;
 
 /// <summary>A row of <c>pg_stat_statements</c>, of one node or summed over several. Times are in milliseconds. Not thread-safe.</summary>
 internal sealed record StatementTotals(uint UserOid, string User, long QueryId, string Query)
 {
+    public DatabaseId Database { get; init; }
+
     public long Calls { get; set; }
 
     public double Time { get; set; }

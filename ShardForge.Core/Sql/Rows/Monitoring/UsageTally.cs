@@ -10,7 +10,8 @@ internal readonly record struct UsageKey(long Table, int Index)
 
     public DatabaseId Database { get; init; }
 
-    public static UsageKey Of(Table table, int index = WholeTable) => new(table.Id, index) { Database = table.Catalog?.Database ?? default };
+    public static UsageKey Of(Table table, int index = WholeTable) =>
+        new(table.Id, index) { Database = table.Catalog?.Database ?? default };
 }
 
 /// <summary>How much a table or an index was used, for <c>pg_stat_user_tables</c> and <c>pg_stat_user_indexes</c>.</summary>

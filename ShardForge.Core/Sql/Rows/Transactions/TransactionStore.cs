@@ -159,15 +159,19 @@ internal sealed class TransactionStore : StoreView
             await RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
         IsFresh = HasNoSnapshot = ReadsOneRow = false;
         if (takesSnapshot && Snapshot.IsZero && Level is SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable)
-        {
-            Transaction.MoveTo(CatalogAt);
-            Snapshot = Transaction.Start;
-            if (Level == SqlIsolationLevel.Serializable)
-                Transaction.PinSnapshot();
-        }
+            TakeSnapshot();
 
         (ReadAt, PrivateAt) = (Snapshot.IsZero ? CatalogAt : Snapshot, CatalogAt);
         (ValidatesReads, HidesLaterStorages) = (Level == SqlIsolationLevel.Serializable && !Snapshot.IsZero, !Snapshot.IsZero);
+    }
+
+    /// <summary>Makes <see cref="CatalogAt"/> the snapshot of the whole transaction.</summary>
+    public void TakeSnapshot()
+    {
+        Transaction.MoveTo(CatalogAt);
+        Snapshot = Transaction.Start;
+        if (Level == SqlIsolationLevel.Serializable)
+            Transaction.PinSnapshot();
     }
 
     /// <summary>Advances <see cref="CatalogAt"/> to the present, without changing the snapshot at which rows are read.</summary>

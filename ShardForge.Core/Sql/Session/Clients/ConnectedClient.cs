@@ -15,6 +15,7 @@ internal sealed class ConnectedClient(SqlSession session, IPEndPoint? address, A
     public const int QueryLengthMax = 1_023;
 
     private readonly SessionTransaction _transaction = session.Transaction;
+    private readonly InProcessActivity _activity = session.Activity;
     private readonly long _connectedAt = Now(session);
     private string _query = "";
     private bool _isActive;
@@ -51,6 +52,7 @@ internal sealed class ConnectedClient(SqlSession session, IPEndPoint? address, A
         {
             UserOid = Login.Oid,
             DatabaseId = session.Engine.Database,
+            Snapshots = _activity.Snapshots,
             Address = address?.Address.ToString(),
             Port = address?.Port ?? -1,
             ConnectedAt = _connectedAt,

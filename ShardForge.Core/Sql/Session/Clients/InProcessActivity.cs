@@ -39,6 +39,9 @@ internal sealed class InProcessActivity(int processId, DatabaseId databaseId, st
     /// <summary>Whether DROP DATABASE … FORCE has ended the session, which can then commit nothing.</summary>
     public bool IsTerminated => _isTerminated;
 
+    /// <summary>The ids of the snapshots that the open transaction has exported, or null. A wire client has them here too.</summary>
+    public string[]? Snapshots { get; set; }
+
     public long LastBegun => _begun;
 
     public void Begin(ClusterClients clients, string query, long begun, SessionSettings settings)
@@ -81,6 +84,7 @@ internal sealed class InProcessActivity(int processId, DatabaseId databaseId, st
         {
             UserOid = _login.Oid,
             DatabaseId = databaseId,
+            Snapshots = Snapshots,
             TransactionAt = Status == TransactionStatus.Open ? Timestamps.ToMicroseconds(TransactionAt) : _isActive ? begun : null,
             QueryAt = begun,
             Query = StatementText.WithoutPasswords(_query, ConnectedClient.QueryLengthMax),

@@ -48,7 +48,7 @@ internal sealed class DatabaseOptions
                     throw new SqlException(
                         SqlState.FeatureNotSupported, $"Database option {option.Name} = {option.Value} is not supported", option.Position)
                     {
-                        Hint = "Every database has the encoding UTF8, LC_COLLATE C and LC_CTYPE C.UTF-8. A column can have its own collation.",
+                        Hint = "Every database has the encoding UTF8, LC_COLLATE C and LC_CTYPE C.UTF-8.",
                     };
             }
         }

@@ -126,7 +126,7 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
         database = database with { Id = DatabaseId.Create(context.Change.TakeId()) };
         Put(DatabaseTables.RowOf(database));
         context.Change.SetOwner(database.Id.Oid, owner.Oid);
-        context.Change.UsedRoles.UnionWith(contents.Security.Roles.Select(static role => role.Oid).Where(contents.Security.IsNeeded));
+        context.Change.UsedRoles.UnionWith(contents.Security.Roles.Select(static role => role.Oid).Where(contents.NeedsRole));
 
         // Waiting for a lock may restart the statement, so the roles are locked before the long part.
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
@@ -137,7 +137,8 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
     private async ValueTask<(CatalogImage Contents, Timestamp Snapshot)> ReadTemplateAsync(DatabaseEntry template)
     {
         if (template.AllowsConnections)
-            await _users.WaitAsync(client => client.DatabaseId == template.Id, $"source database \"{template.Name}\"").ConfigureAwait(false);
+            await _users.WaitAsync(client => client.DatabaseId == template.Id, $"source database \"{template.Name}\"")
+                .ConfigureAwait(false);
 
         // The temporary objects of a session are dropped shortly after its end. Those that are copied anyway go with their lease.
         (CatalogImage Contents, Timestamp Snapshot) read = default;
@@ -178,7 +179,8 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
 
         if (database.IsTemplate)
             throw new SqlException(SqlState.WrongObjectType, "cannot drop a template database");
-        if (name == session.DatabaseName || name == DatabaseImage.Alias || (!database.Id.IsDefault && database.Id == session.Engine.Database))
+        if (name == session.DatabaseName || name == DatabaseImage.Alias
+            || (!database.Id.IsDefault && database.Id == session.Engine.Database))
             throw new SqlException(SqlState.ObjectInUse, "cannot drop the currently open database");
         if (database.Id is { IsBuiltIn: true, IsDefault: false })
             throw SqlException.NotSupported($"Dropping the built-in database \"{name}\"");

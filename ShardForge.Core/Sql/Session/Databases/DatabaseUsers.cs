@@ -43,7 +43,8 @@ internal sealed class DatabaseUsers(SqlSession session, CancellationToken cancel
     /// <returns>False if the condition has not come true in time.</returns>
     public async ValueTask<bool> PollAsync(Func<ValueTask<bool>> condition)
     {
-        for (TimeSpan waited = TimeSpan.Zero, pause = TimeSpan.FromMilliseconds(1); !await condition().ConfigureAwait(false); waited += pause)
+        for (TimeSpan waited = TimeSpan.Zero, pause = TimeSpan.FromMilliseconds(1); !await condition().ConfigureAwait(false);
+            waited += pause)
         {
             if (waited >= s_waitMax)
                 return false;

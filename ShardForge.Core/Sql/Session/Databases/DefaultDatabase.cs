@@ -31,7 +31,8 @@ internal sealed class DefaultDatabase(SqlSession session, DdlContext context)
         (await client.Context.Reads.AskAsync(s_key, readAt: null, cancellationToken).ConfigureAwait(false)).Value is not null;
 
     /// <summary>Returns whether the database is dropped, and keeps that so until the transaction ends.</summary>
-    public async ValueTask<bool> LockIsDroppedAsync() => await _store.Rows.LockSystemKeyAsync(s_key, context.Cancellation).ConfigureAwait(false) is not null;
+    public async ValueTask<bool> LockIsDroppedAsync() =>
+        await _store.Rows.LockSystemKeyAsync(s_key, context.Cancellation).ConfigureAwait(false) is not null;
 
     public void Create() => _store.Put(s_key, null);
 

@@ -67,7 +67,8 @@ internal sealed class StoredSettings(SqlSession session, DdlContext context)
         if (_user.IsSuperuser)
             return;
         if (isGlobal)
-            throw AccessErrors.Denied("permission denied to alter setting", "Only roles with the SUPERUSER attribute may alter settings globally.");
+            throw AccessErrors.Denied("permission denied to alter setting",
+                "Only roles with the SUPERUSER attribute may alter settings globally.");
         if (role is not null && role.Oid != _user.Oid
             && (role.IsSuperuser || !_user.Has(RoleAttributes.CreateRole) || !context.Catalog.Security.IsAdminOf(_user, role)))
         {

@@ -111,7 +111,8 @@ internal static class FastPathRunner
             return null;
         query.Count(session);
         StatementMeasure.Record(session, shape, parameters, begun, query.Scanned, rows.Count);
-        if (shape.FindEntry(session.Settings.Identity.CurrentUser)?.Counters is { } counters && counters != query.Counters)
+        if (shape.FindEntry(session.Settings.Identity.CurrentUser, session.Engine.Database)?.Counters is { } counters
+            && counters != query.Counters)
             query.Counters = counters;
         return rows;
     }

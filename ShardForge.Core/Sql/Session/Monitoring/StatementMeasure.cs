@@ -143,7 +143,8 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
         (long rowsRead, int retries) = _session.Tally.Flush();
         string? state = error is null ? null : ErrorTranslation.Translate(error)?.SqlState ?? SqlState.InternalError;
         if (state is null)
-            _shape.GetEntry(monitor.Statements, _user).Add(milliseconds, _rows, rowsRead, _roundTrips?.Count ?? 0, retries, scanned);
+            _shape.GetEntry(monitor.Statements, _user, _session.Engine.Database)
+                .Add(milliseconds, _rows, rowsRead, _roundTrips?.Count ?? 0, retries, scanned);
         if (_span is not null || Meter.WantsStatements)
             Meter.EndStatement(_shape.Operation, duration, _span, state);
         bool isLogged = _logMinDuration >= 0 && milliseconds >= _logMinDuration;

@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Monitoring;
 
@@ -39,10 +40,11 @@ internal sealed class StatementShape(ParsedStatement parsed, IReadOnlyDictionary
     private Normalized Normal => field ??= Normalize();
 
     /// <summary>Returns the role's entry if this text has used it last, or else null.</summary>
-    public StatementEntry? FindEntry(Role user) => _entry is { IsRemoved: false } entry && entry.UserOid == user.Oid ? entry : null;
+    public StatementEntry? FindEntry(Role user, DatabaseId database) =>
+        _entry is { IsRemoved: false } entry && entry.UserOid == user.Oid && entry.Database == database ? entry : null;
 
-    public StatementEntry GetEntry(StatementTable table, Role user) =>
-        FindEntry(user) ?? (_entry = table.Find(user, QueryId) ?? table.Add(user, QueryId, NormalizedText));
+    public StatementEntry GetEntry(StatementTable table, Role user, DatabaseId database) =>
+        FindEntry(user, database) ?? (_entry = table.Find(user, database, QueryId) ?? table.Add(user, database, QueryId, NormalizedText));
 
     private Normalized Normalize()
     {

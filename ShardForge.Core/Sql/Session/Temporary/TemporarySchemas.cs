@@ -50,13 +50,15 @@ internal sealed class TemporarySchemas(SqlEngine engine)
     public Task DropAbandonedAsync() => TryAsync(async () =>
     {
         CatalogImage cluster = await engine.Catalogs.Versions.ReadLatestAsync(engine.Client, Stopping).ConfigureAwait(false);
-        foreach (DatabaseEntry database in cluster.Databases.All.Where(each => DatabaseTables.HasRows(cluster, each.Id, ObjectTables.Temporary)))
+        foreach (DatabaseEntry database in cluster.Databases.All.Where(each =>
+            DatabaseTables.HasRows(cluster, each.Id, ObjectTables.Temporary)))
             await engine.For(database).TemporarySchemas.DropAbandonedAsync(engine.Catalogs.Of(cluster, database.Id)).ConfigureAwait(false);
     });
 
     private async Task DropAbandonedAsync(CatalogImage catalog)
     {
-        foreach (IGrouping<Guid, string> ofLease in catalog.Defined.TemporarySchemas.GroupBy(static each => each.Value, static each => each.Key))
+        foreach (IGrouping<Guid,
+            string> ofLease in catalog.Defined.TemporarySchemas.GroupBy(static each => each.Value, static each => each.Key))
         {
             if (await LeaseRows.ExistsAsync(engine.Client, ofLease.Key, Stopping).ConfigureAwait(false))
                 continue;

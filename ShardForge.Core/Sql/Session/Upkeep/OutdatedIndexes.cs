@@ -6,6 +6,7 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Upkeep;
@@ -19,10 +20,10 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
 
     private readonly SchemaChangeService _service = engine.SchemaChanges;
     private readonly TransactionContext _context = engine.Client.Context;
-    private readonly HashSet<long> _reported = [];
+    private readonly HashSet<(DatabaseId, long)> _reported = [];
 
-    // The backoff after a failed rebuild, by index oid: its length in rounds, and the rounds left. It doubles with each failure.
-    private readonly Dictionary<long, (long Rounds, long Left)> _pauses = [];
+    // The backoff after a failed rebuild, by index: its length in rounds, and the rounds left. It doubles with each failure.
+    private readonly Dictionary<(DatabaseId, long), (long Rounds, long Left)> _pauses = [];
     private CatalogImage? _upToDate;
 
     public async Task RunAsync()
@@ -36,7 +37,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
                     _service.LeadsCatalogShard ? FindAll(await ReadCatalogAsync().ConfigureAwait(false)) : [];
                 foreach ((Table table, TableIndex index) in outdated)
                     await HandleAsync(table, index).ConfigureAwait(false);
-                if (!outdated.Any(each => _pauses.ContainsKey(each.Item2.Oid)))
+                if (!outdated.Any(each => _pauses.ContainsKey((each.Item1.Catalog!.Database, each.Item2.Oid))))
                     _context.Tasks.NoteSuccess(TaskName);
             }
             catch (Exception error)
@@ -53,9 +54,15 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         IEnumerable<long> tables = _upToDate?.Defined.IsKeptBy(catalog.Defined) == true
             ? CatalogDifference.OfObjects(_upToDate, catalog).Order()
             : catalog.Links.With(CatalogMark.ComputedIndex).Union(catalog.Links.With(CatalogMark.InvertedIndex));
+        IEnumerable<DatabaseId> databases = _upToDate is null ? catalog.Databases.All.Select(static each => each.Id)
+            : CatalogDifference.OfKeys(_upToDate.Contents.Rows, catalog.Contents.Rows).Select(DatabaseTables.HolderOf).Distinct();
+        IEnumerable<Table> ofOthers = databases.Where(id => !id.IsDefault && DatabaseTables.HasRows(catalog, id, SystemTables.Indexes))
+            .Select(id => engine.Catalogs.Of(catalog, id))
+            .SelectMany(static other => other.Links.With(CatalogMark.ComputedIndex).Union(other.Links.With(CatalogMark.InvertedIndex))
+                .Select(other.GetTable));
         (Table, TableIndex)[] outdated =
         [
-            .. from table in tables.Select(catalog.FindTable).OfType<Table>()
+            .. from table in tables.Select(catalog.FindTable).OfType<Table>().Concat(ofOthers)
                from index in table.Indexes
                where !SchemaNames.IsTemporary(table.Schema) && !table.IsPartitioned && table.Storage.IsOutdated(index)
                select (table, index),
@@ -81,16 +88,18 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
     private async Task HandleAsync(Table table, TableIndex index)
     {
         string name = $"{Identifiers.Quote(table.Schema)}.{Identifiers.Quote(index.Name)}";
-        if (_reported.Add(index.Oid))
+        DatabaseEntry database = table.Catalog!.Databases.Find(table.Catalog.Database)!;
+        (DatabaseId, long) key = (database.Id, index.Oid);
+        if (_reported.Add(key))
             LogOutdated(logger, name);
-        (long rounds, long left) = _pauses.GetValueOrDefault(index.Oid);
+        (long rounds, long left) = _pauses.GetValueOrDefault(key);
         if (left > 0)
-            _pauses[index.Oid] = (rounds, left - 1);
+            _pauses[key] = (rounds, left - 1);
         if (left > 0 || !_context.Features.AreKnown(FeatureLevels.Locks))
             return;
         try
         {
-            using SqlSession session = new(engine);
+            using SqlSession session = new(engine.For(database));
             using ScriptRun script = session.Start($"REINDEX INDEX CONCURRENTLY {name}",
                 [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true, _context.Stopping);
             await script.NextAsync().ConfigureAwait(false);
@@ -98,7 +107,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         }
         catch (SqlException error) when (!_context.Stopping.IsCancellationRequested)
         {
-            _pauses[index.Oid] = ((2 * rounds) + 1, (2 * rounds) + 1);
+            _pauses[key] = ((2 * rounds) + 1, (2 * rounds) + 1);
             LogNotRebuilt(logger, name, error.SqlState);
             _context.Tasks.NoteFailure(TaskName, $"REINDEX INDEX {name} failed with SQLSTATE {error.SqlState}.");
         }

@@ -62,7 +62,8 @@ internal sealed class DatabaseParser(Grammar grammar)
     {
         int position = _tokens.Position;
         if (_tokens.Is("reset"))
-            return grammar.Sessions.ParseReset().Name is { } reset ? alter with { Setting = new(position, reset, [], IsLocal: false) } : alter;
+            return grammar.Sessions.ParseReset().Name is { } reset ? alter with { Setting = new(position, reset, [], IsLocal: false) }
+                : alter;
         _tokens.Expect("set");
         int length = 1;
         while (_tokens.Peek(length).Is("."))
@@ -72,7 +73,8 @@ internal sealed class DatabaseParser(Grammar grammar)
             // In "set role = x" the word is the name of a setting.
             if (!_tokens.Accept("role", "=") && !_tokens.Accept("role", "to"))
                 return alter with { Setting = grammar.Sessions.ParseSetVariable(position, isLocal: false) };
-            return alter with { Setting = new(position, "role", _tokens.Accept("default") ? [] : [grammar.Options.ParseValue()], IsLocal: false) };
+            return alter with { Setting =
+                new(position, "role", _tokens.Accept("default") ? [] : [grammar.Options.ParseValue()], IsLocal: false) };
         }
 
         string name = grammar.Sessions.ParseVariable();

@@ -169,7 +169,7 @@ internal sealed class SessionParser(Grammar grammar)
         if (_tokens.Accept("transaction"))
         {
             return _tokens.Accept("snapshot")
-                ? throw SqlException.NotSupported("SET TRANSACTION SNAPSHOT", position)
+                ? new SetSnapshot(position, _tokens.String())
                 : new SetTransaction(position, ParseModes(), OfSession: false);
         }
 

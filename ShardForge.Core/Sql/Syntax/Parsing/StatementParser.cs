@@ -199,11 +199,14 @@ internal sealed class StatementParser(Grammar grammar)
         if (_tokens.Accept("column"))
         {
             kind = ObjectKind.Column;
+            string? database = _tokens.Peek().Is(".") && _tokens.Peek(3).Is(".") && _tokens.Peek(5).Is(".") ? _tokens.Name() : null;
+            if (database is not null)
+                _tokens.Take();
             ObjectName path = _tokens.ObjectName();
             column = path.Name;
             name = path.Schema is null
                 ? throw new SqlException(SqlState.SyntaxError, "column name must be qualified", path.Position)
-                : new ObjectName(path.Position, path.Catalog, path.Schema);
+                : new ObjectName(path.Position, path.Catalog, path.Schema) { Catalog = database };
         }
         else if (_tokens.IsAny("trigger", "policy"))
         {

@@ -3,9 +3,14 @@ namespace ShardForge.Sql.Syntax.Tree;
 /// <summary>ALTER DATABASE with options. RENAME TO and OWNER TO are the options <c>rename</c> and <c>owner</c>.</summary>
 internal sealed record AlterDatabase(int Position, string Name, IReadOnlyList<OptionItem> Options) : Statement(Position);
 
-/// <summary>SET or RESET in ALTER ROLE or ALTER DATABASE. A null <paramref name="Role"/> or <paramref name="Database"/> means all.</summary>
-/// <remarks>A null <paramref name="Setting"/> is RESET ALL, and one without values is RESET unless it <see cref="IsFromCurrent"/>.</remarks>
-internal sealed record AlterSettings(int Position, bool IsOfRole, string? Role, string? Database, SetVariable? Setting) : Statement(Position)
+/// <summary>
+/// SET or RESET in ALTER ROLE or ALTER DATABASE. A null <paramref name="Role"/> or <paramref name="Database"/> means all.
+/// </summary>
+/// <remarks>
+/// A null <paramref name="Setting"/> is RESET ALL, and one without values is RESET unless it <see cref="IsFromCurrent"/>.
+/// </remarks>
+internal sealed record AlterSettings(int Position, bool IsOfRole, string? Role, string? Database, SetVariable? Setting)
+    : Statement(Position)
 {
     public bool IsFromCurrent { get; init; }
 }

@@ -36,6 +36,9 @@ internal sealed record RollbackToSavepoint(int Position, string Name) : Statemen
 /// </summary>
 internal sealed record SetTransaction(int Position, TransactionModes Modes, bool OfSession) : Statement(Position);
 
+/// <summary>SET TRANSACTION SNAPSHOT, with a result of <c>pg_export_snapshot</c>.</summary>
+internal sealed record SetSnapshot(int Position, string Id) : Statement(Position);
+
 /// <summary>SET CONSTRAINTS. Empty <paramref name="Names"/> means ALL.</summary>
 internal sealed record SetConstraints(int Position, IReadOnlyList<ObjectName> Names, bool AreDeferred) : Statement(Position);
 

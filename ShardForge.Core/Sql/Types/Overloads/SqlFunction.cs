@@ -77,6 +77,9 @@ internal sealed class SqlFunction
     /// <summary>Whether the last parameter may be repeated.</summary>
     public bool IsVariadic { get; init; }
 
+    /// <summary>Whether this is a routine whose last argument is the array of a variadic parameter.</summary>
+    public bool EndsWithVariadicArray { get; init; }
+
     /// <summary>The number of trailing parameters that may be omitted.</summary>
     public int OptionalCount { get; init; }
 

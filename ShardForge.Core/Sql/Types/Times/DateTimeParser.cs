@@ -118,7 +118,8 @@ internal ref struct DateTimeParser
         int pieces = 0;
         while (true)
         {
-            _rest = _rest.TrimStart(" \t\n\r\f\v,");
+            // Punctuation that is no part of a field separates fields, as in '(now())'.
+            _rest = _rest.TrimStart(" \t\n\r\f\v,()[]{}<>\"'`~!@#$%^&*=|\\;?");
             if (_rest.IsEmpty)
                 break;
             pieces++;

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
@@ -44,10 +43,11 @@ internal static class AdvisoryRows
         ClientTransaction reading = await client.BeginTransactionAsync(options: null, cancellationToken).ConfigureAwait(false);
         try
         {
-            foreach (TableStorage table in client.Context.Features.AreKnown(FeatureLevels.Locks) ? [s_locks, s_ofDatabases] : new[] { s_locks })
+            RowSnapshot snapshot = new(client.Context.Reads, reading.Start, OwnWrites.None);
+            foreach (TableStorage table in (TableStorage[])[s_locks, s_ofDatabases])
             {
-                await foreach ((byte[] stored, byte[] value) in client.Context.Reads.ScanAsync(SystemTables.RangeOf(table.Table.Id, table.Table.Id),
-                    reading.Start, OwnWrites.None, new ScanOptions(), cancellationToken).ConfigureAwait(false))
+                PlacedRange range = SystemTables.RangeOf(table.Table.Id, table.Table.Id);
+                await foreach ((byte[] stored, byte[] value) in snapshot.ScanAsync(range, cancellationToken).ConfigureAwait(false))
                 {
                     if (table == s_locks && stored.Length > s_keyBytesMax)
                         continue;
