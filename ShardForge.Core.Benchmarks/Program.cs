@@ -33,6 +33,8 @@ if (args is ["backup", .. string[] backupArgs])
     return await BackupBenchmark.RunAsync(backupArgs);
 if (args is ["bulk", .. string[] bulkArgs])
     return await BulkBenchmark.RunAsync(bulkArgs);
+if (args is ["search", .. string[] searchArgs])
+    return await SearchBenchmark.RunAsync(searchArgs);
 if (args is ["schema", .. string[] schemaArgs])
     return await SchemaBenchmark.RunAsync(schemaArgs);
 if (args is ["oltp", .. string[] oltpArgs])

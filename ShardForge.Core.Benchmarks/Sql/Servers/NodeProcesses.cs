@@ -39,6 +39,9 @@ internal sealed class NodeProcesses : SqlServers
 
     public override IReadOnlyList<int> Ports => _ports[.._count];
 
+    /// <summary>The most memory that any node has had resident.</summary>
+    public long PeakBytes => _nodes.Max(static node => node.PeakWorkingSet64);
+
     protected override IEnumerable<int> ProcessIds => _nodes.Select(static node => node.Id);
 
     /// <param name="count">The number of nodes.</param>

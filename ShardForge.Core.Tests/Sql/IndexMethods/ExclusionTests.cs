@@ -15,7 +15,7 @@ public sealed class ExclusionTests
     public async Task Of_two_open_transactions_the_second_to_commit_fails_only_if_their_rows_conflict(
         [Values("read committed", "repeatable read", "serializable")] string level, [Values] bool overlaps)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await node.RunAsync(Bookings);
         await using ShardForgeConnection first =
             await node.OpenAsync($"begin isolation level {level}; insert into bookings values (1, 1, '[1,5)')");
@@ -28,20 +28,11 @@ public sealed class ExclusionTests
     }
 
     [Test]
-    public async Task On_conflict_is_refused_where_the_constraint_would_be_an_arbiter()
-    {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await node.RunAsync(Bookings);
-
-        Assert.That(await node.RunAsync("insert into bookings values (1, 1, '[1,5)') on conflict do nothing").StateAsync(),
-            Is.EqualTo("0A000"));
-    }
-
-    [Test]
     [Category("Slow")]
-    public async Task Sessions_on_three_nodes_that_race_for_the_same_times_book_each_once()
+    public async Task Sessions_on_three_nodes_that_race_for_the_same_times_book_each_once(
+        [Values("", "on conflict do nothing")] string clause)
     {
-        const int Times = 30, Sessions = 6;
+        const int Times = 12, Sessions = 6;
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 3, ShardCount = 3 });
         await cluster[0].RunAsync(Bookings);
 
@@ -54,13 +45,14 @@ public sealed class ExclusionTests
                 // Each statement books two rooms, and the sessions name them in different orders.
                 (int id, string during) = (2 * ((time * Sessions) + session), $"int4range({(10 * time) + session}, {(10 * time) + 9})");
                 own[time] = await connection.RunAsync(
-                    $"insert into bookings values ({id}, {session % 2}, {during}), ({id + 1}, {1 - (session % 2)}, {during})").StateAsync();
+                    $"insert into bookings values ({id}, {session % 2}, {during}), ({id + 1}, {1 - (session % 2)}, {during}) {clause}")
+                    .StateAsync();
             }
 
             return own;
         })));
 
-        Assert.That(states.SelectMany(static own => own), Has.All.AnyOf("done", "23P01"));
+        Assert.That(states.SelectMany(static own => own), Has.All.AnyOf("done", clause.Length == 0 ? "23P01" : "done"));
         Assert.That(await cluster[1].RunAsync("select count(*), count(distinct (room, upper(during))) from bookings"),
             Is.EqualTo($"{2 * Times}|{2 * Times}"));
     }

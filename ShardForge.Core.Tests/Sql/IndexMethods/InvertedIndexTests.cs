@@ -1,9 +1,12 @@
 using ShardForge.Admin;
+using ShardForge.Metadata;
 using ShardForge.Sql;
 using ShardForge.Storage;
+using ShardForge.Testing;
 using ShardForge.Tests.Sql.Definitions;
 using ShardForge.Tests.Sql.Execution;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.IndexMethods;
 
@@ -12,9 +15,11 @@ public sealed class InvertedIndexTests
 {
     private const string Posts = """
         create extension pg_trgm; create table posts (id int primary key, tags int[], title text, views int);
-        insert into posts select i, array[i % 100, 100 + i % 7], 'post ' || md5(i::text), 0 from generate_series(1, 2000) i;
-        create index by_tags on posts using gin (tags); create index by_title on posts using gin (title gin_trgm_ops)
+        insert into posts select i, array[i % 100, 100 + i % 7], 'post ' || left(md5(i::text), 6), 0 from generate_series(1, 2000) i;
+        create index by_tags on posts using gin (tags)
         """;
+
+    private const string PostsWithTrigrams = Posts + "; create index by_title on posts using gin (title gin_trgm_ops)";
 
     [TestCase("Methods.txt")]
     [TestCase("Exclusions.txt")]
@@ -29,7 +34,7 @@ public sealed class InvertedIndexTests
             return;
         }
 
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         GoldenCases.Check(file, statement => SqlAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
     }
@@ -37,8 +42,8 @@ public sealed class InvertedIndexTests
     [Test]
     public async Task The_planner_uses_the_index_with_parameters_in_joins_and_in_changes()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection connection = await node.OpenAsync(Posts);
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeConnection connection = await node.OpenAsync(PostsWithTrigrams);
         await connection.RunAsync("prepare p (text) as select count(*) from posts where title ilike '%' || $1 || '%'");
 
         foreach (string statement in (string[])
@@ -57,10 +62,37 @@ public sealed class InvertedIndexTests
     }
 
     [Test]
+    public async Task Each_shard_fetches_only_the_rows_that_can_be_among_the_best_ranked([Values(1, 3)] int nodes)
+    {
+        await using ShardForgeTestCluster cluster =
+            await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, ShardCount = 3, ReplicationFactor = 1 });
+        await using ShardForgeConnection connection = await cluster[0].OpenAsync("""
+            create table pages (id int primary key, body text);
+            insert into pages select i, repeat('cats and ', 1 + i % 7) || repeat('cat ', 9 * (i / 2999)) from generate_series(1, 3000) i;
+            create index by_words on pages using gin (to_tsvector('english', body))
+            """);
+
+        foreach (string search in (string[])
+        [
+            "select id, ts_rank(to_tsvector('english', body), to_tsquery('cat')) as rank from pages "
+                + "where to_tsvector('english', body) @@ to_tsquery('cat') order by rank desc limit 2",
+            "select id from pages, websearch_to_tsquery('english', 'cats -dogs') q where to_tsvector('english', body) @@ q "
+                + "order by ts_rank_cd(to_tsvector('english', body), q) desc limit 2",
+        ])
+        {
+            Assert.That(await connection.RunAsync($"select id from ({search}) s order by id"), Is.EqualTo("2999 3000"));
+        }
+
+        const string Usage = "from pg_stat_user_indexes where indexrelname = 'by_words'";
+        await SqlCalls.UntilAsync(async () => await connection.RunAsync($"select idx_scan {Usage}") == "2", "the statistics");
+        Assert.That(await connection.RunAsync($"select count(*) {Usage} and idx_tup_read between 4 and 200"), Is.EqualTo("1"));
+    }
+
+    [Test]
     public async Task An_update_writes_only_the_entries_that_change()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection connection = await node.OpenAsync(Posts);
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeConnection connection = await node.OpenAsync(PostsWithTrigrams);
 
         Assert.That(await CountWritesAsync("views = 1, title = upper(title), tags = array[tags[2], tags[1]]"), Is.EqualTo(1));
         Assert.That(await CountWritesAsync("tags[1] = 77"), Is.EqualTo(3));
@@ -80,7 +112,7 @@ public sealed class InvertedIndexTests
     [TestCase("update posts set tags = '{6, 106}' where id = 1999", "done")]
     public async Task A_serializable_commit_fails_only_if_the_search_would_find_other_rows(string change, string outcome)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await node.RunAsync(Posts);
         await using ShardForgeConnection searcher = await node.OpenAsync("""
             begin isolation level serializable; select count(*) from posts where tags @> '{5, 105}'; update posts set views = 1 where id = 1
@@ -94,7 +126,7 @@ public sealed class InvertedIndexTests
     [Test]
     public async Task A_transaction_finds_its_rows_in_an_index_that_it_has_created_and_after_a_savepoint()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await using ShardForgeConnection connection = await node.OpenAsync(Posts);
         const string Count = "select count(*) from posts where tags @> '{5}'";
 
@@ -106,10 +138,41 @@ public sealed class InvertedIndexTests
         Assert.That((await node.Admin.CheckAsync()).Problems, Is.Empty);
     }
 
+    [TestCase("create index on t using gin (a)")]
+    [TestCase("create table u (r int4range, exclude using gist (r with &&))")]
+    public async Task An_index_that_older_nodes_would_not_maintain_is_refused_during_an_upgrade(string statement)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await node.RunAsync("create table t (a int[])");
+        Func<int> older = static () => FeatureLevels.Namespaces;
+        node.Node.Transactions.Features = new ClusterFeatures(older, older, static (_, _) => new(false));
+
+        Assert.That(await node.RunAsync(statement).StateAsync(), Is.EqualTo("0A000"));
+    }
+
+    [Test]
+    [Category("Slow")]
+    public async Task Searches_see_all_or_none_of_a_transaction_whose_entries_are_staged()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await node.RunAsync(PostsWithTrigrams);
+        const string Count = "select count(*) from posts where title like '%staged%' and tags @> '{3}'";
+        await using ShardForgeConnection writer = await node.OpenAsync(
+            "begin; insert into posts select i, array[i % 10], 'staged ' || md5(i::text) from generate_series(5001, 8000) i");
+        Assert.That(writer.Session.Transaction.Store!.Transaction.Writes.Staged, Is.Not.Null);
+
+        Assert.That((await writer.RunAsync(Count), await node.RunAsync(Count)), Is.EqualTo(("300", "0")));
+        Task committing = writer.RunAsync("commit");
+        while (!committing.IsCompleted)
+            Assert.That(await node.RunAsync(Count), Is.AnyOf("0", "300"));
+        await committing;
+        Assert.That(await node.RunAsync(Count), Is.EqualTo("300"));
+    }
+
     [Test]
     public async Task The_consistency_check_finds_a_missing_and_a_stray_entry()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await using ShardForgeConnection connection = await node.OpenAsync(Posts);
         await connection.RunAsync("begin; update posts set tags[1] = 77 where id = 1");
         ShardForge.Sql.Rows.Transactions.TransactionStore store = connection.Session.Transaction.Store!;

@@ -6,13 +6,14 @@ internal sealed class SearchGenerator(int seed)
 {
     public const string Table = """
         create extension pg_trgm; create extension btree_gin;
-        create table t (id int primary key, n int, tags text[], doc jsonb, name text, span numrange, days int8range, ip inet)
+        create table t (id int primary key, n int, tags text[], doc jsonb, name text, span numrange, days int8range, ip inet,
+            words tsvector)
         """;
 
     public static readonly string[] Indexes =
     [
         "gin (tags, n)", "gin (doc)", "gin ((doc -> 'a') jsonb_path_ops)", "gin (name gin_trgm_ops)", "gist (span)", "spgist (days)",
-        "gist (ip inet_ops) where n > 2",
+        "gist (ip inet_ops) where n > 2", "gin (words)", "gist (to_tsvector('simple', name))",
     ];
 
     private static readonly string[] s_words = ["a", "b", "ab", "abc", "Abd", "bcd", "cab", "éa", "Éab", "x1", "abcab", new('w', 130)];
@@ -25,7 +26,7 @@ internal sealed class SearchGenerator(int seed)
     public int Next(int count) => _random.Next(count);
 
     public string Row(int id) => $"({id}, {Next(10)}, {OrNull(Tags())}, {OrNull($"'{Json(depth: 2)}'")}, {OrNull($"'{Name()}'")}, "
-        + $"{OrNull(Span("numrange"))}, {OrNull(Span("int8range"))}, {OrNull(Network())})";
+        + $"{OrNull(Span("numrange"))}, {OrNull(Span("int8range"))}, {OrNull(Network())}, {OrNull(Vector())})";
 
     public string Change(int rows) => Next(7) switch
     {
@@ -33,7 +34,7 @@ internal sealed class SearchGenerator(int seed)
         1 => $"update t set tags = {Tags()}, name = name || ' {Word()}' where id % 41 = {Next(41)}",
         2 => $"update t set doc = '{Json(depth: 2)}', n = {Next(10)} where id % 7 = {Next(7)} and {Condition()}",
         3 => $"update t set id = id + {rows} where id = {Next(rows)} and not exists (select from t u where u.id = t.id + {rows})",
-        4 => $"update t set span = {Span("numrange")}, ip = {Network()} where id = {Next(rows)}",
+        4 => $"update t set span = {Span("numrange")}, ip = {Network()}, words = {Vector()} where id = {Next(rows)}",
         _ => $"insert into t values {Row(Next(rows))}, {Row(Next(rows))} on conflict do nothing",
     };
 
@@ -44,7 +45,9 @@ internal sealed class SearchGenerator(int seed)
         _ => Simple(),
     };
 
-    private string Simple() => Next(17) switch
+    public string Rank() => $"{Pick("ts_rank", "ts_rank_cd")}(words, '{Query(depth: 1)}', {Pick("0", "0", "32", "2")})";
+
+    private string Simple() => Next(21) switch
     {
         0 or 1 => $"tags {Pick("@>", "&&", "<@", "=")} {Tags()}",
         2 => $"(tags && {Tags()} and n {Pick("=", "between 3 and")} {Next(10)})",
@@ -59,8 +62,19 @@ internal sealed class SearchGenerator(int seed)
         13 => $"span {Pick("&&", "@>", "<@", "-|-", "=")} {Span("numrange")}",
         14 => Next(2) == 0 ? $"days {Pick("&&", "@>", "<@", "-|-")} {Span("int8range")}" : $"{Bound()}::int8 <@ days",
         15 => $"(ip {Pick("<<", "<<=", ">>", ">>=", "&&", "=")} {Network()} and n > 2)",
+        16 or 17 or 18 => $"words @@ '{Query(depth: 2)}'",
+        19 => $"to_tsvector('simple', name) @@ to_tsquery('simple', '{Query(depth: 1)}')",
         _ => $"name ilike any (array['%{Word()}%', '{Word()} %'])",
     };
+
+    private string Query(int depth) => Next(depth == 0 ? 1 : 6) switch
+    {
+        0 or 1 => Word() + Pick("", "", "", "", ":*", ":A"),
+        2 => $"!({Query(depth - 1)})",
+        _ => $"({Query(depth - 1)} {Pick("&", "|", "<->", "<2>")} {Query(depth - 1)})",
+    };
+
+    private string Vector() => $"'{Some(8, () => Word() + Pick("", ":1", ":2,5A", ":3B", ":4"), " ")}'::tsvector";
 
     private string Predicate(string root) => Next(6) switch
     {

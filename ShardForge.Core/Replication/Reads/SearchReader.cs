@@ -27,7 +27,7 @@ internal sealed class SearchReader(ScanReads scans, IStorageEngine engine, Shard
 
     public bool TryScan(KeyRange range, IScanResult result)
     {
-        if (Locks.Staged.Length > 0 || Locks.Keys.HasAny(range))
+        if (Locks.Keys.HasAny(range) || StagedIn(range).Length > 0)
             return TryScanThroughLocks(range, result);
         _cursor ??= new MvccCursor(engine, Reach, request.ReadAt, reverse: false, Snapshot, Vacant);
         _cursor.Seek(range.Start.Span);
@@ -57,11 +57,13 @@ internal sealed class SearchReader(ScanReads scans, IStorageEngine engine, Shard
 
     public void Dispose() => _cursor?.Dispose();
 
+    private StagedTransaction[] StagedIn(KeyRange range) => Array.FindAll(Locks.Staged, each => each.Overlaps(range));
+
     private bool TryScanThroughLocks(KeyRange range, IScanResult result)
     {
         ScanRequest part = request with { Range = range, Program = new Feed(result), EntriesMax = int.MaxValue, BytesMax = int.MaxValue };
         using MvccCursor versions = new(engine, range, request.ReadAt, reverse: false, Snapshot, Vacant);
-        using LockCursor locks = new(engine, Locks.Keys, range, reverse: false, request.ReadAt, Snapshot, Locks.Staged);
+        using LockCursor locks = new(engine, Locks.Keys, range, reverse: false, request.ReadAt, Snapshot, StagedIn(range));
         if (scans.MergeLocks(shape, new ScanPage(part), versions, locks, part) || result.IsFull)
             return true;
         Blocker = (locks.Key, locks.Lock!.WithoutValue());

@@ -16,7 +16,7 @@ internal static class TuningSettings
         max_parallel_workers=8 max_parallel_workers_per_gather=2 max_parallel_maintenance_workers=2 parallel_setup_cost=1000
         parallel_tuple_cost=0.1 min_parallel_table_scan_size=8MB min_parallel_index_scan_size=512kB
         parallel_leader_participation=on default_toast_compression=pglz max_stack_depth=2MB
-        maintenance_work_mem=64MB temp_buffers=8MB vacuum_cost_delay=0 gin_pending_list_limit=4MB
+        maintenance_work_mem=64MB temp_buffers=8MB vacuum_cost_delay=0 gin_pending_list_limit=4MB gin_fuzzy_search_limit=0
         tcp_keepalives_count=0 tcp_keepalives_idle=0 tcp_keepalives_interval=0 tcp_user_timeout=0 client_connection_check_interval=0
         log_statement=none log_min_messages=warning log_min_error_statement=error log_duration=off
         default_transaction_deferrable=off transaction_deferrable=off

@@ -1,9 +1,11 @@
 using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Changes;
 
@@ -25,27 +27,59 @@ internal static class ExclusionChecks
         if (due.Length == 0)
             return;
 
-        // All commits lock in key order, so they cannot deadlock on guards.
-        SortedDictionary<byte[], KeyEvent> guards = new(ByteOrder.Instance);
-        foreach ((KeyEvent each, ExclusionRule rule) in isFinal ? due : [])
-        {
-            if (run.Transaction.Rows.LocksRowsOf(each.Table) && rule.GuardKeyOf(each.Row) is { } guard)
-                guards[guard] = each;
-        }
-
-        foreach ((byte[] guard, KeyEvent each) in guards)
-        {
-            KeyToLock key = new(each.Table, new RowLockItem(guard, RowLockLevel.Writer, RowLockKeep.Always), LockWait.Wait);
-            await run.Transaction.Rows.LockAsync([key], Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, run.Cancellation)
-                .ConfigureAwait(false);
-            run.Transaction.Write(guard, value: null);
-        }
-
+        if (isFinal)
+            await LockAsync(due.Select(static each => (each.Event.Table, each.Rule.GuardKeyOf(each.Event.Row))), run).ConfigureAwait(false);
         StoreView latest = await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false);
         foreach ((KeyEvent each, ExclusionRule rule) in due)
         {
             await run.YieldIfDue();
             await rule.CheckAsync(latest, each.Table.Storage.KeyOf(each.Row), run.Context, run.Cancellation).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>
+    /// For ON CONFLICT DO NOTHING, returns the test whether a row of a batch conflicts, or null if no exclusion constraint is an arbiter.
+    /// The guards are locked now, so that no row that passes can fail at the commit.
+    /// </summary>
+    public static async ValueTask<Func<SqlValue[], ValueTask<bool>>?> BeginArbitersAsync(
+        Table table, ConflictAction action, List<NewRow> rows, StatementRun run)
+    {
+        if (!table.Indexes.Any(static index => index.IsExclusion))
+            return null;
+        ExclusionRule[] rules =
+            [.. table.Indexes.Where(index => index.IsExclusion && action.IsArbiter(index))
+                .Select(index => new ExclusionRule(table, index))];
+        await LockAsync(rules.SelectMany(_ => rows, (rule, row) => (table, rule.GuardKeyOf(row.Values))), run).ConfigureAwait(false);
+        StoreView latest = await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false);
+        return async row =>
+        {
+            foreach (ExclusionRule rule in rules)
+            {
+                if (await rule.FindConflictAsync(latest, key: null, row, run.Cancellation).ConfigureAwait(false) is not { } other)
+                    continue;
+
+                // As for a unique key, a transaction with one snapshot must not rely on a row that it cannot see.
+                if (!run.Transaction.Snapshot.IsZero
+                    && await run.View.Thaw().GetManyAsync([table.Storage.KeyOf(other)], run.Cancellation).ConfigureAwait(false) is [null])
+                    throw RowVersions.Conflict();
+                return true;
+            }
+
+            return false;
+        };
+    }
+
+    // The guards are locked in key order, so that two commits cannot deadlock.
+    private static async ValueTask LockAsync(IEnumerable<(Table Table, byte[]? Guard)> guards, StatementRun run)
+    {
+        foreach ((Table table, byte[]? guard) in guards
+            .Where(each => each.Guard is not null && run.Transaction.Rows.LocksRowsOf(each.Table))
+            .DistinctBy(static each => each.Guard!, ByteOrder.Instance).OrderBy(static each => each.Guard!, ByteOrder.Instance))
+        {
+            KeyToLock key = new(table, new RowLockItem(guard!, RowLockLevel.Writer, RowLockKeep.Always), LockWait.Wait);
+            await run.Transaction.Rows.LockAsync([key], Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, run.Cancellation)
+                .ConfigureAwait(false);
+            run.Transaction.Write(guard!, value: null);
         }
     }
 }

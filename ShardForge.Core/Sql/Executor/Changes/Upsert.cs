@@ -38,6 +38,9 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     // The arbiter key for which the current row has waited last. If it is a duplicate, the keys before it are not checked again.
     private byte[]? _awaited;
 
+    // Tests a row of the batch against the exclusion constraints that are arbiters, if there are any.
+    private Func<SqlValue[], ValueTask<bool>>? _isExcluded;
+
     private UniqueKeys Keys => _writer.Keys;
 
     private TransactionRowLocks Locks => run.Transaction.Transaction.Rows;
@@ -50,6 +53,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
         List<SqlValue[]> written = new(rows.Count);
         if (Writes.Staged is { } staged && staged != _stagedBefore)
             _touchedAfter ??= staged.LastSequence;
+        _isExcluded = await ExclusionChecks.BeginArbitersAsync(table, action, rows, run).ConfigureAwait(false);
         for (int next = 0; next < rows.Count;)
         {
             await TryLockAsync(rows[next..]).ConfigureAwait(false);
@@ -101,6 +105,8 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     private async ValueTask<KeyToLock?> TryWriteAsync(NewRow row, List<SqlValue[]> written)
     {
         run.InsertedRow = row.StatementRow;
+        if (_isExcluded is not null && await _isExcluded(row.Values).ConfigureAwait(false))
+            return null;
         if (Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes) is { } conflict
             && (action.Indexes is not null || UniqueKeys.IsSame(conflict.Key, _awaited) || AreKnownBefore(conflict, row)))
         {

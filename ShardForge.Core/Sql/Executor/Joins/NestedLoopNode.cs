@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Joins;
@@ -35,10 +36,12 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
         JoinAsync(left.ReadAsync(run, seed), isInAnyOrder: false, run);
 
-    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) => RunsOnce
+    // A search of an inverted index ranks in the shards also if its query comes from the outer row: "from t, to_tsquery($1) q".
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        RunsOnce || (right is InvertedScanNode && stage is TopNStage && !isOuter && Matched == MatchedRows.All)
         ? left.ReadAsync(run, seed).SelectMany(static rows => rows).SelectMany((row, index) =>
         {
-            Invariant.Check(index == 0 && !isOuter);
+            Invariant.Check((index == 0 || !RunsOnce) && !isOuter);
             return right.ReadThroughAsync(stage, run, row);
         })
         : stage.ApplyAsync(JoinAsync(left.ReadInAnyOrderAsync(run, seed), isInAnyOrder: true, run), run);

@@ -10,6 +10,13 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Pushdown;
 
+/// <summary>The result of a page of a <see cref="PushdownProgram"/>.</summary>
+internal interface IRankedResult : IScanResult
+{
+    /// <inheritdoc cref="RowSink.Rejects"/>
+    bool Rejects(SqlValue firstKey);
+}
+
 /// <summary>A pushed-down scan: the decoding, filtering and reduction that run on the shard leaders, next to the data.</summary>
 /// <remarks><code>
 /// entry ─► RowDecoder ─► filter ─► any pass-through stages ─► CollectStage, TopNStage or PartialAggregateStage ─► rows
@@ -108,7 +115,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
 
     private sealed record Traveller(byte[]? Bytes, RowStage? Stage);
 
-    internal sealed class Page(PushdownProgram program, RowSink? sink = null) : IScanResult
+    internal sealed class Page(PushdownProgram program, RowSink? sink = null) : IRankedResult
     {
         private readonly RowSink _sink = sink ?? (program.Stage ?? CollectStage.Instance).Begin(program.Run);
         private readonly SqlValue[] _row = [.. program.Seed];
@@ -116,6 +123,8 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         private readonly StatementRun _run = program.Run;
         private readonly CancellationToken _cancellation = program.Run.Cancellation;
         private readonly bool _givesEntries = program.Stage is null;
+
+        public PushdownProgram Program { get; } = program;
 
         /// <summary>The number of entries that were read into the page on this node.</summary>
         public int Count { get; private set; }
@@ -155,10 +164,12 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         private static SqlValue[] EntryOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
             [SqlValue.From(key.ToArray()), SqlValue.From(value.ToArray())];
 
+        public bool Rejects(SqlValue firstKey) => _sink.Rejects(firstKey);
+
         public void NoteRest(ReadOnlyMemory<byte>? lowestKey) => Rest = lowestKey;
     }
 
-    private sealed class GuestPage : IScanResult
+    private sealed class GuestPage : IRankedResult
     {
         // Ends a page well before the requester's timeout, however slow the expressions are.
         private static readonly TimeSpan s_timeMax = TimeSpan.FromMilliseconds(200);
@@ -187,6 +198,8 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
                 _hasFailed = true;
             }
         }
+
+        public bool Rejects(SqlValue firstKey) => _page.Rejects(firstKey);
 
         public byte[]? TryEncode()
         {

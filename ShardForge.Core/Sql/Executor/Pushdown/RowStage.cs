@@ -101,6 +101,9 @@ internal abstract class RowSink
     /// <summary>Processes a row. The caller reuses <paramref name="row"/>, so a sink must copy whatever it keeps.</summary>
     public abstract void Add(SqlValue[] row);
 
+    /// <summary>Whether a top-N sink would certainly drop the next row if its first sort key had this value.</summary>
+    public virtual bool Rejects(SqlValue firstKey) => false;
+
     public abstract List<SqlValue[]> Finish();
 }
 

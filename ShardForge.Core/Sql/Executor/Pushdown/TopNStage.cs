@@ -50,6 +50,9 @@ internal sealed record TopNStage(IReadOnlyList<SortKey> Keys, int Count) : RowSt
                 Best.Enqueue(kept, kept);
         }
 
+        public override bool Rejects(SqlValue firstKey) =>
+            Best.Count == count && keys[0].Compare(firstKey, Best.Peek().Key[0]) >= (keys.Length == 1 ? 0 : 1);
+
         public override List<SqlValue[]> Finish() =>
             [.. Best.UnorderedItems.OrderBy(static item => item.Element.Number).Select(static item => item.Element.Row)];
 

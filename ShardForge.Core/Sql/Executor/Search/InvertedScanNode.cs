@@ -64,12 +64,12 @@ internal sealed class InvertedScanNode(
         if (stage is TopNStage top)
             stage = top with { Keys = [.. top.Keys.Select(key => key with { Value = Fold(key.Value, run, seed) })] };
         if (!stage.Reduces || Order.Count > 0 || fallback.KeySlot >= 0 || !PureExpressions.AreStable(search.Filter)
-            || TryPushDown(search, Decoder, stage, run, seed) is not { } pages)
+            || TryPushDown(search, Decoder, stage, run, seed, out RankedKeys? ranked) is not { } pages)
         {
             return stage.ApplyAsync(ReadAsync(search, run, seed), run);
         }
 
-        return FinishAsync(pages, run);
+        return FinishAsync(pages, ranked, run, seed);
     }
 
     /// <summary>Evaluates the arguments. Returns null if the index cannot help with them.</summary>
@@ -94,7 +94,11 @@ internal sealed class InvertedScanNode(
         run.Tally?.Of(_scanned).Scans += 1;
         run.Work += CostModel.ScanOfAllShards * (1 + query.Size);
         BoundExpression[] filter = Array.ConvertAll(conditions, each => Fold(each.Condition, run, seed));
-        return new Prepared(query, filter, [.. filter.Where((_, i) => !parts[i].IsExact)]);
+        return new Prepared(query, filter, [.. filter.Where((_, i) => !parts[i].IsExact)])
+        {
+            Text = conditions.Where((_, i) => !parts[i].IsAll).Select(static each => each.Term).OfType<OperatorTerm>()
+                .FirstOrDefault(static term => term.Column.Tokenizer is LexemeTokenizer),
+        };
     }
 
     // A scalar has one token, so the two bounds of a BETWEEN are one range of tokens.
@@ -132,8 +136,9 @@ internal sealed class InvertedScanNode(
     }
 
     private IAsyncEnumerable<IScanResult>? TryPushDown(
-        Prepared search, RowDecoder decoder, RowStage? stage, StatementRun run, SqlValue[] seed)
+        Prepared search, RowDecoder decoder, RowStage? stage, StatementRun run, SqlValue[] seed, out RankedKeys? ranked)
     {
+        ranked = null;
         KeyRange rows = KeyRange.Prefix(_layout.RowHead);
         if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || search.Query.IsNone || run.Store is not StoreView view
             || !view.CanBeReadDirectly(rows) || !view.CanBeReadDirectly(KeyRange.Prefix(_layout.Head)))
@@ -141,15 +146,23 @@ internal sealed class InvertedScanNode(
             return null;
         }
 
+        BoundExpression[] recheck = search.Recheck;
+        LexemePreview? preview =
+            search.Text is { } text ? LexemePreview.TryCreate(text.Column, Fold(text.Value, run, seed), ref recheck, stage, run) : null;
+        if (preview is not null && recheck.Length == 0 && stage is TopNStage top)
+            ranked = RankedKeys.TryCreate(preview, top, decoder);
         view.Instruments.Count(FastPaths.Pushdown);
         return view.TryPushDown(rows, new SearchProgram(_layout.Head, _layout.RowHead, RowSnapshot.RangeOf(table.Storage.TablePrefix).Keys,
-            search.Query, new PushdownProgram(decoder, search.Recheck, stage, seed, run))
+            search.Query, ranked?.Program ?? new PushdownProgram(decoder, recheck, stage, seed, run))
         {
+            Preview = preview,
+            GivesKeys = ranked is not null,
             Scan = new PushdownProgram(Decoder, search.Filter, stage, seed, run),
         }, run.Cancellation);
     }
 
-    private async IAsyncEnumerable<List<SqlValue[]>> FinishAsync(IAsyncEnumerable<IScanResult> pages, StatementRun run)
+    private async IAsyncEnumerable<List<SqlValue[]>> FinishAsync(
+        IAsyncEnumerable<IScanResult> pages, RankedKeys? ranked, StatementRun run, SqlValue[] seed)
     {
         await foreach (PushdownProgram.Page page in pages.Cast<PushdownProgram.Page>().ConfigureAwait(false))
         {
@@ -158,21 +171,29 @@ internal sealed class InvertedScanNode(
             foreach (List<SqlValue[]> rows in page.Finish())
             {
                 await run.YieldIfDue(rows.Count);
-                yield return rows;
+                if (ReferenceEquals(page.Program, ranked?.Program))
+                    ranked!.Add(rows);
+                else
+                    yield return rows;
             }
         }
+
+        if (ranked is null)
+            yield break;
+        await foreach (List<SqlValue[]> rows in DecodeAsync(ranked.FetchAsync(), [], run, seed).ConfigureAwait(false))
+            yield return rows;
     }
 
     private IAsyncEnumerable<List<SqlValue[]>> ReadAsync(Prepared search, StatementRun run, SqlValue[] seed)
     {
         // The conditions keep their order, so the shards get those before the first that needs the session.
         BoundExpression[] filter = [.. search.Filter.TakeWhile(PureExpressions.IsStable)];
-        Prepared pushed = new(search.Query, filter, [.. search.Recheck.Where(filter.Contains)]);
+        Prepared pushed = search with { Filter = filter, Recheck = [.. search.Recheck.Where(filter.Contains)] };
         RowDecoder decoder = Decoder with
         {
             Stored = Array.FindAll(Decoder.Stored, stored => SlotFinder.All(pushed.Recheck).Contains(stored.Slot)),
         };
-        return OrderCheck.Apply(TryPushDown(pushed, decoder, stage: null, run, seed) is { } pages
+        return OrderCheck.Apply(TryPushDown(pushed, decoder, stage: null, run, seed, out _) is { } pages
             ? DecodeAsync(PushdownScans.InKeyOrderAsync(pages, run, _scanned), search.Filter[filter.Length..], run, seed)
             : DecodeAsync(InvertedScan.RunAsync(run.Store.Freeze() ?? run.Store, _layout, search.Query, run.Cancellation), search.Recheck,
                 run, seed), Order, run);
@@ -206,5 +227,9 @@ internal sealed class InvertedScanNode(
     }
 
     /// <summary>One execution's query, all its conditions, and those that the query does not guarantee.</summary>
-    private sealed record Prepared(TokenQuery Query, BoundExpression[] Filter, BoundExpression[] Recheck);
+    private sealed record Prepared(TokenQuery Query, BoundExpression[] Filter, BoundExpression[] Recheck)
+    {
+        /// <summary>A condition on a tsvector that only rows with a lexeme satisfy, or null.</summary>
+        public OperatorTerm? Text { get; init; }
+    }
 }

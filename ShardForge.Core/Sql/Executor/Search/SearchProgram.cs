@@ -11,7 +11,8 @@ namespace ShardForge.Sql.Executor.Search;
 
 /// <summary>A pushed-down search: each shard merges its own posting lists, and runs a program over the rows that they find.</summary>
 /// <remarks><code>
-/// search   | 128 | head of the entries | head of the rows | keys of the table | query | program (see PushdownCodec) |
+/// search   | 128 | head of entries | head of rows | reach | query | keys only 1 | has preview 1 | preview | program |
+/// preview  | lexemes | tokens | program |         for a program see PushdownCodec
 /// </code></remarks>
 /// <param name="Head">See <see cref="InvertedLayout.Head"/>.</param>
 /// <param name="RowHead">See <see cref="InvertedLayout.RowHead"/>.</param>
@@ -25,10 +26,18 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
     private const byte Mark = 128;
 
     // A reader that takes rows as they come may want only a few, so the first page is short.
-    private const int FirstPageRows = 32, PageStepsMax = 256 * 1024, BlockMin = 16;
+    private const int FirstPageRows = 32, BlockMin = 16;
+
+    // Fetching a row costs about as much as 16 steps of the _merge.
+    private const int PageStepsMax = 256 * 1024, StepsOfRow = 16;
 
     /// <summary>The program with all conditions, for a leader that sends the table's rows instead of searching.</summary>
     public PushdownProgram? Scan { get; init; }
+
+    public LexemePreview? Preview { get; init; }
+
+    /// <summary>Whether <see cref="Recheck"/> is the program of <see cref="RankedKeys"/>, so that no row is read.</summary>
+    public bool GivesKeys { get; init; }
 
     public byte[]? Encoded => field ??= Encode();
 
@@ -46,8 +55,10 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
                 return PushdownCodec.TryDecode(bytes, cancellationToken);
             (byte[] head, byte[] rowHead, KeyRange reach) = (reader.Bytes(), reader.Bytes(), reader.Range());
             TokenQuery query = TokenQuery.Read(ref reader);
+            bool givesKeys = reader.Boolean();
+            LexemePreview? preview = reader.Boolean() ? LexemePreview.Read(ref reader, cancellationToken) : null;
             return PushdownCodec.TryDecode(reader.Bytes(), cancellationToken) is PushdownProgram recheck
-                ? new SearchProgram(head, rowHead, reach, query, recheck) : null;
+                ? new SearchProgram(head, rowHead, reach, query, recheck) { Preview = preview, GivesKeys = givesKeys } : null;
         }
         catch (Exception error) when (error is InvalidDataException or SqlException)
         {
@@ -57,9 +68,7 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
 
     public IScanResult Begin() => Scan?.Begin() ?? throw new InvalidDataException("A search from another node cannot run as a scan.");
 
-    public IShardSearch BeginAt(ReadOnlySpan<byte> start) => new Page(
-        this, new PostingMerge(Query, Head, RowHead.Length, start, BlockMin, Recheck.Run.Cancellation),
-        start.Length == RowHead.Length && Recheck.Stage is null ? FirstPageRows : int.MaxValue);
+    public IShardSearch BeginAt(ReadOnlySpan<byte> start) => new Page(this, start);
 
     public IScanResult Decode(ReadOnlySpan<byte> result)
     {
@@ -71,7 +80,7 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
         return page;
     }
 
-    private byte[] Encode()
+    private byte[]? Encode()
     {
         ArrayBufferWriter<byte> bytes = new();
         ShardWriter writer = new(bytes);
@@ -80,52 +89,76 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
         writer.Bytes(RowHead);
         writer.Range(Reach);
         Query.Write(writer);
+        writer.Byte(GivesKeys ? (byte)1 : (byte)0);
+        writer.Byte(Preview is null ? (byte)0 : (byte)1);
+        if (Preview?.TryWrite(writer) == false)
+            return null;
         writer.Bytes(Sent.Encoded);
         return bytes.WrittenSpan.ToArray();
     }
 
-    private sealed class Page(SearchProgram program, PostingMerge merge, int rowsMax) : IShardSearch
+    private sealed class Page : IShardSearch
     {
-        private readonly CancellationToken _cancellation = program.Recheck.Run.Cancellation;
+        private readonly PostingMerge _merge;
+        private readonly Func<SqlValue>? _preview;
+        private readonly bool _givesKeys;
+        private readonly CancellationToken _cancellation;
+        private readonly int _rowsMax;
         private int _rows, _work;
 
-        public IScanResult Result { get; } = program.Recheck.Begin();
+        public Page(SearchProgram program, ReadOnlySpan<byte> start)
+        {
+            (Result, _cancellation) = (program.Recheck.Begin(), program.Recheck.Run.Cancellation);
+            _merge = new PostingMerge(program.Query, program.Head, program.RowHead.Length, start, BlockMin, _cancellation);
+            (_preview, _givesKeys) = (program.Preview?.Begin(_merge, Result), program.GivesKeys);
+            _rowsMax = start.Length == program.RowHead.Length && program.Recheck.Stage is null ? FirstPageRows : int.MaxValue;
+        }
+
+        public IScanResult Result { get; }
 
         public bool HasResult => _rows > 0;
 
-        public ReadOnlySpan<byte> Position => merge.RowKey;
+        public ReadOnlySpan<byte> Position => _merge.RowKey;
 
         public SearchProgress Step(IShardReader shard)
         {
             _cancellation.ThrowIfCancellationRequested();
-            switch (merge.Step())
+            switch (_merge.Step())
             {
                 case MergeOutcome.End:
                     return SearchProgress.Done;
                 case MergeOutcome.Starved:
                     return TryLoad(shard) ? SearchProgress.Running : SearchProgress.Blocked;
                 case MergeOutcome.Moved:
-                    return ++_work < PageStepsMax ? SearchProgress.Running : SearchProgress.PageFull;
+                    return GoOn(steps: 1);
             }
 
-            if (_rows >= rowsMax || (_rows > 0 && Result.IsFull))
+            SqlValue? vector = _preview?.Invoke();
+            if (vector is { IsNull: true })
+            {
+                _merge.Pass();
+                return GoOn(steps: 1);
+            }
+
+            if (_rows >= _rowsMax || (_rows > 0 && Result.IsFull))
                 return SearchProgress.PageFull;
-            if (!shard.TryGet(merge.RowKey, out byte[]? value))
+            byte[]? value = _givesKeys ? RankedKeys.Encode(vector.GetValueOrDefault(), _merge.RowKey) : null;
+            if (value is null && !shard.TryGet(_merge.RowKey, out value))
                 return SearchProgress.Blocked;
             if (value is not null)
-                Result.Add(merge.RowKey, value);
-
-            // A row costs about as much as this many steps of the merge.
-            (_rows, _work) = (_rows + 1, _work + 16);
-            merge.Pass();
-            return SearchProgress.Running;
+                Result.Add(_merge.RowKey, value);
+            _rows++;
+            _merge.Pass();
+            return GoOn(StepsOfRow);
         }
+
+        private SearchProgress GoOn(int steps) => (_work += steps) < PageStepsMax ? SearchProgress.Running : SearchProgress.PageFull;
 
         private bool TryLoad(IShardReader shard)
         {
-            foreach (PostingList list in merge.Starved)
+            foreach (PostingList list in _merge.Starved)
             {
-                if (!shard.TryScan(list.BeginBlock(merge.Row), list))
+                if (!shard.TryScan(list.BeginBlock(_merge.Row), list))
                     return false;
                 list.EndBlock();
             }

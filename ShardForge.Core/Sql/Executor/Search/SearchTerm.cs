@@ -11,8 +11,9 @@ internal abstract record SearchTerm
     public abstract TokenQuery Evaluate(SqlValue[] seed, StatementRun run);
 }
 
-/// <summary>The condition <c>column symbol argument</c> or <c>column symbol any (argument)</c>.</summary>
-internal sealed record OperatorTerm(TokenColumn Column, string Symbol, BoundExpression Argument, bool IsAny) : SearchTerm
+/// <summary>The condition <c>value symbol argument</c> or <c>value symbol any (argument)</c>, where the value is a key column.</summary>
+internal sealed record OperatorTerm(TokenColumn Column, BoundExpression Value, string Symbol, BoundExpression Argument, bool IsAny)
+    : SearchTerm
 {
     public override TokenQuery Evaluate(SqlValue[] seed, StatementRun run)
     {

@@ -16,7 +16,7 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
     {
         Table table = target.Item.Table;
         List<TableIndex>? indexes = FindIndexes();
-        if ((indexes ?? table.Indexes).FirstOrDefault(static index => index.IsDeferrable) is { } deferrable)
+        if ((indexes ?? table.Indexes).FirstOrDefault(static index => index.Timing != ConstraintTiming.Immediate) is { } deferrable)
         {
             throw new SqlException(SqlState.NotInRequiredState,
                 "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters")
@@ -27,9 +27,8 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
             };
         }
 
-        if (indexes?.Exists(static index => index.IsExclusion)
-            ?? (clause.Assignments is null && table.Indexes.Any(static index => index.IsExclusion)))
-            throw SqlException.NotSupported("ON CONFLICT with an exclusion constraint as an arbiter", clause.Position);
+        if (clause.Assignments is not null && indexes?.Exists(static index => index.IsExclusion) == true)
+            throw new SqlException(SqlState.WrongObjectType, "ON CONFLICT DO UPDATE not supported with exclusion constraints");
         if (clause.Assignments is null)
             return new ConflictAction(indexes, Excluded: null, Update: null);
         if (indexes is null)

@@ -72,7 +72,7 @@ internal sealed class InvertedPath
         !_item.IsKnownBeforeScan(argument) ? null : Match.Layout.Inverted!.Columns
             .Where(column => column.Tokenizer.Serves(symbol, column.Type, isAny ? argument.Type.Element! : argument.Type)
                 && Match.IsColumn(column.Position, value))
-            .Select(column => new OperatorTerm(column, symbol, argument, isAny)).FirstOrDefault(MayHaveTokens);
+            .Select(column => new OperatorTerm(column, value, symbol, argument, isAny)).FirstOrDefault(MayHaveTokens);
 
     private bool MayHaveTokens(OperatorTerm term)
     {

@@ -76,7 +76,8 @@ internal sealed class ExclusionRule(Table table, TableIndex index)
         }
     }
 
-    private async ValueTask<SqlValue[]?> FindConflictAsync(IRowStore store, byte[] key, SqlValue[] row, CancellationToken cancellationToken)
+    /// <summary>Returns a row that conflicts with the given one, other than that with its key.</summary>
+    public async ValueTask<SqlValue[]?> FindConflictAsync(IRowStore store, byte[]? key, SqlValue[] row, CancellationToken cancellationToken)
     {
         if (ValuesOf(row) is not { } values)
             return null;

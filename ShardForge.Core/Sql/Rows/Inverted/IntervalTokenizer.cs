@@ -13,7 +13,7 @@ namespace ShardForge.Sql.Rows.Inverted;
 /// Bounds are mapped to 64 bits in a way that keeps their order, and count as included. An interval of level 2 that overlaps
 /// [1000, 1010] starts between 1000 - 255 and 1010, so a search reads one range of tokens for each of the 17 levels.
 /// </remarks>
-internal sealed class IntervalTokenizer : Tokenizer
+internal sealed class IntervalTokenizer : IndexTokenizer
 {
     private const int LevelBits = 4, LevelMax = 64 / LevelBits;
     private const ulong Sign = 1UL << 63;

@@ -28,7 +28,7 @@ internal sealed class InvertedLayout
     private InvertedLayout(Table table, IndexLayout layout, IndexLayout primary, OperatorClass[] classes)
     {
         (_layout, _primary) = (layout, primary);
-        Columns = [.. classes.Select((each, i) => new TokenColumn(i, layout.Columns[i].Type, Tokenizer.Of(each.Tokens)))];
+        Columns = [.. classes.Select((each, i) => new TokenColumn(i, layout.Columns[i].Type, IndexTokenizer.Of(each.Tokens)))];
         Head = layout.RangeOf([]).Start.ToArray();
         RowHead = primary.RangeOf([]).Start.ToArray();
         _sources = [.. Enumerable.Range(0, table.Columns.Count).Where(ordinal => layout.Index.DependsOn(table.Columns[ordinal]))];

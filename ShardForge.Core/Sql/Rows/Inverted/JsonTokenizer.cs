@@ -17,7 +17,7 @@ namespace ShardForge.Sql.Rows.Inverted;
 /// scalar   | 'v' | FNV-1a 8 |          key   | 'k' | UTF-8 |
 /// </code></remarks>
 /// <param name="hasKeys">Whether the strings that the operator <c>?</c> finds are tokens too.</param>
-internal sealed class JsonTokenizer(bool hasKeys) : Tokenizer
+internal sealed class JsonTokenizer(bool hasKeys) : IndexTokenizer
 {
     private const ulong Root = 0xCBF2_9CE4_8422_2325, Prime = 0x100_0000_01B3;
 

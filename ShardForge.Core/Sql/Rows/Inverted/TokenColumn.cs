@@ -9,7 +9,7 @@ namespace ShardForge.Sql.Rows.Inverted;
 /// </code>
 /// The form keeps the order of the bytes. Longer tokens are cut, so a search for one also finds the others with the same start.
 /// </remarks>
-internal sealed record TokenColumn(int Position, SqlType Type, Tokenizer Tokenizer)
+internal sealed record TokenColumn(int Position, SqlType Type, IndexTokenizer Tokenizer)
 {
     public const int BytesMax = 128;
 

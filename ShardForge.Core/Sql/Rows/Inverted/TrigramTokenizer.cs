@@ -7,7 +7,7 @@ using ShardForge.Sql.Types.Patterns;
 namespace ShardForge.Sql.Rows.Inverted;
 
 /// <summary>The tokens of a text are its <see cref="Trigrams"/>, as three bytes each.</summary>
-internal sealed class TrigramTokenizer : Tokenizer
+internal sealed class TrigramTokenizer : IndexTokenizer
 {
     // Any of a pattern's trigrams may be left out, and more than these exclude hardly any more rows.
     private const int NeededMax = 32;

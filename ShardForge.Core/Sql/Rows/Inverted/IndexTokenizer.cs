@@ -7,14 +7,15 @@ namespace ShardForge.Sql.Rows.Inverted;
 
 /// <summary>The working part of an operator class: divides values into tokens, and turns conditions into queries for tokens.</summary>
 /// <remarks>The tokens of a value are stored and must never change. A NULL has none, because all indexed operators are strict.</remarks>
-internal abstract class Tokenizer
+internal abstract class IndexTokenizer
 {
-    public static Tokenizer Of(TokenScheme kind) => kind switch
+    public static IndexTokenizer Of(TokenScheme kind) => kind switch
     {
         TokenScheme.Scalar => new ScalarTokenizer(),
         TokenScheme.Array => new ArrayTokenizer(),
         TokenScheme.Jsonb or TokenScheme.JsonbPaths => new JsonTokenizer(hasKeys: kind == TokenScheme.Jsonb),
         TokenScheme.Trigrams => new TrigramTokenizer(),
+        TokenScheme.Lexemes => new LexemeTokenizer(),
         TokenScheme.Interval => new IntervalTokenizer(),
         _ => new NoTokenizer(),
     };
@@ -36,7 +37,7 @@ internal abstract class Tokenizer
     }
 
     /// <summary>For an operator class whose operators are answered from the rows.</summary>
-    private sealed class NoTokenizer : Tokenizer
+    private sealed class NoTokenizer : IndexTokenizer
     {
         public override void AddTokens(SqlValue value, TokenList tokens)
         {
@@ -50,7 +51,7 @@ internal abstract class Tokenizer
 }
 
 /// <summary>The value is its only token, as in btree_gin and btree_gist.</summary>
-internal sealed class ScalarTokenizer : Tokenizer
+internal sealed class ScalarTokenizer : IndexTokenizer
 {
     public override void AddTokens(SqlValue value, TokenList tokens) => tokens.Add(KeyOf(tokens.Column.Type, value, tokens.Scratch));
 
@@ -70,7 +71,7 @@ internal sealed class ScalarTokenizer : Tokenizer
 }
 
 /// <summary>An array's tokens are its elements. An empty array has the empty token, because every array contains it.</summary>
-internal sealed class ArrayTokenizer : Tokenizer
+internal sealed class ArrayTokenizer : IndexTokenizer
 {
     public override void AddTokens(SqlValue value, TokenList tokens)
     {
