@@ -94,6 +94,8 @@ internal sealed record Trigger(long Id, string Name, TriggerType Type) : RowRule
     public static IReadOnlyDictionary<uint, string> BuiltInFunctions { get; } = new Dictionary<uint, string>
     {
         [1_291] = "suppress_redundant_updates_trigger",
+        [3_752] = "tsvector_update_trigger",
+        [3_753] = "tsvector_update_trigger_column",
     };
 
     public override ObjectKind Kind => ObjectKind.Trigger;

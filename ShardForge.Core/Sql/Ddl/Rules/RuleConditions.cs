@@ -20,6 +20,12 @@ internal sealed class RuleConditions(DdlContext context)
     /// <summary>Checks a condition, and returns it in a form that means the same in every session and after later DDL.</summary>
     public RuleCondition Store(RuleCondition written, RelationEntry relation)
     {
+        if (Lexer.Read(written.Text, null, out _).Exists(
+            static token => token is { Kind: TokenKind.Identifier, Text: "tableoid" or "ctid" or "xmin" or "xmax" or "cmin" or "cmax" }))
+        {
+            throw SqlException.NotSupported("A system column in the condition of a trigger or policy");
+        }
+
         // In a subquery, a column that another table gains could otherwise take over an unqualified name.
         if (RuleBinder.HasSubquery(written.Text))
         {

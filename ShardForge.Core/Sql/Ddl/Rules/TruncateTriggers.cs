@@ -6,6 +6,7 @@ using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Ddl.Rules;
@@ -17,12 +18,16 @@ internal static class TruncateTriggers
         tables.Any(table => catalog.FindRules(table.Id)?.Triggers.Any(static each => each.Has(TriggerType.Truncate)) == true);
 
     /// <returns>The context for the next step, which knows what the triggers have done to the catalog.</returns>
-    public static async ValueTask<DdlContext> FireAsync(DdlContext context, IEnumerable<Table> tables, bool isAfter)
+    public static async ValueTask<DdlContext> FireAsync(DdlContext context, IReadOnlyList<Table> tables, bool isAfter)
     {
         PlanContext plan = context.CreatePlan();
         TriggerSet[] sets = [.. tables.Select(table => new TriggerPlanner(plan).Bind(table, TriggerType.Truncate)).OfType<TriggerSet>()];
+        foreach (Table table in tables)
+            plan.AddTarget(table.Id, TableLockMode.AccessExclusive);
         StatementRun run = new()
         {
+            // The triggers must not alter these tables.
+            Access = StatementPlan.OfCopy((QueryPlan)plan.PlanSingleRow(), plan),
             Parameters = [],
             Context = context.Evaluation,
             Store = context.Store,
@@ -35,7 +40,12 @@ internal static class TruncateTriggers
         };
         await using ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
         foreach (TriggerSet set in sets)
-            await (isAfter ? set.EndStatementAsync(run) : set.BeginStatementAsync(run)).ConfigureAwait(false);
+        {
+            if (isAfter)
+                await set.EndStatementAsync(run).ConfigureAwait(false);
+            else
+                await set.BeginStatementAsync(run).ConfigureAwait(false);
+        }
         await run.References.CompleteAsync(run).ConfigureAwait(false);
         context.Store.LeaveSnapshot();
         DdlContext next = await context.ReloadAsync().ConfigureAwait(false);

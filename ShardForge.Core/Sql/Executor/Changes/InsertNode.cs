@@ -176,9 +176,10 @@ internal sealed class InsertNode : PlanNode, IRowChange
         // The source may read the target table, so all of it is read before the first write. A row-by-row statement uses a frozen view
         // instead.
         IAsyncEnumerable<List<SqlValue[]>> source =
-            run.IsRowByRow ? Source.ReadAsync(run, seed) : RowBuffer.ReadAllFirstAsync(Source.ReadAsync(run, seed), run);
+            run.IsRowByRow || IsSingleRow ? Source.ReadAsync(run, seed) : RowBuffer.ReadAllFirstAsync(Source.ReadAsync(run, seed), run);
         Upsert? upsert = CreateUpsert(run);
-        bool firesEarly = Triggers?.HasBeforeRow == true || OnConflict?.Update?.Triggers?.HasBeforeRow == true;
+        bool firesEarly = OnConflict is null ? Triggers?.IsRowByRow == true
+            : Triggers?.HasBeforeRow == true || OnConflict.Update?.Triggers is { HasBeforeRow: true };
         int batchRows = run.IsRowByRow || firesEarly ? 1 : BatchRowsMax;
         await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
@@ -215,7 +216,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
                 if (Triggers?.HasBeforeRow == true)
                 {
                     if (await Triggers.BeforeRowAsync(old: null, row, run).ConfigureAwait(false) is null)
-                        return [];
+                        continue;
                     Rules.Generate(row, source, run);
                 }
 
@@ -234,6 +235,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
             failure = ExceptionDispatchInfo.Capture(error);
         }
 
+        if (rows.Count < shown.Count)
+            shown = rows.ConvertAll(static row => row.StatementRow);
         SqlValue[]? failed = run.InsertedRow;
         if (upsert is null && failure is null && Table.ForeignKeys.Count > 0 && rows is [var only] && run.Transaction.Rows.MayLockAhead)
             await LockWithParentsAsync(only.Values, run).ConfigureAwait(false);

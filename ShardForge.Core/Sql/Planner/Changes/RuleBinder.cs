@@ -16,12 +16,8 @@ internal static class RuleBinder
         Scope scope = new(outer: null);
         foreach (string name in alias.Length > 0 ? [alias] : (string[])["old", "new"])
         {
-            ScopeColumn[] columns =
-            [
-                .. relation.Columns.Select((column, i) =>
-                    new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { Original = row?.Columns[i] }),
-                .. row?.Columns.Where(static column => column.IsSystem) ?? [],
-            ];
+            ScopeColumn[] columns = [.. relation.Columns.Select((column, i) =>
+                new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { Original = row?.Columns[i] })];
             scope.Tables.Add(new ScopeTable(name, columns) { RelationOid = relation.Oid, IsOfCondition = true });
         }
 

@@ -6,6 +6,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 
@@ -26,7 +27,13 @@ internal sealed class TriggerPlanner(PlanContext plan)
         RelationEntry relation = plan.Catalog.Objects.GetRelation(table.Id);
         BoundTrigger[] triggers = [.. all.Where(each => each.Mode != TriggerMode.Disabled
                 && (operation != TriggerType.Update || each.Columns.Count == 0 || each.Columns.Select(table.IndexOfColumn).Any(IsUpdated)))
-            .Select(each => new BoundTrigger(plan.Catalog, relation, each, operation) { Condition = BindCondition(relation, each.When) })];
+            .Select(each => new BoundTrigger(plan.Catalog, relation, each, operation)
+            {
+                Condition = BindCondition(relation, each.When),
+                IsUpdated = operation == TriggerType.Update ? IsUpdated : null,
+            })];
+        foreach (BoundTrigger trigger in triggers)
+            trigger.IsSelfContained = trigger.IsBuiltIn || SelfContainedRoutines.Include(trigger.Call.Function, plan);
         if (triggers.Length == 0)
             return null;
 

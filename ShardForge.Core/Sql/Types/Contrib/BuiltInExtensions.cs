@@ -18,6 +18,7 @@ internal static class BuiltInExtensions
         OperatorClasses.BtreeGin,
         OperatorClasses.BtreeGist,
         Unaccent.Extension,
+        ExtensionFunctions.ModificationTime,
     ];
 
     private static readonly SqlType[] s_types = [.. All.SelectMany(static each => each.Types)];

@@ -24,6 +24,11 @@ internal static class ExtensionFunctions
     public static BuiltInExtension Statements { get; } =
         new("pg_stat_statements", "1.10", "track planning and execution statistics of all SQL statements executed", static _ => { });
 
+    /// <summary>The executor runs its function when a trigger fires.</summary>
+    public static BuiltInExtension ModificationTime { get; } = new("moddatetime", "1.0", "functions for tracking last modification time",
+        static table => table.Add("moddatetime() trigger", static (_, _) =>
+            throw new SqlException(SqlState.FeatureNotSupported, "trigger functions can only be called as triggers"), Volatility.Volatile));
+
     private static SqlFunction Define(string signature, FunctionBody body, Volatility volatility = Volatility.Immutable) =>
         Signature.Parse(signature, _ => body, volatility);
 

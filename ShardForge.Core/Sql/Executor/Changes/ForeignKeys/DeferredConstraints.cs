@@ -200,8 +200,10 @@ internal sealed class DeferredConstraints : IDeferredChecks
         {
             if (Refresh(group.Key.Link, group.Key.IsOfTarget, catalog, run) is not { } link)
                 continue;
-            await (group.Key.IsOfTarget ? ForeignKeyQueue.RequireNoneAsync(link, group, run) : RequireParentsAsync(link, group, run))
-                .ConfigureAwait(false);
+            if (group.Key.IsOfTarget)
+                await ForeignKeyQueue.RequireNoneAsync(link, group, run).ConfigureAwait(false);
+            else
+                await RequireParentsAsync(link, group, run).ConfigureAwait(false);
         }
     }
 

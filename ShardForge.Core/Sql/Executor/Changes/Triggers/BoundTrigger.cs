@@ -72,9 +72,15 @@ internal sealed class BoundTrigger
     public TriggerCondition? Condition { get; init; }
 
     /// <summary>Whether the trigger may read tables at the statement's snapshot. A volatile function takes its own snapshots.</summary>
-    public bool NeedsSnapshot => Call.Function.Volatility != Volatility.Volatile || Condition?.Steps.Count > 0;
+    public bool NeedsSnapshot => (Call.Function.Volatility != Volatility.Volatile && !IsSelfContained) || Condition?.Steps.Count > 0;
 
-    private bool IsBuiltIn => Definition.Function < Oids.FirstUserOid;
+    /// <summary>Whether the function reads or writes no table, so that it cannot tell whether earlier rows have been written.</summary>
+    public bool IsSelfContained { get; set; }
+
+    /// <summary>For an update, whether it assigns the column with an ordinal. Null for other operations.</summary>
+    public Func<int, bool>? IsUpdated { get; init; }
+
+    public bool IsBuiltIn => Definition.Function < Oids.FirstUserOid || Call.Function.Extension is not null;
 
     /// <summary>Returns whether the trigger fires in this session for a change.</summary>
     public ValueTask<bool> AppliesAsync(SqlValue[]? old, SqlValue[]? row, StatementRun run) =>
@@ -86,7 +92,7 @@ internal sealed class BoundTrigger
     {
         run.Cancellation.ThrowIfCancellationRequested();
         if (IsBuiltIn)
-            return new(BuiltInTriggers.Call(Call, old, row));
+            return new(BuiltInTriggers.Call(this, old, row, run.Context));
 
         // Generated columns are computed after the BEFORE triggers.
         if (row is not null && _generated.Length > 0)

@@ -22,8 +22,11 @@ internal sealed class TriggerSet(long relation, TriggerType operation, int width
     private readonly bool _keepsOld = triggers.Any(static each => each.Definition.OldTable is not null);
     private readonly bool _keepsNew = triggers.Any(static each => each.Definition.NewTable is not null);
 
-    /// <summary>Whether a BEFORE ROW or INSTEAD OF trigger may fire, which must see the changes of all earlier rows.</summary>
+    /// <summary>Whether a BEFORE ROW or INSTEAD OF trigger may fire.</summary>
     public bool HasBeforeRow => _beforeRow.Length > 0;
+
+    /// <summary>Whether a BEFORE ROW trigger may read or write tables, so that each row must be written before the next is begun.</summary>
+    public bool IsRowByRow => Array.Exists(_beforeRow, static each => !each.IsSelfContained || each.Condition?.Steps.Count > 0);
 
     public bool HasAfterRow => _afterRow.Length > 0 || _keepsOld || _keepsNew || Whole is not null;
 
