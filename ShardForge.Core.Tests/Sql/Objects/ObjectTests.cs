@@ -24,7 +24,9 @@ public sealed class ObjectTests
     [TestCase("create table if not exists public.u of pair (primary key (a))")]
     [TestCase("create table u (a int[]) partition by hash (a)")]
     [TestCase("create table u (c int) inherits (t)")]
-    [TestCase("alter index sums alter column 1 set statistics 100")]
+    [TestCase("alter table t alter column 1 set statistics 100")]
+    [TestCase("alter table t set access method columnar")]
+    [TestCase("alter index sums set tablespace fast")]
     public async Task Unsupported_PostgreSQL_syntax_is_rejected_as_not_supported(string statement)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());

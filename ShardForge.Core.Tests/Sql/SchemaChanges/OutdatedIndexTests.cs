@@ -50,13 +50,13 @@ public sealed class OutdatedIndexTests
             create index plain on t (s, (id + 1), lower(r), substring(s, 2), (j ->> 'a')) where s like 'a%';
             create index cased on t (initcap(s)); create index matched on t (id) where s ilike any (array['a%']);
             create index words on t (regexp_replace(s, '\W', '')); create index called on t (folded(s));
-            create index zoned on t ((at at time zone 'Europe/Amsterdam'));
+            create index zoned on t ((at at time zone 'Europe/Amsterdam')); create index ascii on t (lower(s collate "C"));
             alter table t alter id type numeric; create table twin (like t including indexes)
             """);
         Assert.That(await node.RunAsync(Invalid), Is.Empty);
         Table table = await ReplaceIndexesAsync(node, static index => index);
         Assert.That(table.Indexes.Where(static index => index.DataVersion is not null).Select(static index => index.Name),
-            Is.EquivalentTo(new[] { "cased", "matched", "words", "called", "zoned" }));
+            Is.EquivalentTo(new[] { "cased", "matched", "words", "called", "zoned", "ascii" }));
     }
 
     [TestCase("id int primary key, name text collate \"de-x-icu\" constraint names unique")]

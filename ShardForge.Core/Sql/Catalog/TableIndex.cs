@@ -74,6 +74,9 @@ internal sealed record TableIndex
     /// <summary>The version of ICU that computed the keys (<see cref="IndexCollations"/>), or null if they need none.</summary>
     public string? CollationVersion { get; init; }
 
+    /// <summary>The statistics target of each key column, or none if no target was ever set. Only dumps use them.</summary>
+    public IReadOnlyList<int> StatisticsTargets { get; init; } = [];
+
     /// <summary>The <see cref="Oid"/> of the index of the partitioned table to which this index is attached, or 0.</summary>
     public long Parent { get; init; }
 

@@ -10,8 +10,8 @@ internal static class MissingFeatures
 {
     private static readonly HashSet<string> s_types =
     [
-        "money", "xml", "point", "line", "lseg", "box", "path", "polygon", "circle",
-        "macaddr", "macaddr8", "pg_lsn", "cid", "regoper", "regoperator",
+        "xml", "point", "line", "lseg", "box", "path", "polygon", "circle",
+        "macaddr8", "query_int", "pg_lsn", "cid", "regoper", "regoperator",
         "int4multirange", "int8multirange", "nummultirange", "tsmultirange", "tstzmultirange", "datemultirange", "anymultirange",
         "anycompatiblenonarray", "anycompatiblerange", "anycompatiblemultirange", "cstring", "internal",
     ];
@@ -21,6 +21,7 @@ internal static class MissingFeatures
         "range_agg", "multirange", "xpath", "xpath_exists", "xmlcomment",
         "query_to_xml", "table_to_xml", "lo_create", "lo_creat", "lo_open", "lo_get", "lo_from_bytea", "lo_import", "lo_unlink",
         "crypt", "gen_salt", "encrypt", "decrypt", "pgp_sym_encrypt", "pgp_sym_decrypt", "pgp_pub_encrypt", "pgp_pub_decrypt",
+        "cash_words", "cashlarger", "cashsmaller",
         "range_intersect_agg", "aclexplode",
         "makeaclitem", "current_query", "has_parameter_privilege", "pg_column_size", "pg_column_compression",
         "pg_current_wal_lsn", "pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_wal_lsn_diff",

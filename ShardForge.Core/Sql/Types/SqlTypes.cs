@@ -133,6 +133,8 @@ internal static class SqlTypes
     };
 
     public static readonly SqlType Cidr = Of("cidr", 650, 651, TypeCategory.Network, new NetworkFormat(isNetwork: true));
+    public static readonly SqlType MacAddress = Of("macaddr", 829, 1040, TypeCategory.User, new MacAddressFormat(), length: 6);
+    public static readonly SqlType Money = Of("money", 790, 791, TypeCategory.Numeric, new MoneyFormat(), length: 8);
     public static readonly SqlType Numeric = Of("numeric", 1700, 1231, TypeCategory.Numeric, new NumericFormat());
     public static readonly SqlType RefCursor = Of("refcursor", 1790, 2201, TypeCategory.User, new TextFormat());
     public static readonly SqlType RegClass = Of(
@@ -191,7 +193,7 @@ internal static class SqlTypes
         Timestamp, TimestampTz, Interval, TimeTz, Bit, VarBit, Numeric, RegClass, RegType, Uuid, Jsonb, JsonPath, RegNamespace, RegRole,
         RegProcedure, RegCollation, Int2Vector, OidVector, NodeTree, AclItem, Xid8, Snapshot, TxidSnapshot, Tid,
         TsVector, TsQuery, RegConfig, RegDictionary,
-        Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr,
+        Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr, MacAddress, Money,
         RefCursor, Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
     ];
 

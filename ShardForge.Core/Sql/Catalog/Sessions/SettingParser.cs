@@ -65,6 +65,7 @@ internal static partial class SettingParser
         "standard_conforming_strings" or "array_nulls" or "default_with_oids" or "transform_null_equals" or "quote_all_identifiers" =>
             RequireDefault(key, ToFlag(key, value)),
         "bytea_output" => RequireDefault(key, OneOf(key, value, "hex", "escape")),
+        "default_tablespace" when value == "pg_default" => value,
         "default_table_access_method" or "default_tablespace" or "password_encryption" => RequireDefault(key, value),
         "lc_messages" when value.StartsWith("en_", StringComparison.Ordinal) => value,
         "lc_messages" or "lc_monetary" or "lc_numeric" or "lc_time" => value is "C.UTF-8" or "POSIX" ? value : RequireDefault(key, value),

@@ -16,7 +16,8 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 internal static class DdlCompletion
 {
     // The built-in types that a node below feature level 4 does not know.
-    private static readonly SqlType[] s_newTypes = [SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid];
+    private static readonly SqlType[] s_newTypes =
+        [SqlTypes.Money, SqlTypes.MacAddress, SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid];
 
     public static async ValueTask CompleteAsync(DdlContext context)
     {

@@ -41,7 +41,7 @@ internal sealed class RenameRunner(DdlContext context)
 
     private bool RunIndex(Alter alter, AlterAction action)
     {
-        if (action is not (RenameTo or SetOptions))
+        if (action is not (RenameTo or SetOptions or SetIndexStatistics))
             return false;
         if (FindIndexOwner(alter.Name) is not { } table)
             return alter.IfExists ? true : throw PlanError(alter);
@@ -56,6 +56,8 @@ internal sealed class RenameRunner(DdlContext context)
 
         TableIndex Change(TableIndex index)
         {
+            if (action is SetIndexStatistics statistics)
+                return SettingAlterations.With(index, statistics);
             if (action is not RenameTo rename)
                 return index with { Options = StorageOptions.Change(index.Options, (SetOptions)action, index.Method) };
             RequireFree(table.Schema, rename.NewName);

@@ -140,6 +140,17 @@ internal sealed class SettingAlterations(DdlContext context)
         };
     }
 
+    public static TableIndex With(TableIndex index, SetIndexStatistics set)
+    {
+        if (!int.TryParse(set.Number, CultureInfo.InvariantCulture, out int number) || number < 1 || number > index.Columns.Count)
+            throw new SqlException(SqlState.UndefinedColumn, $"column number {set.Number} of relation \"{index.Name}\" does not exist");
+        if (index.Columns[number - 1].Expression is null)
+            throw SqlException.NotSupported("A statistics target for an index column that is not an expression", set.Position);
+        int[] targets = [.. index.Columns.Select((_, i) => index.StatisticsTargets.Skip(i).FirstOrDefault(-1))];
+        targets[number - 1] = ReadTarget(set.Setting);
+        return index with { StatisticsTargets = targets };
+    }
+
     public static int ReadTarget(OptionItem setting) =>
         !int.TryParse(setting.Value, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out int target)
             ? throw new SqlException(SqlState.SyntaxError, $"syntax error at or near \"{setting.Value}\"", setting.Position)

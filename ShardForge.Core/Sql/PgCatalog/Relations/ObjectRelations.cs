@@ -89,7 +89,8 @@ internal static class ObjectRelations
             }),
             ["attislocal"] = static column => Flag(column.Relation is not { Index: null, Table.Parent: not 0 }),
             ["attinhcount"] = static column => Number(column.Relation is { Index: null, Table.Parent: not 0 } ? 1 : 0),
-            ["attstattarget"] = static column => Number(column.Column?.Settings.StatisticsTarget ?? -1),
+            ["attstattarget"] = static column => Number(column.Column?.Settings.StatisticsTarget
+                ?? column.Relation.Index?.StatisticsTargets.Skip(column.Number - 1).FirstOrDefault(-1) ?? -1),
         }.With("attcollation", static (column, context) => Number(CollationRelations.CollationOf(column.Type, context.Server!.Catalog)))
             .With("attacl", static (column, context) =>
             AccessList.ToValue(

@@ -71,8 +71,9 @@ internal sealed class RoutineBinder(PlanContext plan)
         CatalogImage catalog = plan.Catalog;
         FunctionBody body = value is not null ? Compute : (arguments, context) => RoutineCall.Compute(instance, catalog, [.. arguments], context);
 
-        // VOLATILE is only the default, so an inlined body without volatile parts is treated as STABLE.
-        bool isStable = routine.Volatility == Volatility.Volatile && value is not null && !VolatilityCheck.IsVolatile(value);
+        // VOLATILE is only the default, so an inlined body counts for what it is. PostgreSQL too lets an index use such a function.
+        Volatility volatility = routine.Volatility == Volatility.Immutable || value is null || VolatilityCheck.IsVolatile(value)
+            ? routine.Volatility : BoundRowExpression.IsImmutable(value) ? Volatility.Immutable : Volatility.Stable;
         SqlFunction function = new()
         {
             Name = routine.Name,
@@ -81,7 +82,7 @@ internal sealed class RoutineBinder(PlanContext plan)
             EndsWithVariadicArray = routine.Parameters.Any(static each => each.Mode == ParameterMode.Variadic),
             Result = instance.Result,
             IsStrict = routine.IsStrict,
-            Volatility = isStable ? Volatility.Stable : routine.Volatility,
+            Volatility = volatility,
             Bind = _ => body,
         };
         return new FunctionValue(new ResolvedFunction(function, instance.Inputs, instance.Result), inputs);

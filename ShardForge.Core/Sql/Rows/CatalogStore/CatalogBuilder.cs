@@ -271,6 +271,7 @@ internal sealed class CatalogBuilder
             IsHash = row[15].Boolean,
             Options = [.. row[16].Array.Elements.Select(static option => option.Text)],
             CollationVersion = row[SystemTables.Indexes.FindColumn("collation_version")].Reference as string,
+            StatisticsTargets = row[SystemTables.Indexes.FindColumn("statistics_targets")] is { IsNull: false } set ? Numbers(set) : [],
             DataVersion = row[17].IsNull ? null : row[17].Text,
             Marks = (IndexMarks)row[18].Integer,
             Method = row[19].IsNull ? null : row[19].Text,

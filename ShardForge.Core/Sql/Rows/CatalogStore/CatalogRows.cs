@@ -91,7 +91,8 @@ internal static class CatalogRows
         Numbers(index.PlacedBy), SqlValue.From((long)index.Timing), SqlValue.From(index.IsNullsNotDistinct),
         SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion),
         SqlValue.From((long)index.Marks), Text(index.Method), index.IsExclusion ? Texts(index.Operators) : SqlValue.Null,
-        SqlValue.From(index.Parent), Text(index.CollationVersion));
+        SqlValue.From(index.Parent), Text(index.CollationVersion),
+        index.StatisticsTargets.Count == 0 ? SqlValue.Null : Numbers(index.StatisticsTargets));
 
     private static SqlValue Numbers(IReadOnlyList<int> numbers) =>
         SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. numbers.Select(static number => SqlValue.From((long)number))]));

@@ -178,7 +178,12 @@ internal sealed class AlterParser(Grammar grammar)
     {
         _tokens.Accept("column");
         if (_tokens.Current.Kind == TokenKind.Integer)
-            throw SqlException.NotSupported("Statistics of a column of an index", _tokens.Position);
+        {
+            string number = _tokens.Take().Text;
+            _tokens.Expect("set", "statistics");
+            return new SetIndexStatistics(position, number, new OptionItem(_tokens.Position, "statistics", _grammar.Options.ParseValue()));
+        }
+
         string column = _tokens.Name();
         if (_tokens.Accept("drop"))
             return ParseDropOfColumn(position, column);

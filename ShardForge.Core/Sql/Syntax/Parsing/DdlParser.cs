@@ -33,6 +33,8 @@ internal sealed class DdlParser(Grammar grammar)
             return ParseView(position, isReplaced, persistence == TablePersistence.Temporary);
         if (persistence == TablePersistence.Permanent && _tokens.IsAny("function", "procedure"))
             return _grammar.Routines.ParseCreate(position, isReplaced);
+        if (persistence == TablePersistence.Permanent && _tokens.IsAny("language", "procedural", "trusted"))
+            return ParseLanguage(position, isReplaced);
         if (isReplaced)
             throw Unsupported("CREATE OR REPLACE");
         if (_tokens.Accept("table"))
@@ -42,6 +44,17 @@ internal sealed class DdlParser(Grammar grammar)
         if (persistence == TablePersistence.Permanent)
             return ParseOther(position);
         throw _tokens.Unexpected();
+    }
+
+    /// <summary>Parses CREATE LANGUAGE without a handler, which installs the extension of that name.</summary>
+    private CreateExtension ParseLanguage(int position, bool isReplaced)
+    {
+        _tokens.Accept("trusted");
+        _tokens.Accept("procedural");
+        _tokens.Expect("language");
+        string name = _tokens.Name();
+        return _tokens.Is("handler") ? throw SqlException.NotSupported("CREATE LANGUAGE with a handler", position)
+            : new CreateExtension(position, name, IfNotExists: isReplaced);
     }
 
     private Statement ParseOther(int position)
@@ -179,8 +192,10 @@ internal sealed class DdlParser(Grammar grammar)
 
     private List<OptionItem> ParseTableOptions(out OnCommitAction onCommit)
     {
-        if (_tokens.IsAny("inherits", "using"))
-            throw SqlException.NotSupported(_tokens.Current.Text.ToUpperInvariant(), _tokens.Position);
+        if (_tokens.Is("inherits"))
+            throw SqlException.NotSupported("INHERITS", _tokens.Position);
+        if (_tokens.Accept("using"))
+            _grammar.TableSettings.ParseAccessMethod();
         List<OptionItem> options = _tokens.Is("with", "(") && _tokens.Accept("with") ? _grammar.Options.ParseAssigned() : [];
         if (_tokens.Is("without"))
             _tokens.Expect("without", "oids");

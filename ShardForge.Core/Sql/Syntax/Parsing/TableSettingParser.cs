@@ -14,12 +14,32 @@ internal sealed class TableSettingParser(Grammar grammar)
             return new SetClusterIndex(position, _tokens.Name());
         if (_tokens.Accept("set", "without"))
             return _tokens.Accept("oids") ? new SetOptions(position, []) : new SetClusterIndex(_tokens.Expect("cluster"), Index: null);
+        if (_tokens.Is("set", "tablespace") || _tokens.Is("set", "access"))
+            return ParseMove(position);
         if (!_tokens.AcceptPhrase("replica", "identity"))
             return null;
         if (_tokens.AcceptPhrase("using", "index"))
             return new SetReplicaIdentity(position, 'i', _tokens.Name());
         return _tokens.IsAny("default", "full", "nothing") ? new SetReplicaIdentity(position, _tokens.Take().Text[0], Index: null)
             : throw _tokens.Unexpected();
+    }
+
+    /// <summary>Parses SET TABLESPACE or SET ACCESS METHOD. Only the defaults exist, so nothing changes.</summary>
+    private SetOptions ParseMove(int position)
+    {
+        _tokens.Expect("set");
+        if (_tokens.AcceptPhrase("access", "method"))
+            ParseAccessMethod();
+        else
+            grammar.Constraints.ParseTablespace();
+        return new SetOptions(position, []);
+    }
+
+    public void ParseAccessMethod()
+    {
+        int position = _tokens.Position;
+        if (_tokens.Name() != "heap")
+            throw SqlException.NotSupported("A table access method other than heap", position);
     }
 
     /// <summary>Parses the STORAGE and COMPRESSION clauses that follow the type of a column.</summary>

@@ -45,6 +45,9 @@ internal sealed record DropExpression(int Position, string Column, bool IfExists
 /// <summary>SET STATISTICS, SET STORAGE or SET COMPRESSION of a column.</summary>
 internal sealed record SetColumnSetting(int Position, string Column, OptionItem Setting) : AlterAction(Position);
 
+/// <summary>ALTER COLUMN … SET STATISTICS of an index, whose columns are numbered from 1.</summary>
+internal sealed record SetIndexStatistics(int Position, string Number, OptionItem Setting) : AlterAction(Position);
+
 /// <summary>SET (…) or RESET (…) of a column. An option without a value is reset.</summary>
 internal sealed record SetColumnOption(int Position, string Column, IReadOnlyList<OptionItem> Options) : AlterAction(Position);
 

@@ -14,6 +14,7 @@ internal static class BuiltInExtensions
         ExtensionFunctions.Crypto,
         ExtensionFunctions.Statements,
         Citext.Extension,
+        IntArrays.Extension,
         TrigramFunctions.Extension,
         OperatorClasses.BtreeGin,
         OperatorClasses.BtreeGist,

@@ -66,7 +66,7 @@ internal static class AggregateFunctions
         [
             "int2", "int4", "int8", "float4", "float8", "numeric", "oid", "text", "bpchar", "date", "time", "timetz", "timestamp",
                 "timestamptz",
-            "interval", "anyarray", "anyenum", "inet", "xid8", "tid",
+            "interval", "anyarray", "anyenum", "inet", "xid8", "tid", "money",
         ];
         foreach (string type in types)
         {

@@ -14,7 +14,7 @@ internal static class ComparisonFunctions
             SqlTypes.Boolean, SqlTypes.Bytea, SqlTypes.InternalChar, SqlTypes.Name, SqlTypes.Text, SqlTypes.Char, SqlTypes.Oid,
                 SqlTypes.Numeric, SqlTypes.Uuid,
             SqlTypes.Date, SqlTypes.Time, SqlTypes.TimeTz, SqlTypes.Timestamp, SqlTypes.TimestampTz, SqlTypes.Interval, SqlTypes.Jsonb,
-            SqlTypes.Bit, SqlTypes.VarBit, SqlTypes.Inet, SqlTypes.Xid8, SqlTypes.Tid,
+            SqlTypes.Bit, SqlTypes.VarBit, SqlTypes.Inet, SqlTypes.Xid8, SqlTypes.Tid, SqlTypes.Money, SqlTypes.MacAddress,
         ];
         foreach (SqlType type in ordered)
             AddOrdered(table, type);

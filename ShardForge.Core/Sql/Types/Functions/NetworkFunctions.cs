@@ -24,6 +24,10 @@ internal static class NetworkFunctions
         catalog.Add("broadcast(inet) inet", One(static a => (a with { Address = a.Address | a.HostMask }).ToValue()));
         catalog.Add("hostmask(inet) inet", One(static a => new NetworkAddress(a.Width, a.HostMask, a.Width).ToValue()));
         catalog.Add("netmask(inet) inet", One(static a => new NetworkAddress(a.Width, a.AllBits ^ a.HostMask, a.Width).ToValue()));
+        catalog.Add("trunc(macaddr) macaddr", static (arguments, _) => SqlValue.From(arguments[0].Integer & 0xFFFF_FF00_0000));
+        catalog.AddOperator("~(macaddr) macaddr", static (arguments, _) => SqlValue.From(arguments[0].Integer ^ 0xFFFF_FFFF_FFFF));
+        catalog.AddOperator("&(macaddr, macaddr) macaddr", static (pair, _) => SqlValue.From(pair[0].Integer & pair[1].Integer));
+        catalog.AddOperator("|(macaddr, macaddr) macaddr", static (pair, _) => SqlValue.From(pair[0].Integer | pair[1].Integer));
         catalog.Add("abbrev(inet) text", static (arguments, context) => SqlValue.From(SqlTypes.Inet.Format.Format(arguments[0], context)));
         catalog.Add("abbrev(cidr) text",
             One(static a => a.Width == 32 ? SqlValue.From($"{string.Join('.', a.Bytes.Take(Math.Max((a.Prefix + 7) / 8, 1)))}/{a.Prefix}")

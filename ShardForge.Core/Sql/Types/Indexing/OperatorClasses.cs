@@ -71,6 +71,9 @@ internal static class OperatorClasses
         .. BrinClasses().Select(static (each, i) => each with { Oid = FirstBrinOid + (uint)i }),
         new(Gin, "gin_trgm_ops", "text", TokenScheme.Trigrams, IsDefault: false) { Extension = "pg_trgm" },
         new(Gist, "gist_trgm_ops", "text", TokenScheme.Trigrams, IsDefault: false) { Extension = "pg_trgm" },
+        new(Gin, "gin__int_ops", "_int4", TokenScheme.Array, IsDefault: false) { Extension = "intarray" },
+        new(Gist, "gist__int_ops", "_int4", TokenScheme.Array) { Extension = "intarray" },
+        new(Gist, "gist__intbig_ops", "_int4", TokenScheme.Array, IsDefault: false) { Extension = "intarray" },
         .. Scalars(Gin, "btree_gin", "", ["varchar", "name", "char"]),
         .. Scalars(Gist, "btree_gist", "gist_", []),
     ];

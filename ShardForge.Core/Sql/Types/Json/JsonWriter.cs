@@ -39,7 +39,7 @@ internal static class JsonWriter
             text.Append(value.Boolean ? "true" : "false");
         else if (type == SqlTypes.Json || type == SqlTypes.Jsonb)
             text.Append(type.Format.Format(value, context));
-        else if (type.Category == TypeCategory.Numeric && type.Format.Format(value, context) is var number
+        else if (type.Category == TypeCategory.Numeric && type != SqlTypes.Money && type.Format.Format(value, context) is var number
             && (char.IsAsciiDigit(number[^1])))
             text.Append(number);
         else

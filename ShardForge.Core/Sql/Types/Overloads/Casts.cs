@@ -15,6 +15,7 @@ internal static class Casts
 
     public static IEnumerable<SqlCast> All() =>
         [.. Numbers(), .. TextTypes(), .. Objects(), .. Times(), .. JsonTypes(), .. Bits(), .. NetworkFunctions.Casts(),
+            .. MoneyFunctions.Casts(),
             Cast(SqlTypes.Xid8, SqlTypes.Xid, Explicit, static _ => throw SqlException.NotSupported("The cast from xid8 to xid"))];
 
     private static SqlCast Cast(SqlType source, SqlType target, CastContext context, Func<SqlValue, SqlValue>? convert) =>
@@ -70,7 +71,7 @@ internal static class Casts
         return rounded is >= long.MinValue and < 9_223_372_036_854_775_808.0 ? ToInteger((long)rounded, target) : throw OutOfRange(target);
     }
 
-    private static SqlValue ToInteger(SqlNumeric value, SqlType target)
+    public static SqlValue ToInteger(SqlNumeric value, SqlType target)
     {
         if (!value.TryToInteger(out BigInteger number))
         {

@@ -24,6 +24,7 @@ internal sealed class FunctionCatalog
         ComparisonFunctions.AddTo(this);
         NumberFunctions.AddTo(this);
         MathFunctions.AddTo(this);
+        MoneyFunctions.AddTo(this);
         TextFunctions.AddTo(this);
         ByteFunctions.AddTo(this);
         BitStrings.AddTo(this);
