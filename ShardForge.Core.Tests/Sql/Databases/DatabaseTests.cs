@@ -228,6 +228,7 @@ public sealed class DatabaseTests
     [TestCase("begin; create database x", "25001")]
     [TestCase("drop database template1", "42809")]
     [TestCase("drop database nothing", "3D000")]
+    [TestCase("begin; create table granted (); grant select, maintain on granted to public", "done")]
     [TestCase("drop database if exists nothing", "done")]
     [TestCase("alter database postgres allow_connections false", "22023")]
     [TestCase("alter database postgres rename to x", "0A000")]

@@ -18,6 +18,7 @@ internal abstract class SystemRows
             ObjectRelations.All, TypeRelations.All, ServerRelations.All, DefinitionViews.All, InformationTables.All,
             InformationConstraints.All, InformationOthers.All, CommentRelations.All, UserTypeRelations.All,
             RoutineRelations.All, PrivilegeRelations.All, SessionRelations.All, DependencyRelations.All, DependencyRelations.OfDefaults,
+                PartDependencies.All,
             RuleRelations.All, RowRuleRelations.All, StatisticsRelations.All, ActivityRelations.All,
             ExtensionRelations.All, CollationRelations.All,
             OperatorClassRelations.All,

@@ -54,9 +54,17 @@ internal sealed class GrantRunner(DdlContext context)
         });
     }
 
-    private static Privileges Parse(IReadOnlyList<string> names, ObjectKind kind)
+    private Privileges Parse(IReadOnlyList<string> names, ObjectKind kind)
     {
+        // A dump of PostgreSQL 17 revokes everything, and grants a list again. Failing that statement would lose the other privileges.
         Privileges all = AccessList.AllOf(kind);
+        if (all == Privileges.OfTable && names.Where(static name => name != "maintain").ToArray() is [_, ..] known
+            && known.Length < names.Count)
+        {
+            _server.Session.Notices.Add("WARNING", SqlState.PrivilegeNotGranted, "the privilege MAINTAIN does not exist, and is left out");
+            names = known;
+        }
+
         Privileges wanted = names is [] or ["all", ..] ? all
             : names.Aggregate(Privileges.None, static (sum, name) => sum | PrivilegeText.Parse(name, SqlState.SyntaxError));
         string wrong = (wanted & ~all).ToString().ToUpperInvariant();

@@ -13,8 +13,9 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 /// The <c>pg_depend</c> rows from which pg_dump orders its output: the objects that must exist before an object is created.
 /// </summary>
 /// <remarks>
-/// Dependencies of defaults, CHECK constraints and view queries are attributed to the whole object. Foreign keys and indexes are left out,
-/// because they are created after all tables.
+/// Dependencies of defaults, CHECK constraints and view queries are attributed to the whole object. Those of foreign keys and indexes are
+/// in
+/// <see cref="PartDependencies"/>.
 /// </remarks>
 internal static class DependencyRelations
 {

@@ -58,23 +58,25 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
         if (!isDefault && parsed.Statement is not Drop)
             await RequireLevelAsync(tag).ConfigureAwait(false);
         await context.Locks.TakeBeforeAsync(parsed.Statement).ConfigureAwait(false);
-        await (parsed.Statement switch
-        {
-            CreateDatabase create => CreateAsync(create),
-            Drop drop => DropAsync(drop, name!),
-            AlterDatabase alter => AlterAsync(alter),
-            var other => AlterAsync((AlterSettings)other),
-        }).ConfigureAwait(false);
+        await ChangeAsync(parsed.Statement).ConfigureAwait(false);
         await context.CompleteAsync().ConfigureAwait(false);
         DdlEvents.Write(session, parsed, context.Catalog, _store);
         return SessionStatements.Done(tag);
     }
 
+    private Task ChangeAsync(Statement statement) => statement switch
+    {
+        CreateDatabase create => CreateAsync(create),
+        Drop drop => DropAsync(drop, drop.Names[0].Name),
+        AlterDatabase alter => AlterAsync(alter),
+        _ => AlterAsync((AlterSettings)statement),
+    };
+
     private ValueTask RequireLevelAsync(string what) =>
         _store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, context.Cancellation, what);
 
     /// <summary>Locks a name, and returns the database that has it.</summary>
-    private async ValueTask<DatabaseEntry?> FindAsync(string name, TableLockMode mode)
+    private async Task<DatabaseEntry?> FindAsync(string name, TableLockMode mode)
     {
         if (!context.Schema.HasOlderNodes)
             await context.ObjectLocks.TakeDatabaseAsync(name, mode).ConfigureAwait(false);
@@ -84,7 +86,7 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
     }
 
     // A role that may not change a database gets no lock on it, so that it cannot block those who may.
-    private ValueTask<DatabaseEntry?> FindOwnAsync(string name) =>
+    private Task<DatabaseEntry?> FindOwnAsync(string name) =>
         _server.FindDatabase(name) is { } found && !Security.Owns(_server.User, found.Id.Oid)
             ? throw AccessErrors.Denied($"must be owner of database {name}")
             : FindAsync(name, TableLockMode.AccessExclusive);
@@ -101,7 +103,7 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
 
     // ---- CREATE
 
-    private async ValueTask CreateAsync(CreateDatabase create)
+    private async Task CreateAsync(CreateDatabase create)
     {
         DatabaseOptions options = new(create.Options, isNew: true);
         DatabaseEntry database = options.ApplyTo(new DatabaseEntry(default, create.Name));
@@ -169,7 +171,7 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
 
     // ---- DROP
 
-    private async ValueTask DropAsync(Drop drop, string name)
+    private async Task DropAsync(Drop drop, string name)
     {
         if (await FindOwnAsync(name).ConfigureAwait(false) is not { } database)
         {
@@ -201,7 +203,7 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
             _store.DropWriteCount = _store.Transaction.Writes.Count;
     }
 
-    private async ValueTask<DdlContext> DropContentsAsync(DatabaseId database)
+    private async Task<DdlContext> DropContentsAsync(DatabaseId database)
     {
         // From here to the commit, no other DDL commits. So a session that the check has missed cannot leave a table behind.
         await CatalogMerge.LockVersionAsync(_store, context.Cancellation).ConfigureAwait(false);
@@ -216,7 +218,7 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
 
     // ---- ALTER
 
-    private async ValueTask AlterAsync(AlterDatabase alter)
+    private async Task AlterAsync(AlterDatabase alter)
     {
         DatabaseOptions options = new(alter.Options, isNew: false);
         DatabaseEntry old = await FindOwnAsync(alter.Name).ConfigureAwait(false) ?? throw DatabaseImage.Missing(alter.Name);
@@ -253,7 +255,7 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
         await _users.WaitAsync(client => client.DatabaseId == old.Id, $"database \"{old.Name}\"").ConfigureAwait(false);
     }
 
-    private async ValueTask AlterAsync(AlterSettings alter)
+    private async Task AlterAsync(AlterSettings alter)
     {
         Role? role = alter.Role is null ? null : _server.GetRole(alter.Role);
         DatabaseEntry? database = alter.Database is not { } name ? null

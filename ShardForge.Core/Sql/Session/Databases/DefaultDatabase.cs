@@ -37,7 +37,7 @@ internal sealed class DefaultDatabase(SqlSession session, DdlContext context)
     public void Create() => _store.Put(s_key, null);
 
     /// <returns>The context in which the emptied catalog is to be changed further, and finished.</returns>
-    public async ValueTask<DdlContext> DropAsync()
+    public async Task<DdlContext> DropAsync()
     {
         foreach (string schema in context.Catalog.Schemas.Where(static schema => !schema.StartsWith("pg_", StringComparison.Ordinal)))
         {
