@@ -36,7 +36,9 @@ public sealed class ObjectTests
 
     [Test]
     public async Task Schema_objects_match_PostgreSQL(
-        [Values("Blocks", "ColumnNotation", "Domains", "Enums", "Functions", "Rights", "Temporary", "Triggers", "Values", "Views")]
+        [Values(
+            "Aggregates", "Blocks", "ColumnNotation", "Domains", "Enums", "Functions", "Operators", "Plpgsql", "Rights",
+            "Temporary", "Triggers", "Values", "Views")]
         string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

@@ -42,7 +42,7 @@ public sealed class CancellationTests
     [TestCase("select to_char(now(), repeat('x', 50000000))", 0)]
     [TestCase("select ('[' || repeat('\"a\",', 200000) || '1]')::jsonb ?| array_fill('b'::text, array[200000])", 0)]
     [TestCase("select count(*) from generate_series(('0.' || repeat('9', 16000))::numeric, repeat('9', 100000)::numeric)", 0)]
-    [TestCase("do $$ declare ‖v# int; ‖begin end $$", 60_000)]
+    [TestCase("do $$ declare ‖v# int := 0; ‖begin loop end loop; end $$", 60_000)]
     [TestCase("select to_char(1, repeat('9', 50000000))", 0)]
     [TestCase("select jsonb_path_exists('‖[‖‖]‖', '$.**.**.**.**.**.** ? (@ == 1)')", 200)]
     public async Task A_statement_is_cancelled_by_statement_timeout(string pattern, int rounds)

@@ -6,6 +6,7 @@ using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder;
 
@@ -64,6 +65,8 @@ internal abstract class BindContext
     public bool TryReplan() => ++_replanCount <= ReplansMax;
 
     public TypeBinder Types { get; }
+
+    public UserOperators Operators => field ??= new UserOperators(this);
 
     public ExpressionBinder Expressions { get; }
 
@@ -193,7 +196,8 @@ internal abstract class BindContext
     /// </summary>
     public IReadOnlyList<Routine> FindRoutines(ObjectName name) =>
         Catalog.Defined.FindRoutines(name.Name,
-            SchemasOf(name).Where(schema => name.Schema is not null || !SchemaNames.IsTemporary(schema)));
+        SchemasOf(name).Where(schema => name.Schema is not null || !SchemaNames.IsTemporary(schema))) is { Count: > 0 } found
+        ? [.. found.Where(static routine => routine.IsCallable)] : [];
 
     /// <summary>Finds a view by name. Returns null if there is none, or if a table earlier in the search path shadows it.</summary>
     public View? FindView(ObjectName name)
@@ -243,6 +247,13 @@ internal abstract class BindContext
 
     /// <summary>Binds a call of a user-defined function or procedure, or returns null if a built-in function is meant.</summary>
     public abstract BoundExpression? TryBindRoutine(FunctionCall call, Scope scope);
+
+    /// <summary>Resolves a call of a user-defined aggregate and casts its arguments, or returns null if a built-in one is meant.</summary>
+    public abstract (ResolvedFunction Function, BoundExpression[] Arguments)? TryResolveAggregate(
+        FunctionCall call, BoundExpression[] arguments);
+
+    /// <summary>Binds a call of the function that is a part of an aggregate, an operator or a cast. It is computed in place.</summary>
+    public abstract BoundExpression BindPart(RoutinePart part, BoundExpression[] arguments);
 
     /// <summary>Binds a call of a built-in function that returns a set, in a select list.</summary>
     public abstract BoundExpression BindSetCall(FunctionCall call, Scope scope);

@@ -95,7 +95,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
     /// Binds an aggregate call. The aggregation operator stores the result in a slot of the row, and the returned expression reads that
     /// slot.
     /// </summary>
-    private SlotValue BindAggregate(FunctionCall call, Scope scope)
+    public SlotValue BindAggregate(FunctionCall call, Scope scope)
     {
         StackGuard.Check();
         AggregateLevel level = new(scope);
@@ -230,6 +230,8 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
                 call.Position);
         }
 
+        if (plan.TryResolveAggregate(call, arguments) is { } defined)
+            return defined;
         ResolvedFunction function =
             ExtensionResolver.ResolveAggregate(plan, call, Array.ConvertAll(arguments, static argument => argument.Type));
         BoundExpression[] cast =

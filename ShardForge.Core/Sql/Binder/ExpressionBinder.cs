@@ -52,6 +52,7 @@ internal sealed class ExpressionBinder
         if (expression.IsStoredRoot && !IsInStoredExpression)
             return BindStored(expression, scope);
         using Interrupts.Scope interrupts = Interrupts.Watch(_plan.Evaluation.GetCancellation());
+        using CastTable.Scope casts = CastTable.Include(_plan.Operators.ImplicitCasts);
         StackGuard.Check();
         int firstSubquery = scope.Subqueries.Count;
         BoundExpression bound = BindAsWritten(expression, scope);
@@ -148,7 +149,8 @@ internal sealed class ExpressionBinder
         if (column is null)
             return name.IsStored ? null : BindVariable(name.Parts, name.Position);
         return conflict == VariableConflict.UseColumn ? column
-            : throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{string.Join('.', name.Parts)}\" is ambiguous", name.Position)
+            : throw new SqlException(
+                SqlState.AmbiguousColumn, $"column reference \"{string.Join('.', name.Parts)}\" is ambiguous", name.Position)
             {
                 Detail = "It could refer to either a PL/pgSQL variable or a table column.",
             };
@@ -401,7 +403,8 @@ internal sealed class ExpressionBinder
         if (array.Type == SqlTypes.Unknown)
         {
             // The operator decides the type where it is not the left operand's, as for path ~ any ('{a.*}').
-            SqlType wanted = left.Type.Template is null && comparison.Operator.Symbol is not ("@@" or "@@@") ? left.Type
+            SqlType wanted = left.Type.Template is null && comparison.Operator.Symbol is not ("@@" or "@@@")
+                && _plan.Operators.Find(comparison.Operator.Symbol, schemas: null) is null ? left.Type
                 : ExtensionResolver.ResolveOperator(_plan, comparison.Operator, left.Type, SqlTypes.Unknown).Arguments[1];
             array = Types.CastImplicitly(array, (wanted == SqlTypes.Unknown ? SqlTypes.Text : wanted).Array, comparison.Array.Position);
         }

@@ -17,15 +17,18 @@ internal static class ExtensionResolver
     {
         SqlFunction[] added = plan.Catalog.Defined.Extensions.Count == 0 ? []
             : [.. plan.Catalog.Extensions.GetOperators(name.Symbol, SchemasOf(plan, name.Schema, name.Position))];
+        Dictionary<SqlFunction, Routine>? defined = plan.Operators.Find(name.Symbol, SchemasOf(plan, name.Schema, name.Position));
+        added = defined is null ? added : [.. added, .. defined.Keys];
         bool hasBuiltIn = name.Schema is null or SystemRelation.PgCatalog;
-        if (added.Length == 0 && hasBuiltIn)
+        if (added.Length == 0 && hasBuiltIn && plan.Operators.ImplicitCasts is null)
             return OverloadResolver.ResolveOperator(FunctionCatalog.BuiltIn, name.Symbol, left, right, name.Position);
         if (!hasBuiltIn && plan.Catalog.Objects.FindSchema(plan.Evaluation.ResolveSchema(name.Schema!)) is null)
             throw new SqlException(SqlState.UndefinedSchema, $"schema \"{name.Schema}\" does not exist", name.Position);
-        return Note(plan, name.Position, hasBuiltIn
+        ResolvedFunction resolved = Note(plan, name.Position, hasBuiltIn
             ? OverloadResolver.ResolveOperator([.. FunctionCatalog.BuiltIn.GetOperators(name.Symbol), .. added], name.Symbol, left, right,
                 name.Position)
             : OverloadResolver.ResolveOperator(added, $"{name.Schema}.{name.Symbol}", left, right, name.Position));
+        return defined?.GetValueOrDefault(resolved.Function) is { } chosen ? plan.Operators.Bind(chosen, resolved, name) : resolved;
     }
 
     public static bool HasAggregate(BindContext plan, ObjectName name) => GetAggregates(plan, name).Any();

@@ -37,16 +37,19 @@ internal sealed class ObjectFinder(BindContext plan)
             ObjectKind.TextSearchDictionary => FindTextSearch<TextSearchDictionary>(name),
             ObjectKind.Collation => plan.Catalog.Collations.Find(name, plan.SchemasOf(name)) is { } rules ? NamedObject.Of(rules) : null,
             ObjectKind.Type or ObjectKind.Domain => FindType(name),
-            ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine => FindRoutine(kind, name),
+            ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine or ObjectKind.Aggregate => FindRoutine(kind, name),
+            ObjectKind.Operator or ObjectKind.Cast => FindRoutine(kind, name),
             _ => plan.Catalog.Objects.FindRelation(name.Schema is null
                 ? [name.Name] : [name.Schema, name.Name], plan.Evaluation) is { } relation ? NamedObject.Of(relation) : null,
         };
         return found is null || found.Kind == kind || kind is ObjectKind.Table or ObjectKind.Type or ObjectKind.Routine
+            || (kind == ObjectKind.Aggregate && found.Definition is Routine { IsAggregate: true })
             ? found : throw WrongKind(kind, name);
     }
 
     public static SqlException WrongKind(ObjectKind kind, ObjectName name) =>
-        new(SqlState.WrongObjectType, $"\"{name}\" is not {(kind == ObjectKind.Index ? "an" : "a")} {NamedObject.WordOf(kind)}");
+        new(SqlState.WrongObjectType,
+            $"\"{name}\" is not {(kind is ObjectKind.Index or ObjectKind.Aggregate ? "an" : "a")} {NamedObject.WordOf(kind)}");
 
     private NamedObject? FindTextSearch<T>(ObjectName name)
         where T : TextSearchObject =>
@@ -62,7 +65,9 @@ internal sealed class ObjectFinder(BindContext plan)
 
     private NamedObject? FindRoutine(ObjectKind kind, ObjectName name)
     {
-        IEnumerable<Routine> found = plan.FindRoutines(name).DistinctBy(static routine => string.Join(',', routine.InputTypes));
+        IEnumerable<Routine> found = (kind is ObjectKind.Operator or ObjectKind.Cast
+            ? plan.Catalog.Defined.FindRoutines(name.Name, plan.SchemasOf(name)) : plan.FindRoutines(name))
+            .DistinctBy(static routine => string.Join(',', routine.InputTypes));
         if (name.Parameters is { } parameters && found.Any())
         {
             uint[] types =
@@ -96,7 +101,9 @@ internal sealed class ObjectFinder(BindContext plan)
             ObjectKind.Type or ObjectKind.Domain => (SqlState.UndefinedObject, "type"),
             ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary => (SqlState.UndefinedObject, NamedObject.WordOf(kind)),
             ObjectKind.Role or ObjectKind.Extension => (SqlState.UndefinedObject, NamedObject.WordOf(kind)),
-            ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine => (SqlState.UndefinedFunction, NamedObject.WordOf(kind)),
+            ObjectKind.Cast => (SqlState.UndefinedObject, "cast"),
+            ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine or ObjectKind.Aggregate or ObjectKind.Operator =>
+                (SqlState.UndefinedFunction, NamedObject.WordOf(kind)),
             _ => (SqlState.UndefinedTable, "relation"),
         };
         return new SqlException(state, $"{word} \"{name}\" does not exist");

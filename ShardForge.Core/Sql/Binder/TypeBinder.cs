@@ -127,6 +127,15 @@ internal sealed class TypeBinder(BindContext plan)
         if (operand.Type == type && (modifier < 0 || modifier == operand.Modifier)
             && (castContext != CastContext.Explicit || operand.DeclaredType == type))
             return operand;
+        if (plan.Operators.FindCast(operand.Type, type) is { } defined)
+        {
+            if (UserOperators.ContextOf(defined) > castContext)
+                return null;
+            operand = plan.Operators.Cast(operand, defined, type);
+            if (operand.Type == type && modifier < 0)
+                return operand;
+        }
+
         return CastTable.TryFind(operand.Type, type, castContext, out SqlCast? cast)
             ? Fold(new CastValue(operand, type.Collation is null ? cast : cast with { Target = type }, modifier,
                 castContext == CastContext.Explicit))

@@ -11,7 +11,7 @@ internal sealed record UsedObject(uint Oid, string Schema, string Name, int Posi
     /// <summary>The literal's type, if the reference is a string literal and not a name.</summary>
     public SqlType? LiteralType { get; init; }
 
-    /// <summary>Whether this is an operator or aggregate of an extension. The OID is then that of the extension.</summary>
+    /// <summary>Whether this is an operator, a cast, or an extension's aggregate. A member of an extension has its OID.</summary>
     public bool IsOfExtension { get; init; }
 
     /// <summary>The value that a date or time literal had in the current session at this moment, or null for other references.</summary>

@@ -134,6 +134,7 @@ internal sealed class CatalogLinks
             KeyOf(Kind.Schema, routine.Schema), .. WordKeys(routine.Body),
             .. routine.Parameters.SelectMany(static each => WordKeys(each.Default)),
             .. TypeKeys(routine.Parameters.Select(static each => each.Type).Append(routine.Result)),
+            .. TypeKeys(routine.Parts.Select(static part => part.Oid)),
             .. MarkIf(FunctionCatalog.BuiltIn.GetFunctions(routine.Name).Count > 0, CatalogMark.BuiltInName),
         ],
         TextSearchObject item => [KeyOf(Kind.Schema, item.Schema)],

@@ -23,6 +23,8 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
         ObjectKind.Function or ObjectKind.Procedure => "pg_proc",
         ObjectKind.TextSearchConfiguration => "pg_ts_config",
         ObjectKind.TextSearchDictionary => "pg_ts_dict",
+        ObjectKind.Operator => "pg_operator",
+        ObjectKind.Cast => "pg_cast",
         ObjectKind.Extension => "pg_extension",
         ObjectKind.Collation => "pg_collation",
         ObjectKind.Database => "pg_database",
@@ -60,6 +62,7 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
         ObjectKind kind = defined switch
         {
             UserType type => type.Kind == UserTypeKind.Domain ? ObjectKind.Domain : ObjectKind.Type,
+            Routine { IsCallable: false } routine => routine.IsCast ? ObjectKind.Cast : ObjectKind.Operator,
             Routine routine => routine.IsProcedure ? ObjectKind.Procedure : ObjectKind.Function,
             TextSearchConfiguration => ObjectKind.TextSearchConfiguration,
             TextSearchDictionary => ObjectKind.TextSearchDictionary,

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Parsing;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
@@ -17,10 +18,21 @@ internal sealed record RoutineParameter(string Name, ParameterMode Mode, uint Ty
 /// <summary>A SET clause of a routine.</summary>
 internal sealed record RoutineSetting(string Name, string Value);
 
-/// <summary>A user-defined function or procedure. Types are stored as OIDs, because a table's row type changes with the table.</summary>
+/// <summary>An option of an aggregate, such as <c>sfunc</c>.</summary>
+/// <remarks>A type or a routine is given by its <paramref name="Oid"/>, and a built-in function or a constant as text.</remarks>
+internal sealed record RoutinePart(string Role, string Text, uint Oid);
+
+/// <summary>A user-defined function, procedure, aggregate, operator or cast.</summary>
+/// <remarks>Types are stored as OIDs, because a table's row type changes with the table.</remarks>
 internal sealed record Routine(long Id, string Schema, string Name) : SchemaObject(Id, Schema, Name)
 {
     public const string Plpgsql = "plpgsql";
+
+    /// <summary>The role of the first part of an operator, and of a cast.</summary>
+    public const string OperatorRole = "operator", CastRole = "cast";
+
+    /// <summary>The name of every cast. Its schema is <c>pg_catalog</c>, and its parameters are the source and the target.</summary>
+    public const string CastName = DerivedRoutineParser.CastName;
 
     public bool IsProcedure { get; init; }
 
@@ -53,7 +65,21 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
     public IReadOnlyList<RoutineSetting> AllSettings => Settings.Count > 0 || SearchPath is null ? Settings
         : [new RoutineSetting("search_path", string.Join(", ", SearchPath.Select(Identifiers.Quote)))];
 
-    public string Language => Extension is not null ? "c" : IsProcedural ? Plpgsql : "sql";
+    /// <summary>What an aggregate, an operator or a cast consists of. A function or procedure has no parts.</summary>
+    public IReadOnlyList<RoutinePart> Parts { get; init; } = [];
+
+    public RoutinePart? FindPart(string role) => Parts.FirstOrDefault(part => part.Role == role);
+
+    public bool IsAggregate => Parts.Count > 0 && FindPart("sfunc") is not null;
+
+    public bool IsOperator => Parts is [{ Role: OperatorRole }, ..];
+
+    public bool IsCast => Parts is [{ Role: CastRole }, ..];
+
+    /// <summary>Whether the routine is called by its name, and has a row in <c>pg_proc</c>.</summary>
+    public bool IsCallable => !IsOperator && !IsCast;
+
+    public string Language => Extension is not null ? "c" : IsAggregate ? "internal" : IsProcedural ? Plpgsql : "sql";
 
     /// <summary>
     /// The letter for <c>proparallel</c>. Like COST, ROWS and LEAKPROOF, it is shown in the catalog and has no other effect.
@@ -69,7 +95,7 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
     /// <summary>The extension whose built-in code implements the routine, or null for a routine with a body of its own.</summary>
     public string? Extension { get; init; }
 
-    public string KindName => IsProcedure ? "procedure" : "function";
+    public string KindName => IsProcedure ? "procedure" : IsAggregate ? "aggregate" : "function";
 
     /// <summary>The input parameter types, which together with the name identify the routine in its schema.</summary>
     public IEnumerable<uint> InputTypes => Parameters.Where(static each => each.IsInput).Select(static each => each.Type);

@@ -23,6 +23,7 @@ internal abstract class SystemRows
             ExtensionRelations.All, CollationRelations.All,
             OperatorClassRelations.All,
             TextSearchRelations.All,
+            AggregateRelations.All, UserOperatorRelations.All,
         ]);
 
     private Func<object, EvaluationContext, SqlValue>[] _cells = [];

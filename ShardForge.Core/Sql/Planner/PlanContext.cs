@@ -9,6 +9,7 @@ using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Planner;
 
@@ -108,11 +109,22 @@ internal sealed class PlanContext : BindContext
         var routine => routine?.Value,
     };
 
+    public override (ResolvedFunction Function, BoundExpression[] Arguments)? TryResolveAggregate(
+        FunctionCall call, BoundExpression[] arguments) => new RoutineBinder(this).TryResolveAggregate(call, arguments);
+
+    public override BoundExpression BindPart(RoutinePart part, BoundExpression[] arguments)
+    {
+        PlanContext inner = CreateInner();
+        inner.RefusesSteps = true;
+        return new RoutineBinder(inner).BindPart(part, arguments);
+    }
+
     public override BoundExpression BindSetCall(FunctionCall call, Scope scope) => new TableFunctionBinder(this).BindInSelect(call, scope);
 
     public override BoundExpression? TryBindWaitingCall(FunctionCall call, BoundExpression[] arguments, Scope scope) =>
         SequenceCall.IsSequenceFunction(call.Name.Name) ? SequenceCall.Bind(this, call, arguments, scope)
         : call.Name.Name == TextSearchQueryNode.Rewrite && arguments.Length == 2
-            ? TextSearchQueryNode.Bind(this, call.Name.Name, new CallBinder(this, Expressions).BindArguments(call, arguments).Arguments, scope)
+            ? TextSearchQueryNode.Bind(
+                this, call.Name.Name, new CallBinder(this, Expressions).BindArguments(call, arguments).Arguments, scope)
         : SessionCall.IsSessionFunction(call.Name.Name) ? SessionCall.Bind(this, call, arguments, scope) : null;
 }

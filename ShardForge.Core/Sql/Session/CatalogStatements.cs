@@ -65,7 +65,7 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             throw;
         }
 
-        int hiddenCount = (planning.CursorTable?.PrimaryKey.Columns.Count + 1) ?? 0;
+        int hiddenCount = Cursor.CountHiddenColumns(planning.CursorTable);
         Cursor cursor = new(ResultRows.Describe(plan)[..^hiddenCount], source, declare.CanScroll)
         {
             Table = planning.CursorTable,
@@ -126,7 +126,8 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             RelationEntry relation = catalog.Objects.GetRelation(id);
             if (relation is { Table: null, View: { } view })
             {
-                EvaluationContext reader = view.Has("security_invoker") ? evaluation : evaluation.As(catalog.Security.GetOwner(relation.Oid));
+                EvaluationContext reader = view.Has("security_invoker") ? evaluation
+                    : evaluation.As(catalog.Security.GetOwner(relation.Oid));
                 relations.AddRange([.. view.Sources.Where(source => !relations.Exists(
                     known => known.Id == source && known.User.Server!.User.Oid == reader.Server!.User.Oid))
                     .Select(source => (source, reader))]);

@@ -218,9 +218,11 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         if (Status != TransactionStatus.Idle)
             return;
         (Status, Store, Level, IsImplicit, IsUsed, HasOneStatement) = (TransactionStatus.Open, store, store.Level, true, true, false);
-        BegunAt = DateTimeOffset.UnixEpoch.AddTicks((begunAt - Timestamps.ToMicroseconds(DateTimeOffset.UnixEpoch)) * TimeSpan.TicksPerMicrosecond);
+        BegunAt = DateTimeOffset.UnixEpoch.AddTicks(
+            (begunAt - Timestamps.ToMicroseconds(DateTimeOffset.UnixEpoch)) * TimeSpan.TicksPerMicrosecond);
         store.MaySkipLocks = false;
-        store.Transaction.OnEnd += () => (Status, Store, IsImplicit, IsUsed, IsReadOnly) = (TransactionStatus.Idle, null, false, false, false);
+        store.Transaction.OnEnd += () =>
+            (Status, Store, IsImplicit, IsUsed, IsReadOnly) = (TransactionStatus.Idle, null, false, false, false);
     }
 
     /// <returns>False if the transaction had failed, and was rolled back instead.</returns>

@@ -18,6 +18,6 @@ internal sealed record CallFrame(int Depth, bool MayWrite)
     /// <summary>The number of trigger functions on the stack, which <c>pg_trigger_depth()</c> returns.</summary>
     public int TriggerDepth { get; init; }
 
-    /// <summary>The transition tables of the innermost routine if it is a trigger function. Routines that it calls do not see them.</summary>
+    /// <summary>The transition tables of the innermost routine if it is a trigger function. Its callees do not see them.</summary>
     public object? Transitions { get; init; }
 }

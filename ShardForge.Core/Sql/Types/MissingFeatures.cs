@@ -13,7 +13,7 @@ internal static class MissingFeatures
         "xml", "point", "line", "lseg", "box", "path", "polygon", "circle",
         "macaddr8", "query_int", "pg_lsn", "cid", "regoper", "regoperator",
         "int4multirange", "int8multirange", "nummultirange", "tsmultirange", "tstzmultirange", "datemultirange", "anymultirange",
-        "anycompatiblenonarray", "anycompatiblerange", "anycompatiblemultirange", "cstring", "internal",
+        "anycompatiblemultirange", "cstring", "internal",
     ];
 
     private static readonly HashSet<string> s_functions =

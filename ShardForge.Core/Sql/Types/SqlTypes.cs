@@ -184,6 +184,9 @@ internal static class SqlTypes
     public static readonly SqlType AnyEnum = Of("anyenum", 3500, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyCompatible = Of("anycompatible", 5077, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyCompatibleArray = Of("anycompatiblearray", 5078, 0, TypeCategory.Pseudo, new TextFormat());
+    public static readonly SqlType AnyCompatibleNonArray =
+        Of("anycompatiblenonarray", 5079, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
+    public static readonly SqlType AnyCompatibleRange = Of("anycompatiblerange", 5080, 0, TypeCategory.Pseudo, new TextFormat());
 
     /// <summary>All built-in types except their array types.</summary>
     public static IReadOnlyList<SqlType> All { get; } =
@@ -195,6 +198,7 @@ internal static class SqlTypes
         TsVector, TsQuery, RegConfig, RegDictionary,
         Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr, MacAddress, Money,
         RefCursor, Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
+        AnyCompatibleNonArray, AnyCompatibleRange,
     ];
 
     public static IReadOnlyList<SqlType> WithArrays { get; } = [.. All, .. Arrays()];

@@ -38,7 +38,8 @@ internal sealed class AggregateCall
     public bool IsPlain => _isPlain ??= !IsDistinct && OrderBy.Count == 0 && Arguments.Count <= 1 && !Collects;
 
     /// <summary>Whether the accumulator retains all its input values, as that of <c>array_agg</c> does.</summary>
-    public bool Collects => _collects ??= Function.Name is "array_agg" or "string_agg" or "mode" or "percentile_cont" or "percentile_disc"
+    public bool Collects => _collects ??= Function.RetainsInputs
+        || Function.Name is "array_agg" or "string_agg" or "mode" or "percentile_cont" or "percentile_disc"
         or "json_agg" or "jsonb_agg" or "json_object_agg" or "jsonb_object_agg";
 
     public IEnumerable<BoundExpression?> Reads => [Filter, .. Arguments, .. OrderBy.Select(static key => key.Value)];
@@ -48,7 +49,8 @@ internal sealed class AggregateCall
     /// </summary>
     public bool IsOrderFree => OrderBy.Count > 0
         || (Function.Name is "count" or "min" or "max" or "bool_and" or "bool_or" or "every" or "bit_and" or "bit_or" or "bit_xor")
-        || (Function.Name is "sum" or "avg" && Arguments.All(static argument => argument.Type != SqlTypes.Float4 && argument.Type != SqlTypes.Float8));
+        || (Function.Name is "sum" or "avg"
+            && Arguments.All(static argument => argument.Type != SqlTypes.Float4 && argument.Type != SqlTypes.Float8));
 
     /// <summary>The type of the partial state if the aggregate supports partial aggregation on any thread, and null otherwise.</summary>
     public SqlType? PartialType => !IsDistinct && OrderBy.Count == 0 && PureExpressions.AreStable(Arguments)

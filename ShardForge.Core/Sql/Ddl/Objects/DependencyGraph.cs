@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.TextSearch;
@@ -74,8 +75,15 @@ internal sealed class DependencyGraph(DdlContext context)
         : _edges[id] = [.. PartsOf(NamedObject.Find(_catalog, Oids.Of(id))!)
             .SelectMany(static part => part.Needs.Distinct(), static (part, needed) => (part, needed))];
 
+    private IEnumerable<string> NameInputs(Routine routine) =>
+        routine.InputTypes.Select(type => _catalog.Types.Get(type).NameIn(context.Evaluation));
+
     public string Describe(NamedObject item) => item switch
     {
+        { Definition: Routine { IsCast: true } cast } => $"cast from {string.Join(" to ", NameInputs(cast))}",
+        { Definition: Routine { IsOperator: true } routine } => "operator "
+            + (context.Evaluation.SearchPath.Contains(routine.Schema) ? "" : $"{Identifiers.Quote(routine.Schema)}.")
+            + $"{routine.Name}({string.Join(',', NameInputs(routine))})",
         { Definition: Routine routine } => $"function {routine.Describe(_catalog, context.Evaluation)}",
         { Schema: null } or { Definition: Extension } => item.ToString(),
         _ => $"{(item.Definition is UserType ? "type" : NamedObject.WordOf(item.Kind))} "
@@ -118,6 +126,7 @@ internal sealed class DependencyGraph(DdlContext context)
         .. routine.Parameters.SelectMany(each => each.Default is null
             ? [each.Type] : _texts.Bind(each.Default, []).Needs.Append(each.Type)),
         .. _texts.Bind(routine).Needs,
+        .. routine.Parts.Select(static part => part.Oid).Where(static oid => oid != 0),
         .. _catalog.Defined.Extensions.Where(each => each.Name == routine.Extension).Select(static each => each.Oid),
     ];
 

@@ -42,7 +42,9 @@ internal sealed class ObjectDrops(DdlContext context)
                 throw ObjectFinder.WrongKind(drop.Kind, name);
             if (target is { Kind: ObjectKind.Extension, Definition: null })
                 throw SqlException.NotSupported($"Dropping {target}", name.Position);
-            if (!context.Catalog.HasSchema(target.Schema ?? target.Name))
+            if (drop.Kind == ObjectKind.Function && target.Definition is Routine { IsAggregate: true })
+                throw RoutineDefinitions.IsAggregate(target.Name);
+            if (target.Kind != ObjectKind.Cast && !context.Catalog.HasSchema(target.Schema ?? target.Name))
                 throw AccessErrors.Denied($"permission denied: \"{name}\" is a system catalog");
             Authorization.CheckOwner(context.Evaluation, target, isDrop: true);
             if (target.Extension is { } extension)

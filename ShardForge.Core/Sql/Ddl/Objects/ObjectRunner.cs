@@ -29,6 +29,7 @@ internal sealed class ObjectRunner(DdlContext context)
         kind is ObjectKind.Type or ObjectKind.Domain or ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine
             or ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary
             or ObjectKind.Collation
+            or ObjectKind.Aggregate or ObjectKind.Operator or ObjectKind.Cast
             or ObjectKind.Extension;
 
     /// <returns>The command tag for the client.</returns>
@@ -70,7 +71,7 @@ internal sealed class ObjectRunner(DdlContext context)
                 return $"ALTER {NamedObject.WordOf(alter.Kind).ToUpperInvariant()}";
             case CreateRoutine create:
                 await new RoutineDefinitions(context).CreateAsync(create).ConfigureAwait(false);
-                return create.IsProcedure ? "CREATE PROCEDURE" : "CREATE FUNCTION";
+                return $"CREATE {(create.IsProcedure ? ObjectKind.Procedure : create.Kind)}".ToUpperInvariant();
             case CreateTextSearch create:
                 await new TextSearchDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 return $"CREATE {NamedObject.WordOf(create.Kind).ToUpperInvariant()}";
@@ -166,6 +167,8 @@ internal sealed class ObjectRunner(DdlContext context)
             case (CollationDefinition collation, RefreshVersion):
                 new CollationDefinitions(context).Refresh(collation);
                 break;
+            case (Routine { IsCast: true }, _) or (Routine { IsOperator: true }, RenameTo):
+                throw SqlException.NotSupported("This change of a cast or an operator", alter.Position);
             case (_, SetOwner set):
                 new Ownership(context).Give(target, set.Owner);
                 break;

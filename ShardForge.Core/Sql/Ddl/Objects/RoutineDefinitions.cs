@@ -27,12 +27,19 @@ internal sealed class RoutineDefinitions(DdlContext context)
     public static SqlException Duplicate(Routine routine) =>
         new(SqlState.DuplicateFunction, $"function \"{routine.Name}\" already exists with same argument types");
 
+    public static SqlException IsAggregate(string name) => new(SqlState.WrongObjectType, $"\"{name}\" is an aggregate function");
+
     private static SqlException Invalid(string message, string? detail = null) =>
         new(SqlState.InvalidFunctionDefinition, message) { Detail = detail };
 
     public async ValueTask CreateAsync(CreateRoutine create)
     {
-        Routine routine = Build(create);
+        Routine routine = create.Kind switch
+        {
+            ObjectKind.Aggregate => BuildAggregate(create),
+            ObjectKind.Operator or ObjectKind.Cast => new OperatorDefinitions(context, create).Build(),
+            _ => Build(create),
+        };
         await RequireFeaturesAsync(routine).ConfigureAwait(false);
         Routine? old = FindSame(context.Catalog, routine);
         if (old is not null)
@@ -53,20 +60,21 @@ internal sealed class RoutineDefinitions(DdlContext context)
 
         // The body may be recursive, so it is checked against a catalog that already has the routine.
         DdlContext after = await context.ReloadAsync().ConfigureAwait(false);
-        if (context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is not ("off" or "false"))
+        if (routine.Parts.Count == 0 && context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is not ("off" or "false"))
             CheckBody(routine, isPolymorphic ? null : inputs, after);
-        if (old is null && context.Catalog.Defined.FindRoutines(routine.Name, [routine.Schema]).Any())
+        if (!routine.IsCallable)
+            OperatorDefinitions.RequireUnused(routine, after);
+        else if (old is null && context.Catalog.Defined.FindRoutines(routine.Name, [routine.Schema]).Any())
             StoredTexts.Verify(context, after, TextUsers.Reaching(context.Catalog, routine.Id, routine.Name));
     }
 
-    // An older node would take the body for SQL, ignore the settings, or not know the type.
+    // An older node would take the routine for a function in SQL, or ignore its settings.
     private async ValueTask RequireFeaturesAsync(Routine routine)
     {
-        if (routine.IsProcedural || routine.Settings.Count > 0
-            || routine.Parameters.Select(static each => each.Type).Append(routine.Result).Contains(SqlTypes.RefCursor.Oid))
+        if (routine.IsProcedural || routine.Settings.Count + routine.Parts.Count > 0)
         {
-            await context.Store.Client.Context.Features.RequireAsync(
-                FeatureLevels.Locks, context.Cancellation, "A routine with PL/pgSQL, a SET clause or a cursor").ConfigureAwait(false);
+            await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, context.Cancellation,
+                "PL/pgSQL routines, aggregates, operators, casts and SET clauses").ConfigureAwait(false);
         }
     }
 
@@ -119,6 +127,11 @@ internal sealed class RoutineDefinitions(DdlContext context)
         List<RoutineParameter> parameters = [];
         foreach (ParameterDefinition parameter in create.Parameters)
             parameters.Add(BuildParameter(parameter, parameters, isProcedural));
+
+        // CALL passes a placeholder for each output, which could not follow a variadic or omitted argument.
+        if (create.IsProcedure && parameters.SkipWhile(static each => each is { Mode: not ParameterMode.Variadic, Default: null })
+            .Any(static each => !each.IsInput))
+            throw Invalid("procedure OUT parameters cannot appear after a VARIADIC parameter or one with a default value");
         Routine routine = new(Id: 0, context.SchemaOf(create.Name), create.Name.Name)
         {
             IsProcedure = create.IsProcedure,
@@ -130,6 +143,24 @@ internal sealed class RoutineDefinitions(DdlContext context)
             BodyKind = create.BodyKind,
         };
         return create.Options.Where(static option => option.Name is not ("as" or "language")).Aggregate(routine, Apply);
+    }
+
+    private Routine BuildAggregate(CreateRoutine create)
+    {
+        List<RoutineParameter> parameters = [];
+        foreach (ParameterDefinition parameter in create.Parameters)
+        {
+            parameters.Add(_plan.Types.Resolve(parameter.Type) == SqlTypes.Any && parameter.Mode == ParameterMode.In
+                ? new RoutineParameter(parameter.Name, parameter.Mode, SqlTypes.Any.Oid, Default: null)
+                : BuildParameter(parameter with { Default = null }, parameters, isProcedural: true));
+        }
+
+        return new AggregateDefinitions(context, create.Items).Build(new Routine(Id: 0, context.SchemaOf(create.Name), create.Name.Name)
+        {
+            Parameters = parameters,
+            Result = 0,
+            Body = "aggregate_dummy",
+        });
     }
 
     private RoutineParameter BuildParameter(ParameterDefinition written, List<RoutineParameter> before, bool isProcedural)
@@ -200,7 +231,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
 
     public async ValueTask AlterAsync(Routine routine, IReadOnlyList<OptionItem> options)
     {
-        routine = options.Aggregate(routine, Apply);
+        routine = routine.IsAggregate ? throw IsAggregate(routine.Name) : options.Aggregate(routine, Apply);
         await RequireFeaturesAsync(routine).ConfigureAwait(false);
         context.Change.Put(routine);
     }
@@ -251,7 +282,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
     private void CheckReplacement(Routine old, Routine routine)
     {
         Authorization.CheckOwner(context.Evaluation, NamedObject.Of(old));
-        if (old.IsProcedure != routine.IsProcedure)
+        if (old.KindName != routine.KindName)
             throw new SqlException(SqlState.WrongObjectType,
                 "cannot change routine kind")
             { Detail = $"\"{old.Name}\" is a {old.KindName}." };

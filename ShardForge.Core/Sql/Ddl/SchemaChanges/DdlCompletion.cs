@@ -17,12 +17,16 @@ internal static class DdlCompletion
 {
     // The built-in types that a node below feature level 4 does not know.
     private static readonly SqlType[] s_newTypes =
-        [SqlTypes.Money, SqlTypes.MacAddress, SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid];
+    [
+        SqlTypes.RefCursor, SqlTypes.AnyCompatibleRange, SqlTypes.AnyCompatibleNonArray,
+        SqlTypes.Money, SqlTypes.MacAddress, SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid,
+    ];
 
     public static async ValueTask CompleteAsync(DdlContext context)
     {
         (TransactionDdl work, CatalogChange change) = (context.Schema, context.Change);
-        if (Array.Find(s_newTypes, type => change.UsedObjects.Overlaps([type.Oid, type.ArrayOid])) is { } added)
+        if (Array.Find(s_newTypes, type => change.UsedObjects.Overlaps([type.Oid, type.ArrayOid == 0 ? type.Oid : type.ArrayOid]))
+            is { } added)
         {
             await context.Store.Client.Context.Features
                 .RequireAsync(FeatureLevels.Locks, context.Cancellation, $"Objects that use the type {added}").ConfigureAwait(false);

@@ -49,7 +49,7 @@ internal sealed class GrantRunner(DdlContext context)
         return NamedObject.AllIn(context.Catalog, found.Name).Where(each => grant.Kind switch
         {
             ObjectKind.Table => each.Relation?.Kind is 'r' or 'v' or 'm',
-            ObjectKind.Routine => each.Definition is Routine,
+            ObjectKind.Routine => each.Definition is Routine { IsCallable: true },
             _ => each.Kind == grant.Kind,
         });
     }

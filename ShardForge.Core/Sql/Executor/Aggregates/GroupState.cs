@@ -70,12 +70,12 @@ internal sealed class GroupState
     /// <summary>
     /// Returns the output row. No existing group may receive rows afterwards. Pass <paramref name="packer"/> if the group's row was packed.
     /// </summary>
-    public SqlValue[] Finish(RowPacker? packer = null)
+    public SqlValue[] Finish(EvaluationContext context, RowPacker? packer = null)
     {
         _memory?.FlushBuffered();
         SqlValue[] row = packer?.Unpack(_row) ?? _row;
         for (int i = 0; i < _calls.Length; i++)
-            row[_calls[i].Slot] = _accumulators[i].GetResult();
+            row[_calls[i].Slot] = _accumulators[i].GetResult(context);
         return row;
     }
 }

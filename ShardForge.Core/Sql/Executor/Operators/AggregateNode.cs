@@ -93,7 +93,7 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
                 }
             }
 
-            IEnumerable<SqlValue[]> all = groups.InOrder.Select(group => group.Finish(packer));
+            IEnumerable<SqlValue[]> all = groups.InOrder.Select(group => group.Finish(run.Context, packer));
             if (spilled is not null)
                 all = all.Concat(ReadSpilled(spilled, memory, run, seed.Length));
             foreach (List<SqlValue[]> rows in InBatches(all, run))
@@ -112,13 +112,13 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
         foreach ((SqlValue[] row, bool isFirst) in spilled.Read())
         {
             if (isFirst && group is not null)
-                yield return group.Finish();
+                yield return group.Finish(run.Context);
             if (isFirst)
                 group = new GroupState(WithWidth(row, width), Calls, memory);
             group!.AddOrMerge(row, width, run);
         }
 
-        yield return group!.Finish();
+        yield return group!.Finish(run.Context);
     }
 
     private static SqlValue[] WithWidth(SqlValue[] row, int width)

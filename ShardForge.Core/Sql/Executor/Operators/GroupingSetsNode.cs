@@ -50,7 +50,7 @@ internal sealed class GroupingSetsNode(PlanNode input, GroupList groups, IReadOn
         }
 
         IEnumerable<GroupState> all = tables.SelectMany(static table => table.InOrder);
-        foreach (List<SqlValue[]> rows in InBatches(all.Select(group => group.Finish(packer)), run))
+        foreach (List<SqlValue[]> rows in InBatches(all.Select(group => group.Finish(run.Context, packer)), run))
             yield return rows;
 
         GroupState Begin(int number, SqlValue[] row, SqlValue[] values)

@@ -36,7 +36,7 @@ internal sealed class OrderedAggregateNode(PlanNode input, IReadOnlyList<BoundEx
         }
 
         if (open is { } last)
-            yield return [last.State.Finish()];
+            yield return [last.State.Finish(run.Context)];
 
         IEnumerable<SqlValue[]> Add(List<SqlValue[]> rows)
         {
@@ -46,7 +46,7 @@ internal sealed class OrderedAggregateNode(PlanNode input, IReadOnlyList<BoundEx
                 if (open is { } before && !comparer.Equals(before.Key, key))
                 {
                     open = null;
-                    yield return before.State.Finish();
+                    yield return before.State.Finish(run.Context);
                 }
 
                 open ??= (key, new GroupState(row, Calls, memory));

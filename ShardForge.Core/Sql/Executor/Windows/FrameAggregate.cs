@@ -22,7 +22,7 @@ internal sealed class FrameAggregate(Func<Accumulator> create, Action<Accumulato
     private int _first, _middle, _end;
     private SqlValue? _result;
 
-    public SqlValue Over(int first, int end)
+    public SqlValue Over(int first, int end, EvaluationContext context)
     {
         if (_result is { } same && (first, end) == (_first, _end))
             return same;
@@ -38,7 +38,7 @@ internal sealed class FrameAggregate(Func<Accumulator> create, Action<Accumulato
             all.Append(_newest);
         }
 
-        return (_result = all.GetResult()).Value;
+        return (_result = all.GetResult(context)).Value;
     }
 
     private void Restart(int first, int end)

@@ -42,7 +42,7 @@ internal sealed class WindowPartition
         {
             _run.Cancellation.ThrowIfCancellationRequested();
             (int first, int end) = _frames.FrameOf(i);
-            results[i] = _frames.HasExclusion ? AggregateIncluded(create(), i, first, end) : moving.Over(first, end);
+            results[i] = _frames.HasExclusion ? AggregateIncluded(create(), i, first, end) : moving.Over(first, end, _run.Context);
         }
 
         return results;
@@ -56,7 +56,7 @@ internal sealed class WindowPartition
                 Add(accumulator, _rows[row]);
         }
 
-        return accumulator.GetResult();
+        return accumulator.GetResult(_run.Context);
     }
 
     private void Add(Accumulator accumulator, SqlValue[] row)

@@ -99,6 +99,8 @@ internal static class DependencyRelations
     {
         { Kind: ObjectKind.Schema } => SchemaClass,
         { Definition: UserType } => TypeClass,
+        { Kind: ObjectKind.Operator } => UserOperatorRelations.OperatorClass,
+        { Kind: ObjectKind.Cast } => UserOperatorRelations.CastClass,
         { Definition: Routine } => ProcClass,
         { Definition: TextSearchObject defined } => TextSearchRelations.ClassOf(defined),
         { Definition: Extension } => ExtensionClass,

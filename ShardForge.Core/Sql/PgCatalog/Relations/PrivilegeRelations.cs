@@ -36,6 +36,7 @@ internal static class PrivilegeRelations
         .With("column_name", static (right, _) => Text(right.Column));
 
     private static SystemRows<Right> RoutineRights() => CreateRows("routine", static server => server.Catalog.Defined.Routines.Values
+        .Where(static routine => routine.IsCallable)
         .SelectMany(routine => RightsOn(NamedObject.Of(routine), column: null, server)))
         .InDatabase("specific_catalog").With("specific_schema", static (right, _) => Text(right.Item.Schema))
         .With("specific_name", static (right, _) => Text($"{right.Item.Name}_{right.Item.Oid}"));

@@ -13,6 +13,7 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 /// <summary>The rows for user-defined functions and procedures in <c>pg_catalog</c> and <c>information_schema</c>.</summary>
 internal static class RoutineRelations
 {
+    private const uint LanguageInternal = 12;
     private const uint LanguageC = 13;
     private const uint LanguageSql = 14;
     private const uint LanguagePlpgsql = 13_563;
@@ -40,8 +41,13 @@ internal static class RoutineRelations
             ["proname"] = static entry => Text(entry.Routine.Name),
             ["pronamespace"] = static entry => Number(entry.Catalog.Objects.FindSchema(entry.Routine.Schema)!.Oid),
             ["proowner"] = static entry => Number(entry.Catalog.Security.OwnerOf(entry.Routine.Oid)),
-            ["prolang"] = static entry =>
-                Number(entry.Routine.Extension is not null ? LanguageC : entry.Routine.IsProcedural ? LanguagePlpgsql : LanguageSql),
+            ["prolang"] = static entry => Number(entry.Routine.Language switch
+            {
+                "sql" => LanguageSql,
+                "c" => LanguageC,
+                Routine.Plpgsql => LanguagePlpgsql,
+                _ => LanguageInternal,
+            }),
             ["procost"] = static entry => SqlValue.From(entry.Routine.Cost),
             ["prorows"] = static entry => SqlValue.From(entry.Routine.ReturnsSet ? entry.Routine.Rows : 0),
             ["provariadic"] = static entry => Number(entry.Routine.Parameters.Where(static each => each.Mode == ParameterMode.Variadic)
@@ -75,7 +81,7 @@ internal static class RoutineRelations
             ["specific_name"] = static entry => Text($"{entry.Routine.Name}_{entry.Routine.Oid}"),
             ["routine_schema"] = static entry => Text(entry.Routine.Schema),
             ["routine_name"] = static entry => Text(entry.Routine.Name),
-            ["routine_type"] = static entry => Text(entry.Routine.KindName.ToUpperInvariant()),
+            ["routine_type"] = static entry => Text(entry.Routine.IsAggregate ? null : entry.Routine.KindName.ToUpperInvariant()),
             ["data_type"] = static entry => entry.Result is { } result ? TypeFacts.NameOf(result) : SqlValue.Null,
             ["type_udt_schema"] = static entry => Text(entry.Result?.Schema),
             ["type_udt_name"] = static entry => Text(entry.Result?.Name),
@@ -108,7 +114,8 @@ internal static class RoutineRelations
     };
 
     private static IEnumerable<Entry> RoutinesOf(ServerView server) =>
-        server.Objects.Defined.OfType<Routine>().Select(routine => new Entry(routine, server.Catalog));
+        server.Objects.Defined.OfType<Routine>().Where(static routine => routine.IsCallable)
+            .Select(routine => new Entry(routine, server.Catalog));
 
     private static IEnumerable<Entry> UsableRoutinesOf(ServerView server) =>
         RoutinesOf(server).Where(entry => server.Catalog.Security.May(server.User, NamedObject.Of(entry.Routine), Privileges.Execute));

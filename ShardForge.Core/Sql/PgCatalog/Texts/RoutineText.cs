@@ -1,6 +1,7 @@
 using System.Globalization;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.PgCatalog.Functions;
 using ShardForge.Sql.PgCatalog.Relations;
 using ShardForge.Sql.Syntax;
@@ -55,13 +56,13 @@ internal sealed class RoutineText(Routine routine, EvaluationContext context)
     private string? StandardBody() => routine.BodyKind switch
     {
         RoutineBodyKind.Return => "RETURN" + routine.Body["SELECT".Length..],
-        RoutineBodyKind.Atomic => $"BEGIN ATOMIC\n {routine.Body};\nEND",
+        RoutineBodyKind.Atomic => routine.Body.Length == 0 ? "BEGIN ATOMIC\nEND" : $"BEGIN ATOMIC\n {routine.Body};\nEND",
         _ => null,
     };
 
     private string Definition()
     {
-        string quote = "$" + routine.KindName;
+        string quote = routine.IsAggregate ? throw RoutineDefinitions.IsAggregate(routine.Name) : "$" + routine.KindName;
         while (routine.Body.Contains(quote, StringComparison.Ordinal))
             quote += "x";
         string name = $"{Identifiers.Quote(routine.Schema)}.{Identifiers.Quote(routine.Name)}";

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
@@ -26,9 +27,11 @@ internal sealed class RoutineBinder(PlanContext plan)
         IReadOnlyList<Routine> routines = plan.FindRoutines(call.Name);
         if (routines.Count == 0 && !call.IsProcedure)
             return null;
+        bool hasAggregates = !call.IsProcedure && routines.Any(static each => each.IsAggregate);
         if (call.IsStar || call.IsDistinct || call.Filter is not null || call.Over is not null
-            || call.OrderBy.Count + call.WithinGroup.Count > 0)
-            return null;
+            || call.OrderBy.Count + call.WithinGroup.Count > 0 || (hasAggregates && routines.All(static each => each.IsAggregate)
+                && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).All(static each => each.Kind == FunctionKind.Aggregate)))
+            return hasAggregates ? BindAggregate(call, scope) : null;
         NamedArguments.Check(call);
         int firstInner = scope.Subqueries.Count;
         BoundExpression[] arguments = [.. call.Arguments.Select(argument => plan.Expressions.Bind(argument.Value, scope))];
@@ -46,9 +49,13 @@ internal sealed class RoutineBinder(PlanContext plan)
             return null;
         }
 
-        Authorization.Check(plan, routine, call.IsStored);
-        plan.CalledRoutines.Add(routine);
-        plan.Objects.Add(new UsedObject(routine.Oid, routine.Schema, routine.Name, call.Name.Position));
+        if (routine.IsAggregate)
+        {
+            scope.Subqueries.RemoveRange(firstInner, scope.Subqueries.Count - firstInner);
+            return BindAggregate(call, scope);
+        }
+
+        Use(routine, call);
         if (columns is not null)
         {
             instance = instance.Result is { IsRow: true, Fields: null } ? instance with { Result = columns }
@@ -57,6 +64,48 @@ internal sealed class RoutineBinder(PlanContext plan)
         }
 
         return new BoundRoutine(TryBindInPlace(instance, inputs) ?? BindAsStep(instance, inputs, scope), instance);
+    }
+
+    private void Use(Routine routine, FunctionCall call)
+    {
+        Authorization.Check(plan, routine, call.IsStored);
+        plan.CalledRoutines.Add(routine);
+        plan.Objects.Add(new UsedObject(routine.Oid, routine.Schema, routine.Name, call.Name.Position));
+    }
+
+    private BoundRoutine BindAggregate(FunctionCall call, Scope scope)
+    {
+        CallBinder calls = new(plan, plan.Expressions);
+        return new BoundRoutine(call.Over is null ? calls.BindAggregate(call, scope) : WindowBinder.Bind(plan, calls, call, scope));
+    }
+
+    public (ResolvedFunction Function, BoundExpression[] Arguments)? TryResolveAggregate(FunctionCall call, BoundExpression[] arguments)
+    {
+        Routine[] aggregates = [.. plan.FindRoutines(call.Name).Where(static each => each.IsAggregate)];
+        if (aggregates.Length == 0 || call.WithinGroup.Count > 0
+            || new RoutineResolver(plan, call, arguments).Resolve(aggregates, new Scope(outer: null), out _) is not var (instance, inputs))
+            return null;
+        if (inputs.Length == 0 && !call.IsStar)
+            throw new SqlException(
+                SqlState.WrongObjectType, $"{call.Name}(*) must be used to call a parameterless aggregate function", call.Position);
+        if (call.Over is not null && instance.Routine.FindPart("finalfunc_modify") is { Text: not "read_only" })
+            throw new SqlException(
+                SqlState.FeatureNotSupported, $"aggregate function {call.Name} does not support use as a window function");
+        Use(instance.Routine, call);
+        return (UserAggregate.Bind(plan, instance), inputs);
+    }
+
+    /// <summary>See <see cref="BindContext.BindPart"/>.</summary>
+    public BoundExpression BindPart(RoutinePart part, BoundExpression[] arguments)
+    {
+        SqlType[] types = Array.ConvertAll(arguments, static argument => argument.Type);
+        if (part.Oid == 0)
+            return plan.Expressions.Call(OverloadResolver.ResolveFunction(FunctionCatalog.BuiltIn, part.Text, types, 0), arguments, 0);
+        RoutineInstance instance = RoutineInstance.Create(plan.Catalog.Defined.Routines[part.Oid], plan.Catalog, types);
+        plan.CalledRoutines.Add(instance.Routine);
+        return TryBindInPlace(instance, [.. arguments.Select((each, i) => plan.Types.CastImplicitly(each, instance.Inputs[i]))])
+            ?? throw SqlException.NotSupported(
+                $"Using function {instance.Routine.Name}, which uses tables or has to wait, in an aggregate, an operator or a cast");
     }
 
     private FunctionValue? TryBindInPlace(RoutineInstance instance, BoundExpression[] inputs)
@@ -69,7 +118,8 @@ internal sealed class RoutineBinder(PlanContext plan)
             || !SelfContainedRoutines.Include(routine, plan)))
             return null;
         CatalogImage catalog = plan.Catalog;
-        FunctionBody body = value is not null ? Compute : (arguments, context) => RoutineCall.Compute(instance, catalog, [.. arguments], context);
+        FunctionBody body = value is not null ? Compute
+            : (arguments, context) => RoutineCall.Compute(instance, catalog, [.. arguments], context);
 
         // VOLATILE is only the default, so an inlined body counts for what it is. PostgreSQL too lets an index use such a function.
         Volatility volatility = routine.Volatility == Volatility.Immutable || value is null || VolatilityCheck.IsVolatile(value)

@@ -34,6 +34,9 @@ internal interface IProceduralLanguage
     IEnumerable<string>? ListStatements(Routine routine);
 
     ValueTask<SqlValue> RunAsync(RoutineInvocation call, EvaluationContext context, StatementRun caller);
+
+    /// <summary>Runs a statement without a plan for a routine in SQL, and returns the context for the statements after it.</summary>
+    ValueTask<EvaluationContext> RunUtilityAsync(string text, EvaluationContext context, StatementRun caller);
 }
 
 /// <summary>Calls a routine in any language. Its statements run in the caller's transaction.</summary>
@@ -74,16 +77,18 @@ internal static class RoutineCall
     {
         Routine routine = call.Instance.Routine;
         CallFrame frame = CreateFrame(caller, routine.Volatility == Volatility.Volatile, call);
-        bool changesStack = !frame.IsSynchronous && frame.Depth % (routine.IsProcedural ? ProceduralLevelsPerStack : SqlLevelsPerStack) == 0;
+        bool changesStack = !frame.IsSynchronous
+            && frame.Depth % (routine.IsProcedural ? ProceduralLevelsPerStack : SqlLevelsPerStack) == 0;
         if (changesStack)
             await OnEmptyStack();
         StackGuard.Check();
         EvaluationContext context = RoutinePlan.Enter(routine, caller.Context) with { Frame = frame, SkipsPrivilegeChecks = false };
-        Action? restore = routine.Settings.Count > 0 ? context.Server!.SessionAs<IPlannerSession>().ApplySettings(routine, ref context) : null;
+        Action? restore = routine.Settings.Count > 0
+            ? context.Server!.SessionAs<IPlannerSession>().ApplySettings(routine, ref context) : null;
         try
         {
-            return await (routine.IsProcedural ? Language.RunAsync(call, context, caller) : new SqlRoutineBody(call).RunAsync(context, caller))
-                .ConfigureAwait(false);
+            return routine.IsProcedural ? await Language.RunAsync(call, context, caller).ConfigureAwait(false)
+                : await new SqlRoutineBody(call).RunAsync(context, caller).ConfigureAwait(false);
         }
         finally
         {
@@ -124,7 +129,7 @@ internal static class RoutineCall
         context.Server!.SessionAs<IPlannerSession>().Transaction.RequireWritable(statement.Tag, statement.Catalog, statement.Targets);
     }
 
-    /// <summary>Takes a statement's table locks. Returns false if a table has changed meanwhile, so that it must be planned again.</summary>
+    /// <summary>Takes a statement's table locks. Returns false if a table has changed, so that it must be planned again.</summary>
     public static async ValueTask<bool> TryLockAsync(TransactionStore store, StatementPlan statement, CancellationToken cancellationToken)
     {
         try

@@ -14,9 +14,9 @@ namespace ShardForge.Sql.Planner.Routines;
 
 /// <summary>
 /// The planned body of a routine. <paramref name="Result"/> computes the return value from a row of the last statement, and is null for
-/// <c>void</c>.
+/// <c>void</c>. A statement such as DDL or NOTIFY has only its text.
 /// </summary>
-internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, BoundExpression? Result)
+internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Plan)> Statements, BoundExpression? Result)
 {
     private const int PlansMax = 1_024;
 
@@ -51,7 +51,7 @@ internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, Boun
         plan = Create(instance, catalog, context);
         if (plans.Count >= PlansMax)
             plans.Clear();
-        return plan.Statements.All(static statement => statement.IsReusable) ? plans[key] = plan : plan;
+        return plan.Statements.All(static statement => statement.Plan?.IsReusable != false) ? plans[key] = plan : plan;
     }
 
     public static ParameterTable CreateParameters(RoutineInstance instance, bool areInRow = false)
@@ -67,18 +67,17 @@ internal sealed record RoutinePlan(IReadOnlyList<StatementPlan> Statements, Boun
         return new ParameterTable(instance.Inputs, names);
     }
 
-    public static Statement[] Parse(Routine routine) => [.. SqlParser.Parse(routine.Body).Select(static parsed =>
-        parsed.Statement is Query or Insert or Update or Delete or Merge ? parsed.Statement
-        : throw SqlException.NotSupported("A statement that neither reads nor changes rows, in a function or procedure,"))];
+    public static Statement[] Parse(Routine routine) => [.. SqlParser.Parse(routine.Body).Select(static parsed => parsed.Statement)];
 
     /// <exception cref="SqlException">42P13: the last statement's result does not match the declared return type.</exception>
     public static RoutinePlan Create(RoutineInstance instance, CatalogImage catalog, EvaluationContext context)
     {
-        StatementPlan[] statements = Array.ConvertAll(Parse(instance.Routine),
-            statement => StatementPlan.Create(statement, catalog, context, CreateParameters(instance)));
+        (string Text, StatementPlan? Plan)[] statements = [.. SqlParser.Parse(instance.Routine.Body).Select(parsed => (parsed.Text,
+            parsed.Statement is Query or Insert or Update or Delete or Merge
+                ? StatementPlan.Create(parsed.Statement, catalog, context, CreateParameters(instance)) : null))];
         if (instance.Result == SqlTypes.Void)
             return new RoutinePlan(statements, Result: null);
-        if (statements is not [.., { Rows.Columns: { Count: > 0 } columns }])
+        if (statements is not [.., { Plan.Rows.Columns: { Count: > 0 } columns }])
             throw Mismatch(instance.Result, "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.");
         TypeBinder types = new PlanContext(catalog, context, CreateParameters(instance)).Types;
         return new RoutinePlan(statements, BindResult(instance, columns, types));

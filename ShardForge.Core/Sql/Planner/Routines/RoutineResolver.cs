@@ -27,8 +27,9 @@ internal sealed record RoutineInstance(Routine Routine, IReadOnlyList<SqlType> I
         // As in PostgreSQL, the result has the collation of the arguments. So have all parameters, if the body is parsed at the call.
         CollationDerivation derived = CollationDerivation.Of(actual, position: 0);
         CollationDerivation inBody = routine.BodyKind == RoutineBodyKind.Text ? derived : default;
-        return new RoutineInstance(routine, [.. routine.InputTypes.Select(type => inBody.ApplyTo(Resolve(type)).AsColumn)], isRow
-            ? SqlTypes.RecordOf(outputs) : derived.ApplyTo(Resolve(routine.Result)));
+        return new RoutineInstance(routine,
+            [.. routine.InputTypes.Select((type, i) => inBody.ApplyTo(type == SqlTypes.Any.Oid ? actual[i] : Resolve(type)).AsColumn)],
+            isRow ? SqlTypes.RecordOf(outputs) : derived.ApplyTo(Resolve(routine.Result)));
 
         SqlType Resolve(uint type) => PolymorphicTypes.Resolve(declared, actual, catalog.Types.Get(type), out SqlType result) is null
             ? throw new SqlException(SqlState.DatatypeMismatch, "arguments declared \"anyelement\" are not all alike")

@@ -21,12 +21,13 @@ internal static class SelfContainedRoutines
         HashSet<long> seen = [routine.Id];
         for (Stack<Routine> open = new([routine]); open.TryPop(out Routine? next);)
         {
-            if (next.Extension is not null)
+            if (next.Extension is not null || next.IsAggregate)
                 continue;
             if (s_calls.GetValue(next, static each => new StrongBox<ObjectName[]?>(FindCalls(each))).Value is not { } calls)
                 return false;
             IReadOnlyList<string> path = RoutinePlan.Enter(next, plan.Evaluation).SearchPath;
-            foreach (Routine called in calls.SelectMany(name => plan.Catalog.Defined.FindRoutines(name.Name, name.Schema is { } schema ? [schema] : path)))
+            foreach (Routine called in calls.SelectMany(
+                name => plan.Catalog.Defined.FindRoutines(name.Name, name.Schema is { } schema ? [schema] : path)))
             {
                 if (seen.Add(called.Id))
                     open.Push(called);

@@ -34,9 +34,15 @@ internal readonly struct SqlRoutineBody(RoutineInvocation call)
             caller = caller.With(owner);
         for (int index = 0; index < body.Statements.Count; index++)
         {
+            if (body.Statements[index] is (string text, null))
+            {
+                context = await RoutineCall.Language.RunUtilityAsync(text, context, caller).ConfigureAwait(false);
+                continue;
+            }
+
             if (context.Frame!.MayWrite && caller.Store is TransactionStore { Session: not null } store)
                 (body, context) = await BeginStatementAsync(store, index, context, caller.Cancellation).ConfigureAwait(false);
-            StatementPlan statement = body.Statements[index];
+            StatementPlan statement = body.Statements[index].Plan!;
             RoutineCall.CheckWrites(statement, context);
             StatementRun run = caller.ForRoutine(statement, call.Arguments, context);
             await foreach (List<SqlValue[]> rows in ResultRows.ReadAsync(statement, run).ConfigureAwait(false))
@@ -65,8 +71,8 @@ internal readonly struct SqlRoutineBody(RoutineInvocation call)
             if (catalog != context.Server!.Catalog)
                 context = context with { Host = context.Server!.With(catalog) };
             RoutinePlan body = RoutinePlan.Get(call.Instance, catalog, context);
-            RoutineCall.CheckWrites(body.Statements[index], context);
-            if (await RoutineCall.TryLockAsync(store, body.Statements[index], cancellationToken).ConfigureAwait(false))
+            RoutineCall.CheckWrites(body.Statements[index].Plan!, context);
+            if (await RoutineCall.TryLockAsync(store, body.Statements[index].Plan!, cancellationToken).ConfigureAwait(false))
                 return (body, context);
         }
     }

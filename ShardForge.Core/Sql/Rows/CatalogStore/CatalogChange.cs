@@ -362,6 +362,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         UsedSchemas.Add(defined.Schema);
         UsedObjects.Add(defined.Oid);
         UsedObjects.UnionWith(defined is Routine routine ? routine.Parameters.Select(static each => each.Type).Append(routine.Result)
+                .Concat(routine.Parts.Select(static part => part.Oid).Where(static oid => oid != 0))
             : (defined as UserType)?.Parts.Select(static part => part.Type) ?? []);
         Put(ObjectTables.RowOf(defined));
     }

@@ -35,7 +35,8 @@ internal static class ObjectTables
         ("volatility", SqlTypes.Int2), ("is_strict", SqlTypes.Boolean), ("is_security_definer", SqlTypes.Boolean),
         ("search_path", SqlTypes.Text.Array), ("parallel", SqlTypes.Int2), ("cost", SqlTypes.Float8), ("rows", SqlTypes.Float8),
         ("is_leakproof", SqlTypes.Boolean), ("extension", SqlTypes.Text),
-        ("is_procedural", SqlTypes.Boolean), ("settings", ListOf(SqlTypes.Text, SqlTypes.Text)));
+        ("is_procedural", SqlTypes.Boolean), ("settings", ListOf(SqlTypes.Text, SqlTypes.Text)),
+        ("parts", ListOf(SqlTypes.Text, SqlTypes.Text, SqlTypes.Oid)));
 
     public static readonly Table Extensions = Define(42, "extensions");
 
@@ -70,7 +71,9 @@ internal static class ObjectTables
             routine.SearchPath is { } path ? Cell.Array(SqlTypes.Text, path.Select(Text)) : SqlValue.Null, Number(routine.Parallel),
             SqlValue.From(routine.Cost), SqlValue.From(routine.Rows), Flag(routine.IsLeakproof), Text(routine.Extension),
             routine.IsProcedural ? Flag(true) : SqlValue.Null,
-            routine.Settings.Count == 0 ? SqlValue.Null : Pack(routine.Settings, static each => [Text(each.Name), Text(each.Value)])),
+            routine.Settings.Count == 0 ? SqlValue.Null : Pack(routine.Settings, static each => [Text(each.Name), Text(each.Value)]),
+            routine.Parts.Count == 0 ? SqlValue.Null
+                : Pack(routine.Parts, static each => [Text(each.Role), Text(each.Text), Number(each.Oid)])),
         TextSearchObject item => TextSearchTables.RowOf(item),
         _ => Row(Extensions, defined),
     };
@@ -108,6 +111,7 @@ internal static class ObjectTables
         Extension = TextOf(row[17]),
         IsProcedural = !row[18].IsNull,
         Settings = row[19].IsNull ? [] : Unpack(row[19], static each => new RoutineSetting(each[0].Text, each[1].Text)),
+        Parts = row[20].IsNull ? [] : Unpack(row[20], static each => new RoutinePart(each[0].Text, each[1].Text, (uint)each[2].Integer)),
     };
 
     public static StoredEntry RowOfTemporarySchema(string schema, Guid lease) =>

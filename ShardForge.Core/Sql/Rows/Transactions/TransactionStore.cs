@@ -210,6 +210,9 @@ internal sealed class TransactionStore : StoreView
         return HasNoSnapshot;
     }
 
+    /// <summary>Ends a routine's statement that began without a snapshot, so that the calling statement does not go on as one.</summary>
+    public void EndWithoutSnapshot() => HasNoSnapshot = false;
+
     /// <summary>Begins a query at READ COMMITTED at the snapshot of the leases on its tables (R96), if its catalog is current.</summary>
     public bool TryBeginAtLeased(CatalogReader catalogs, CatalogImage planned, Timestamp leased)
     {
@@ -252,8 +255,11 @@ internal sealed class TransactionStore : StoreView
     public void ChooseLocking(IStatementAccess plan)
     {
         Transaction.SkipsRowLocks = SkipsLocks = MaySkipLocks && (plan.FastPaths & FastPaths.OptimisticAutocommit) != FastPaths.None;
-        ReadsOneRow = Snapshot.IsZero && (plan.FastPaths & (FastPaths.PointRead | FastPaths.SingleRowWrite)) != FastPaths.None;
+        ChooseReading(plan);
     }
+
+    public void ChooseReading(IStatementAccess plan) =>
+        ReadsOneRow = Snapshot.IsZero && (plan.FastPaths & (FastPaths.PointRead | FastPaths.SingleRowWrite)) != FastPaths.None;
 
     /// <summary>Returns a view of the latest committed data at any isolation level, for constraint checks.</summary>
     public async ValueTask<StoreView> LatestAsync(CancellationToken cancellationToken) =>

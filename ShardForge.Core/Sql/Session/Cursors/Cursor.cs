@@ -91,6 +91,9 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
         static (List<SqlValue[]>, long) Counted(List<SqlValue[]> rows) => (rows, rows.Count);
     }
 
+    /// <summary>Returns the number of columns that the plan of a cursor over a table has for WHERE CURRENT OF alone.</summary>
+    public static int CountHiddenColumns(Table? table) => (table?.PrimaryKey.Columns.Count + 1) ?? 0;
+
     /// <summary>Reads all remaining rows, and lets the cursor outlive its transaction.</summary>
     public async ValueTask HoldAsync(CancellationToken cancellationToken)
     {

@@ -63,7 +63,8 @@ internal sealed class CursorList(SessionTransaction transaction)
     }
 
     public Cursor? Find(string name) => _cursors.TryGetValue(name, out Cursor? cursor) && !cursor.IsRolledBack
-        && (cursor.Transaction is not { } own || own == transaction.Store || (transaction.Store is null && own.Transaction.IsOpen)) ? cursor : null;
+        && (cursor.Transaction is not { } own || own == transaction.Store || (transaction.Store is null && own.Transaction.IsOpen))
+            ? cursor : null;
 
     public Cursor Get(string name) =>
         Find(name) ?? throw new SqlException(SqlState.UndefinedCursor, $"cursor \"{name}\" does not exist");

@@ -41,7 +41,8 @@ internal sealed class CursorSource : IAsyncDisposable
             return _held.Read(ref _heldPosition);
         HasFailed = true;
         bool hasMore;
-        await using (cancellationToken.UnsafeRegister(static stop => ((CancellationTokenSource)stop!).Cancel(), _stop).ConfigureAwait(false))
+        await using (cancellationToken.UnsafeRegister(static stop => ((CancellationTokenSource)stop!).Cancel(), _stop)
+            .ConfigureAwait(false))
             hasMore = await _batches.MoveNextAsync().ConfigureAwait(false);
         _stop.Token.ThrowIfCancellationRequested();
         HasFailed = false;

@@ -35,6 +35,10 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
             && change.Table.Storage.OutdatedUniqueIndexes.Length == 0
             && Array.TrueForAll(references.Outgoing, static link => link.IsToPrimaryKey)));
 
+    public bool HasReferences => _hasReferences;
+
+    public bool NeedsNoSnapshot => _needsNoSnapshot;
+
     public bool IsOf(StatementPlan other) => ReferenceEquals(other, plan);
 
     /// <summary>

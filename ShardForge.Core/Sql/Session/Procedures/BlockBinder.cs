@@ -5,6 +5,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Routines;
+using ShardForge.Sql.Session.FastPath;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -41,6 +42,9 @@ internal sealed record BlockBinding(CatalogImage Catalog, CatalogDependencies Lo
     public int ExtendedSlot { get; init; } = -1;
 
     public StatementPlan? Plan { get; init; }
+
+    /// <summary>The <c>single_row_write</c> fast path of the plan, or null if it has none.</summary>
+    public RowChange? Change { get; init; }
 
     public string? CursorName { get; init; }
 
@@ -122,7 +126,8 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
         BoundExpression first = value;
         while (first is FunctionValue { Function: { Name: "||", Schema: null }, Operands: [var left, _] } && first.Type == SqlTypes.Text)
             first = left;
-        return first != value && first is SlotValue { Slot: int slot } && SlotFinder.All([value]).Count(each => each == slot) == 1 ? slot : -1;
+        return first != value && first is SlotValue { Slot: int slot } && SlotFinder.All([value]).Count(each => each == slot) == 1
+            ? slot : -1;
     }
 
     public BlockBinding BindPlan(string? cursor)
@@ -132,11 +137,17 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
         if (sql.RowsWanted > 0 && statement is Query { Locks: [_, ..], Limit: null } locking)
             statement = locking with { Limit = new NumberLiteral(0, sql.RowsWanted == 1 ? "1" : "2") };
         using CatalogDependencies.Scope recording = CatalogDependencies.Record(_lookups);
-        PlanContext planning = CreatePlan(statement, new ParameterTable(_types, CreateNames(areInRow: false)), sql.IsOfCursor, runner.Context);
+        PlanContext planning =
+            CreatePlan(statement, new ParameterTable(_types, CreateNames(areInRow: false)), sql.IsOfCursor, runner.Context);
         StatementPlan plan = StatementPlan.CreateToRun(statement, planning);
         BlockTarget[] outputs = statement is Query { IsCall: true, Body: SelectBody { From: [FunctionTable { Functions: [var call] }] } }
             ? FindOutputs((FunctionCall)call.Call, planning.CalledRoutines.FindLast(static routine => routine.IsProcedure)!) : [];
-        return WithPlan(Complete(), plan, planning) with { CursorName = cursor, Outputs = outputs };
+        return WithPlan(Complete(), plan, planning) with
+        {
+            CursorName = cursor,
+            Outputs = outputs,
+            Change = (plan.FastPaths & FastPaths.SingleRowWrite) == FastPaths.None ? null : new RowChange(plan, [], settings: ""),
+        };
     }
 
     /// <summary>Plans the text of an EXECUTE, which sees no variables.</summary>
@@ -150,7 +161,8 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
     }
 
     private static PlanContext CreatePlan(Statement statement, ParameterTable parameters, bool isOfCursor, BlockContext context) =>
-        new(context.Catalog, context.Evaluation, parameters) { CursorQuery = isOfCursor && statement is Query { IsCall: false } query ? query : null };
+        new(context.Catalog, context.Evaluation, parameters)
+        { CursorQuery = isOfCursor && statement is Query { IsCall: false } query ? query : null };
 
     private static BlockBinding WithPlan(BlockBinding binding, StatementPlan plan, PlanContext planning) => binding with
     {
@@ -172,7 +184,8 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
 
     private BlockTarget? ToTarget(Expression? argument)
     {
-        IReadOnlyList<string>? name = argument is ParameterReference parameter ? [$"${parameter.Number}"] : (argument as ColumnReference)?.Parts;
+        IReadOnlyList<string>? name = argument is ParameterReference parameter ? [$"${parameter.Number}"]
+            : (argument as ColumnReference)?.Parts;
         return name is null || Find(name, isRequired: true) is not (int number, int parts) ? null
             : runner.Program.Variables[number - 1] is { IsConstant: true } constant ? throw BlockErrors.Constant(constant)
             : new BlockTarget(number - 1, [.. name.Skip(parts).Select(static field => new TargetPart(field))]);

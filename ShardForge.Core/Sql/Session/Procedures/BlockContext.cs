@@ -57,7 +57,8 @@ internal sealed class BlockContext
 
     public void Notify(string severity, SqlException notice)
     {
-        Session?.Notices.Add(new ShardForgeNotice(severity, notice.SqlState, notice.Message) { Detail = notice.Detail, Hint = notice.Hint });
+        Session?.Notices.Add(
+            new ShardForgeNotice(severity, notice.SqlState, notice.Message) { Detail = notice.Detail, Hint = notice.Hint });
 
         // An autocommit statement may be retried, so its notices wait until it ends.
         if (Session is { Transaction.Store: not null })

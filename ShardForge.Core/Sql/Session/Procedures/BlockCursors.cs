@@ -47,7 +47,7 @@ internal readonly struct BlockCursors(BlockRunner runner)
             throw;
         }
 
-        ResultColumn[] columns = binding is not null ? ResultRows.Describe(binding.Plan!)[..^(binding.CursorTable?.PrimaryKey.Columns.Count ?? 0)]
+        ResultColumn[] columns = binding is not null ? ResultRows.Describe(binding.Plan!)[..^Cursor.CountHiddenColumns(binding.CursorTable)]
             : [.. rows.Shape!.Fields!.Select(static field => new ResultColumn(field.Name, field.Type, field.Modifier))];
         Cursor cursor = new(columns, source, canScroll)
         {

@@ -73,7 +73,8 @@ internal static class BlockErrors
     private static Func<BlockRunner, Datum> Read(Func<SqlException, string?> field) => runner => Datum.Of(field(Handled(runner)) ?? "");
 
     private static SqlException Handled(BlockRunner runner) => runner.Handled
-        ?? throw new SqlException(SqlState.DiagnosticsWithoutHandler, "GET STACKED DIAGNOSTICS cannot be used outside an exception handler");
+        ?? throw new SqlException(
+            SqlState.DiagnosticsWithoutHandler, "GET STACKED DIAGNOSTICS cannot be used outside an exception handler");
 
     private static string StackFrom(CallFrame? frame, string? where)
     {

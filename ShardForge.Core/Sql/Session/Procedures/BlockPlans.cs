@@ -3,6 +3,8 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Session.FastPath;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Procedures;
@@ -85,6 +87,9 @@ internal sealed class BlockPlans(BlockProgram program, VariableConflict conflict
         FindValid(ref _plans[sql.Index], runner) is { Plan.Estimates.AreOutdated: false } known && known.CursorName == cursor ? known
         : Keep(ref _plans[sql.Index], new BlockBinder(sql, runner).BindPlan(cursor));
 
+    /// <summary>Returns the cached plan of a statement if it is still valid, without planning.</summary>
+    public BlockBinding? FindPlan(EmbeddedSql sql, BlockRunner runner) => FindValid(ref _plans[sql.Index], runner);
+
     private static BlockBinding Keep(ref BlockBinding? place, BlockBinding binding) => binding.IsReusable ? place = binding : binding;
 
     private static BlockBinding? FindValid(ref BlockBinding? place, BlockRunner runner)
@@ -101,6 +106,17 @@ internal sealed class BlockPlans(BlockProgram program, VariableConflict conflict
         CatalogImage catalog = runner.Context.Catalog;
         return known.Catalog == catalog ? known
             : runner.Context.Frame.Transitions is not null || !known.Lookups.AreSameIn(known.Catalog, catalog) ? null
-            : place = known with { Catalog = catalog, Plan = known.Plan is null ? null : known.Plan with { Catalog = catalog } };
+            : place = Move(known, catalog);
+    }
+
+    private static BlockBinding Move(BlockBinding binding, CatalogImage catalog)
+    {
+        StatementPlan? plan = binding.Plan is null ? null : binding.Plan with { Catalog = catalog };
+        return binding with
+        {
+            Catalog = catalog,
+            Plan = plan,
+            Change = binding.Change is null ? null : new RowChange(plan!, [], settings: ""),
+        };
     }
 }

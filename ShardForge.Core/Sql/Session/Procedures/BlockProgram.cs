@@ -162,7 +162,7 @@ internal sealed class BlockScope(BlockScope? outer, string? label)
     /// <summary>Adds a name. <paramref name="order"/> is the number of names that the program has declared before it.</summary>
     public bool TryAdd(string name, int slot, int order) => _names.TryAdd(name, (slot, order));
 
-    /// <summary>Finds the variable that a dotted name starts with, and the number of parts that name it: two with a label, else one.</summary>
+    /// <summary>Finds the variable that a dotted name starts with, and how many parts name it: two with a label.</summary>
     public (int Slot, int Parts)? Find(IReadOnlyList<string> name, Func<int, bool> hasFields, int visibleCount = int.MaxValue)
     {
         for (BlockScope? scope = this; scope is not null; scope = scope.Outer)

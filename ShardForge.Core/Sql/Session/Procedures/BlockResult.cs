@@ -12,15 +12,27 @@ internal sealed class BlockResult(BlockRunner runner, SqlType type, StatementRun
 
     private ValueConverter Converter => runner.Variables.Converter;
 
-    public void Add(Datum value) => Keep(Fit(value, "wrong record type supplied in RETURN NEXT"));
+    public void Add(Datum value)
+    {
+        if (value.Value.IsNull && type.IsRow)
+        {
+            value = value.Type is { IsRow: true, Fields: null }
+                ? throw new SqlException(SqlState.NotInRequiredState, "record is not assigned yet")
+                : new Datum(type.Base, RowShapes.CreateRow(type.Base, new SqlValue[type.Base.Fields!.Count]));
+        }
+
+        Keep(Fit(value, "wrong record type supplied in RETURN NEXT"));
+    }
 
     public void AddOutputs() => Keep(ReadOutputs());
 
     /// <summary>Checks the columns of RETURN QUERY, which must have exactly the types of the result.</summary>
     public void Require(SqlType shape) => RequireSame(
-        shape.Fields!, type.IsRow ? type.Base.Fields! : [new TypeField("", type)], "structure of query does not match function result type");
+        shape.Fields!, type.IsRow ? type.Base.Fields! : [new TypeField("", type)],
+            "structure of query does not match function result type");
 
-    public void AddRow(SqlType shape, SqlValue[] row) => Keep(!type.IsRow ? Converter.Convert(new Datum(shape.Fields![0].Type.Base, row[0]), type)
+    public void AddRow(SqlType shape, SqlValue[] row) =>
+        Keep(!type.IsRow ? Converter.Convert(new Datum(shape.Fields![0].Type.Base, row[0]), type)
         : Converter.Convert(new Datum(shape, RowShapes.CreateRow(shape, row)), type));
 
     private void Keep(SqlValue row)
@@ -68,7 +80,8 @@ internal sealed class BlockResult(BlockRunner runner, SqlType type, StatementRun
         if (wanted.IsRow && !value.Value.IsNull && !ReferenceEquals(value.Type, wanted))
         {
             if (!value.Type.IsRow)
-                throw new SqlException(SqlState.DatatypeMismatch, "cannot return non-composite value from function returning composite type");
+                throw new SqlException(
+                    SqlState.DatatypeMismatch, "cannot return non-composite value from function returning composite type");
             if (wanted.Base.Fields is { } fields)
                 RequireSame(RowShapes.Of(value).Fields!, fields, mismatch);
         }

@@ -135,9 +135,11 @@ internal sealed class BlockRunner
             {
                 step.Run?.Invoke(this, Datum.Null);
             }
-            else if (step.RunAsync(this) is { IsCompletedSuccessfully: false } running)
+            else
             {
-                return running;
+                ValueTask running = step.RunAsync(this);
+                if (!running.IsCompletedSuccessfully)
+                    return running;
             }
         }
 

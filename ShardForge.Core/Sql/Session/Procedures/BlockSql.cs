@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Routines;
@@ -63,7 +64,8 @@ internal sealed class BlockSql
     public bool HasEndedTransaction { get; private set; }
 
     /// <summary>The line for the running statement in the context of an error, or null between statements.</summary>
-    public string? Running => _running is var (text, isExpression, _) ? $"SQL {(isExpression ? "expression" : "statement")} \"{text}\"" : null;
+    public string? Running => _running is var (text, isExpression, _)
+        ? $"SQL {(isExpression ? "expression" : "statement")} \"{text}\"" : null;
 
     /// <summary>The row type of the expression that <see cref="TryComputeAsync"/> has evaluated last.</summary>
     public SqlType? ComputedShape { get; private set; }
@@ -114,7 +116,8 @@ internal sealed class BlockSql
         Datum[] operands = _runner.TakeOperands();
         string text = _runner.Variables.Converter.Format(operands[0])
             ?? throw new SqlException(SqlState.NullNotAllowed, "query string argument of EXECUTE is null");
-        Datum[] arguments = Array.ConvertAll(operands[1..], static each => each.Type == SqlTypes.Unknown ? each with { Type = SqlTypes.Text } : each);
+        Datum[] arguments = Array.ConvertAll(
+            operands[1..], static each => each.Type == SqlTypes.Unknown ? each with { Type = SqlTypes.Text } : each);
         IReadOnlyList<ParsedStatement> statements = Parse(text);
         if (use != RowsUse.Now && statements.Count != 1)
             throw new SqlException(SqlState.InvalidCursorDefinition, "cannot open multi-query plan as cursor");
@@ -143,6 +146,9 @@ internal sealed class BlockSql
             throw SqlException.NotSupported("AS OF SYSTEM TIME in a routine");
         if (parsed.Statement is not (Query or Insert or Update or Delete or Merge))
             return RequireRows(await RunUtilityAsync(parsed, sql, arguments).ConfigureAwait(false), use);
+        if (sql is not null && use == RowsUse.Now && FindRowChange(sql) is { } known
+            && await TryChangeRowAsync(known, parsed.Text).ConfigureAwait(false) is { } changed)
+            return changed;
         BlockBinding binding;
         do
         {
@@ -156,15 +162,64 @@ internal sealed class BlockSql
         while (_store is not null && !await RoutineCall.TryLockAsync(_store, binding.Plan!, _context.Cancellation).ConfigureAwait(false));
 
         StatementPlan plan = binding.Plan!.ConstantError is { } error ? throw error : binding.Plan;
-        SqlValue[] parameters = sql is null ? Array.ConvertAll(arguments, static each => each.Value) : _runner.Variables.Copy(binding.Slots);
+        if (use == RowsUse.Now)
+            _store?.ChooseReading(plan);
+        SqlValue[] parameters = sql is null ? Array.ConvertAll(arguments, static each => each.Value)
+            : _runner.Variables.Copy(binding.Slots);
         StatementRun run = use == RowsUse.Loop && Run.Store is StoreView { IsFrozen: false } view ? Run.With(view.Freeze()) : Run;
         return RequireRows(new BlockRows(parsed.Text, binding.Shape, use == RowsUse.Cursor ? AsyncEnumerable.Empty<List<SqlValue[]>>()
             : ResultRows.ReadAsync(plan, run.ForRoutine(plan, parameters, _context.Evaluation)))
         {
             Binding = binding,
             Parameters = parameters,
-            MustFinish = plan.IsChange || (parsed.Statement is Query { With: { } with } && with.Tables.Any(static table => table.Body is not Query)),
+            MustFinish = plan.IsChange
+                || (parsed.Statement is Query { With: { } with } && with.Tables.Any(static table => table.Body is not Query)),
         }, use);
+    }
+
+    /// <summary>Begins a statement on the <c>single_row_write</c> fast path, if that needs no wait. Otherwise does nothing.</summary>
+    private BlockBinding? FindRowChange(EmbeddedSql sql)
+    {
+        if (_store is not { HasCommittedCatalog: true } store || Session.Transaction.IsReadOnly || !Session.Lease.IsCertain
+            || _context.Plans.FindPlan(sql, _runner) is not { Change: { } change, Plan: { } plan } binding)
+            return null;
+        SetSavepoints();
+        store.Tables!.BeginStatement();
+        if ((store.TryBeginStatementNow(Session.Engine.Catalogs, plan.Catalog)
+            || (change.NeedsNoSnapshot && store.TryBeginWithoutSnapshot(Session.Engine.Catalogs, plan.Catalog)))
+                && store.Tables.TryTake(plan))
+            return binding;
+        store.EndWithoutSnapshot();
+        return null;
+    }
+
+    /// <returns>The result, or null if the statement has left no writes and must run on the general path.</returns>
+    private async ValueTask<BlockRows?> TryChangeRowAsync(BlockBinding binding, string text)
+    {
+        (TransactionStore store, StatementPlan plan) = (_store!, binding.Plan!);
+        store.ChooseReading(plan);
+        Action? undo = binding.Change!.HasReferences ? store.SetSavepoint() : null;
+        StatementRun run = Run.ForRoutine(plan, _runner.Variables.Copy(binding.Slots), _context.Evaluation);
+        try
+        {
+            SqlValue[]? row = await ((IRowChange)plan.Rows.Node).ChangeOneAsync(run, new SqlValue[plan.Width], !store.HasNoSnapshot)
+                .ConfigureAwait(false);
+            List<SqlValue[]> rows = row is null ? [] : [ResultRows.Project(plan, row, run)];
+            if (undo is not null)
+                await run.References!.CompleteAsync(run).ConfigureAwait(false);
+            store.Instruments.Count(FastPaths.SingleRowWrite);
+            return new BlockRows(text, binding.Shape, rows.ToBatches()) { Binding = binding, MustFinish = true };
+        }
+        catch (StatementOutdatedException)
+        {
+            undo?.Invoke();
+            return null;
+        }
+        finally
+        {
+            store.EndWithoutSnapshot();
+            await run.DisposeAsync().ConfigureAwait(false);
+        }
     }
 
     private static BlockRows RequireRows(BlockRows rows, RowsUse use) => use == RowsUse.Now || rows.Shape is not null ? rows
@@ -247,7 +302,7 @@ internal sealed class BlockSql
 
     // ---- subtransactions
 
-    /// <summary>Sets the savepoints that open subtransactions still lack. Nothing has changed since they began, so they share one.</summary>
+    /// <summary>Sets the savepoints that open subtransactions still lack. Nothing has changed since, so they share one.</summary>
     public void SetSavepoints()
     {
         (Action? session, Action? writes) = (null, null);

@@ -22,7 +22,8 @@ internal readonly struct BlockStatements(BlockRunner runner)
     public async ValueTask PerformAsync(EmbeddedSql sql)
     {
         runner.RowCount = await runner.Sql.TryComputeAsync(sql).ConfigureAwait(false) is not null ? 1
-            : (await ReadAsync(await runner.Sql.StartAsync(sql, RowsUse.Now).ConfigureAwait(false), long.MaxValue).ConfigureAwait(false)).Count;
+            : (await ReadAsync(await runner.Sql.StartAsync(sql, RowsUse.Now).ConfigureAwait(false), long.MaxValue)
+                .ConfigureAwait(false)).Count;
         runner.Variables.SetFound(runner.RowCount > 0);
     }
 
@@ -57,7 +58,8 @@ internal readonly struct BlockStatements(BlockRunner runner)
             {
                 throw new SqlException(SqlState.SyntaxError, "query has no destination for result data")
                 {
-                    Hint = rows.Binding?.Plan!.Tag == "SELECT" ? "If you want to discard the results of a SELECT, use PERFORM instead." : null,
+                    Hint = rows.Binding?.Plan!.Tag == "SELECT"
+                        ? "If you want to discard the results of a SELECT, use PERFORM instead." : null,
                 };
             }
 
@@ -87,15 +89,17 @@ internal readonly struct BlockStatements(BlockRunner runner)
         BlockRunner call = runner;
         (string Name, Datum Value)[] parameters = [.. operands.Skip(1).Select(static (value, i) => ($"${i + 1}", value)),
             .. (rows.Binding?.Slots ?? []).Order().Select(slot => (call.Program.Variables[slot].Name, call.Variables.Get(slot)))];
-        return parameters.Length == 0 || !(call.Program.PrintsStrictParameters ?? call.Context.IsOn("plpgsql.print_strict_params", byDefault: false))
+        return parameters.Length == 0
+            || !(call.Program.PrintsStrictParameters ?? call.Context.IsOn("plpgsql.print_strict_params", byDefault: false))
             ? null : "parameters: " + string.Join(", ", parameters.Select(each => $"{each.Name} = "
-                + (call.Variables.Converter.Format(each.Value) is { } text ? $"'{text.Replace("'", "''", StringComparison.Ordinal)}'" : "NULL")));
+                + (call.Variables.Converter.Format(each.Value) is { } text
+                    ? $"'{text.Replace("'", "''", StringComparison.Ordinal)}'" : "NULL")));
     }
 
     public async ValueTask ReturnQueryAsync(EmbeddedSql? sql)
     {
         BlockRows rows = await runner.Sql.StartAsync(sql, RowsUse.Now).ConfigureAwait(false);
-        runner.Result.Require(rows.Shape ?? throw new SqlException(SqlState.InvalidCursorDefinition, "query does not return tuples"));
+        runner.Result.Require(rows.Shape ?? throw new SqlException(SqlState.SyntaxError, "query does not return tuples"));
         long count = 0;
         await foreach (List<SqlValue[]> batch in rows.Rows.ConfigureAwait(false))
         {

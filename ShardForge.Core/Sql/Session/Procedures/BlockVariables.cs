@@ -45,7 +45,8 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
     {
         SqlValue stored = declared.AreOpen[slot] ? Adopt(slot, value) : Converter.Convert(value, Types[slot], declared.Modifiers[slot]);
         if (stored.IsNull && program.Variables[slot] is { IsNotNull: true } variable)
-            throw new SqlException(SqlState.NullNotAllowed, $"null value cannot be assigned to variable \"{variable.Name}\" declared NOT NULL");
+            throw new SqlException(
+                SqlState.NullNotAllowed, $"null value cannot be assigned to variable \"{variable.Name}\" declared NOT NULL");
         stored.CopyTo(ref _values[slot]);
         _texts?.Remove(slot);
     }

@@ -83,7 +83,7 @@ internal sealed class DeclaredTypes
             : RowShapes.Create([.. relation.Columns.Select(static column => new TypeField(column.Name, column.Type, column.Modifier))]));
     }
 
-    /// <summary>Resolves the type of a parameter or of the result. Calls with different anonymous rows share it, so it has no fields.</summary>
+    /// <summary>Resolves a parameter or result type. Calls with different anonymous rows share it, so it has no fields.</summary>
     public TypeField OfRoutine(uint oid)
     {
         SqlType type = Catalog.Types.Get(oid);

@@ -23,7 +23,7 @@ internal abstract class OpenRegion(BlockRegion region)
     public virtual ValueTask CloseAsync() => default;
 }
 
-/// <summary>The protected steps of a block with handlers. Its savepoint is set only when one of them is about to change something.</summary>
+/// <summary>The protected steps of a block with handlers. Its savepoint is set only before one of them changes something.</summary>
 internal sealed class Subtransaction(ExceptionClause clause) : OpenRegion(new BlockRegion(clause.Body, clause.Handlers[0].Start))
 {
     public ExceptionClause Clause => clause;
@@ -65,7 +65,8 @@ internal sealed class CountingLoop : BlockLoop
     public CountingLoop(BlockRegion region, int slot, bool isReverse, Datum[] bounds, ValueConverter converter)
         : base(region)
     {
-        (_slot, _next, _last, _increment) = (slot, Read(0, "lower bound"), Read(1, "upper bound"), bounds.Length > 2 ? Read(2, "BY value") : 1);
+        (_slot, _next, _last, _increment) =
+            (slot, Read(0, "lower bound"), Read(1, "upper bound"), bounds.Length > 2 ? Read(2, "BY value") : 1);
         if (_increment <= 0)
             throw new SqlException(SqlState.InvalidParameterValue, "BY value of FOR loop must be greater than zero");
         _increment = isReverse ? -_increment : _increment;
@@ -108,7 +109,8 @@ internal sealed class ArrayLoop : BlockLoop
         if (targets is not [{ Path: [_, ..] }] && slice > 0 != (targets is [var only] && variables.Types[only.Slot].Base.IsArray))
         {
             throw Mismatch(
-                slice > 0 ? "FOREACH ... SLICE loop variable must be of an array type" : "FOREACH loop variable must not be of an array type");
+                slice > 0 ? "FOREACH ... SLICE loop variable must be of an array type"
+                    : "FOREACH loop variable must not be of an array type");
         }
 
         foreach (int length in _array.Lengths[^slice..])
@@ -227,7 +229,8 @@ internal sealed class CursorLoop(BlockRunner runner, BlockRegion region, BlockTa
         return true;
     }
 
-    public override async ValueTask<bool> FillAsync() => (_row = (await runner.Cursors.ReadAsync(cursor, s_next).ConfigureAwait(false)).Row) is not null;
+    public override async ValueTask<bool> FillAsync() =>
+        (_row = (await runner.Cursors.ReadAsync(cursor, s_next).ConfigureAwait(false)).Row) is not null;
 
     public override ValueTask HoldAsync() => cursor.HoldAsync(runner.Context.Cancellation);
 

@@ -27,7 +27,8 @@ internal sealed class Plpgsql : IProceduralLanguage
     public bool MayEndTransaction(Routine routine) => ProgramOf(routine).MayEndTransaction;
 
     public IEnumerable<string>? ListStatements(Routine routine) =>
-        ProgramOf(routine) is { HasUnknownEffects: false, MayEndTransaction: false } program ? program.Texts.Select(static sql => sql.Text) : null;
+        ProgramOf(routine) is { HasUnknownEffects: false, MayEndTransaction: false } program
+            ? program.Texts.Select(static sql => sql.Text) : null;
 
     public void Check(Routine routine, CatalogImage catalog, EvaluationContext evaluation)
     {
@@ -75,7 +76,8 @@ internal sealed class Plpgsql : IProceduralLanguage
             throw new SqlException(SqlState.FeatureNotSupported, "trigger functions can only be called as triggers");
         if (instance is { Routine.ReturnsSet: true, Result: { IsRow: true, Base.Fields: null } })
             throw new SqlException(SqlState.FeatureNotSupported, "set-valued function called in context that cannot accept a set");
-        BlockRunner runner = Create(program, instance.Inputs, trigger, instance.Result, context.Server?.Catalog ?? call.Catalog, context, caller);
+        BlockRunner runner =
+            Create(program, instance.Inputs, trigger, instance.Result, context.Server?.Catalog ?? call.Catalog, context, caller);
         for (int i = 0; i < program.InputSlots.Length; i++)
         {
             if (runner.Variables.IsOpen(program.InputSlots[i]))
@@ -93,9 +95,22 @@ internal sealed class Plpgsql : IProceduralLanguage
         return runner.RunAsync();
     }
 
+    public async ValueTask<EvaluationContext> RunUtilityAsync(string text, EvaluationContext context, StatementRun caller)
+    {
+        BlockProgram empty = BlockCompiler.Compile("begin end", routine: null);
+        BlockRunner runner = Create(empty, [], trigger: null, SqlTypes.Void, context.Server!.Catalog, context, caller);
+        runner.Context.Frame.Routine = null;
+        runner.Operands.Add(Datum.Of(text));
+        await runner.Statements.RunAsync(sql: null, into: null).ConfigureAwait(false);
+        return runner.Context.Evaluation;
+    }
+
     private static BlockRunner Create(BlockProgram program, IReadOnlyList<SqlType> inputs, TriggerCall? trigger, SqlType result,
         CatalogImage catalog, EvaluationContext evaluation, StatementRun caller)
     {
+        // The statement is the first of its transaction, so both have begun at the same time.
+        if (program.MayEndTransaction && evaluation is { Frame.Depth: 1, Server.Session: SqlSession { Transaction.IsImplicit: true } })
+            evaluation = evaluation with { StatementStart = evaluation.TransactionStart };
         BlockContext context = new(program, inputs, trigger, catalog, evaluation);
         return new BlockRunner(program, context, context.Plans.GetTypes(inputs, catalog, context.Evaluation), result, caller);
     }
@@ -110,7 +125,8 @@ internal sealed class Plpgsql : IProceduralLanguage
             OldRow = oldRow,
             NewRow = newRow,
         };
-        return await RoutineCall.RunAsync(invocation, run).ConfigureAwait(false) is { IsNull: false } row && returnsRow ? row.Record.Values : null;
+        return await RoutineCall.RunAsync(invocation, run).ConfigureAwait(false) is { IsNull: false } row && returnsRow
+            ? row.Record.Values : null;
     }
 
     /// <summary>Runs a client's DO statement.</summary>
@@ -119,8 +135,10 @@ internal sealed class Plpgsql : IProceduralLanguage
         TransactionStore store = await session.Transaction.GetStoreAsync(beginsNow: true, cancellationToken).ConfigureAwait(false);
         store.Tables!.BeginStatement();
         await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
-        CatalogImage catalog = await store.ReadCatalogAsync(session.Engine.Catalogs, onlyReads: false, cancellationToken).ConfigureAwait(false);
-        await RunBlockAsync(block, session.CreateRun(catalog, store, session.CreateContext(catalog), cancellationToken)).ConfigureAwait(false);
+        CatalogImage catalog =
+            await store.ReadCatalogAsync(session.Engine.Catalogs, onlyReads: false, cancellationToken).ConfigureAwait(false);
+        await RunBlockAsync(block, session.CreateRun(catalog, store, session.CreateContext(catalog), cancellationToken))
+            .ConfigureAwait(false);
     }
 
     public static async ValueTask RunBlockAsync(Do block, StatementRun caller)
@@ -135,6 +153,7 @@ internal sealed class Plpgsql : IProceduralLanguage
         EvaluationContext context = caller.Context with { Frame = RoutineCall.CreateFrame(caller, isVolatile: true) };
         if (context.Frame.Depth > 1)
             await RoutineCall.OnEmptyStack();
+        StackGuard.Check();
         await Create(Compile(block, context), [], trigger: null, SqlTypes.Void, context.Server!.Catalog, context, caller).RunAsync()
             .ConfigureAwait(false);
     }

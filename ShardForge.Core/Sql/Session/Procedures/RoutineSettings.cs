@@ -39,7 +39,8 @@ internal static class RoutineSettings
                 return now with
                 {
                     Identity = before.Identity,
-                    Values = now.Values.SetItems(before.Values.Where(static each => SessionSettings.IsIdentity(each.Key) || each.Key == "is_superuser")),
+                    Values = now.Values.SetItems(
+                        before.Values.Where(static each => SessionSettings.IsIdentity(each.Key) || each.Key == "is_superuser")),
                 };
             }
 

@@ -54,8 +54,10 @@ internal sealed class UtilityStatements(BlockRunner runner)
             return Set(parsed, new SetVariable(0, name, [], IsLocal: false));
         if (sql is not null)
             arguments = [.. runner.Variables.Types.Select((type, slot) => runner.Variables.Get(slot) with { Type = type })];
-        using ScriptRun script = parsed.Statement is Execute execute ? _session.Prepared.Open(_session, execute, null, _context.Cancellation)
-            : new ScriptRun(_session, new PreparedText([parsed], sql is null ? null : new BlockBinder(sql, runner).CreateNames(areInRow: false)),
+        using ScriptRun script = parsed.Statement is Execute execute
+            ? _session.Prepared.Open(_session, execute, null, _context.Cancellation)
+            : new ScriptRun(_session,
+                new PreparedText([parsed], sql is null ? null : new BlockBinder(sql, runner).CreateNames(areInRow: false)),
                 Array.ConvertAll(arguments, static each => new StatementParameter(each.Type, each.Value)), _context.Cancellation);
 
         // A statement that restarts discards the notices that are still waiting.
@@ -90,7 +92,7 @@ internal sealed class UtilityStatements(BlockRunner runner)
         }
     }
 
-    /// <summary>Runs SET or RESET with the routine's privileges. Under a SET clause for it, a local search path ends with the call.</summary>
+    /// <summary>Runs SET or RESET with the routine's privileges. Under a SET clause, a local path ends with the call.</summary>
     private BlockRows Set(ParsedStatement parsed, SetVariable set)
     {
         EvaluationContext evaluation = _context.Evaluation;
@@ -101,7 +103,8 @@ internal sealed class UtilityStatements(BlockRunner runner)
         if (!isOwnPath || !set.IsLocal)
             SettingAccess.Set(_session, set.Name, SettingAccess.ValuesOf(set), set.IsLocal, _context.Catalog.Security);
         if (isOwnPath)
-            _context.Renew(evaluation with { RoutinePath = set is { IsLocal: true, Values: [_, ..] } ? set.Values : null }, _context.Catalog);
+            _context.Renew(
+                evaluation with { RoutinePath = set is { IsLocal: true, Values: [_, ..] } ? set.Values : null }, _context.Catalog);
         return new BlockRows(parsed.Text, Shape: null, AsyncEnumerable.Empty<List<SqlValue[]>>());
     }
 }

@@ -28,6 +28,7 @@ internal readonly struct ValueConverter(BlockContext context)
     {
         if (value.Value.IsNull && type.Parent is null)
             return SqlValue.Null;
+        StackGuard.Check();
         if (value.Type.IsRow && type.IsRow && !ReferenceEquals(value.Type, type.Base))
             return Convert(new Datum(type.Base, ConvertRow(value, type.Base)), type);
         ValueConversion?[] known = context.Plans.Conversions;
@@ -60,7 +61,8 @@ internal readonly struct ValueConverter(BlockContext context)
         for (int i = 0; i < values.Length; i++)
         {
             values[i] = Convert(
-                i < given.Count ? new Datum(given[i].Type.Base, row.Value.Record.Values[i]) : Datum.Null, fields[i].Type, fields[i].Modifier);
+                i < given.Count ? new Datum(given[i].Type.Base, row.Value.Record.Values[i]) : Datum.Null,
+                    fields[i].Type, fields[i].Modifier);
         }
 
         return RowShapes.CreateRow(type, values);
@@ -71,6 +73,7 @@ internal readonly struct ValueConverter(BlockContext context)
     {
         if (value.IsNull || RowShapes.AreSame(old, type))
             return value;
+        StackGuard.Check();
         if (old.Base.Element is { } element)
         {
             SqlValue[] elements = value.Array.AsSpan().ToArray();
@@ -107,7 +110,9 @@ internal readonly struct ValueConverter(BlockContext context)
     private SqlValue SetField(SqlValue old, TypeField whole, ReadOnlySpan<TargetPart> path, ReadOnlySpan<Datum> subscripts, Datum value)
     {
         SqlType type = whole.Type.Base;
-        int index = BlockErrors.FindField(whole.Name, type, path[0].Field!);
+        int index = type.IsRow ? BlockErrors.FindField(whole.Name, type, path[0].Field!) : throw new SqlException(
+            SqlState.DatatypeMismatch,
+                $"cannot assign to field \"{path[0].Field}\" of \"{whole.Name}\" because {type} is not a composite type");
         SqlValue[] values = old.IsNull ? new SqlValue[type.Fields!.Count] : old.Record.Values.AsSpan().ToArray();
         values[index] = SetPart(values[index], type.Fields![index], path[1..], subscripts, value);
         return RowShapes.CreateRow(type, values);
@@ -128,11 +133,13 @@ internal readonly struct ValueConverter(BlockContext context)
         }
 
         if (type == SqlTypes.Jsonb && !isSlice)
-            return SubscriptAssignment.SetJson([old, SetPart(old, whole with { Type = type }, path, subscripts, value), .. uppers], [.. areNumbers]);
+            return SubscriptAssignment.SetJson(
+                [old, SetPart(old, whole with { Type = type }, path, subscripts, value), .. uppers], [.. areNumbers]);
         if (type.Element is not { } element)
             throw new SqlException(SqlState.DatatypeMismatch, $"cannot subscript type {type} because it does not support subscripting");
         SqlValue before = isSlice || path.IsEmpty ? old : new ArrayElementValue(
-            new ConstantValue(type, old), uppers.ConvertAll(static upper => new ConstantValue(SqlTypes.Int4, upper))).Evaluate([], context.Run);
+            new ConstantValue(type, old), uppers.ConvertAll(static upper => new ConstantValue(SqlTypes.Int4, upper)))
+                .Evaluate([], context.Run);
         SqlType array = whole.Type;
         while (array.IsDomain)
             array = array.Parent!;

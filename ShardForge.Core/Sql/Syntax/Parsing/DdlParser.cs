@@ -35,6 +35,8 @@ internal sealed class DdlParser(Grammar grammar)
             return _grammar.Routines.ParseCreate(position, isReplaced);
         if (persistence == TablePersistence.Permanent && _tokens.IsAny("language", "procedural", "trusted"))
             return ParseLanguage(position, isReplaced);
+        if (persistence == TablePersistence.Permanent && _tokens.IsAny("aggregate", "operator", "cast"))
+            return new DerivedRoutineParser(_grammar).ParseCreate(position, isReplaced);
         if (isReplaced)
             throw Unsupported("CREATE OR REPLACE");
         if (_tokens.Accept("table"))
@@ -491,6 +493,9 @@ internal sealed class DdlParser(Grammar grammar)
             "function" => ObjectKind.Function,
             "procedure" => ObjectKind.Procedure,
             "routine" => ObjectKind.Routine,
+            "aggregate" => ObjectKind.Aggregate,
+            "operator" => ObjectKind.Operator,
+            "cast" => ObjectKind.Cast,
             _ => null,
         };
         if (kind is not null)

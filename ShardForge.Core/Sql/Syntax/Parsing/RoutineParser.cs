@@ -60,17 +60,18 @@ internal sealed class RoutineParser(Grammar grammar)
         return (isReturn ? "SELECT " : "") + _tokens.Text[start.._tokens.EndOfPrevious];
     }
 
-    private ObjectName ParseName() =>
+    public ObjectName ParseName() =>
         _tokens.QualifiedName(_tokens.Position, _tokens.Peek().Is("(") ? _tokens.FunctionName() : _tokens.Name());
 
     /// <summary>Parses an object's name. A routine's name may be followed by its parameter list.</summary>
     public ObjectName ParseNameOf(ObjectKind kind) => kind is ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine
         ? ParseName() with { Parameters = _tokens.Is("(") ? ParseParameters() : null }
+        : kind is ObjectKind.Aggregate or ObjectKind.Operator or ObjectKind.Cast ? new DerivedRoutineParser(grammar).ParseSignature(kind)
         : _tokens.ObjectName();
 
     private List<ParameterDefinition> ParseParameters() => _tokens.Accept("(", ")") ? [] : _tokens.ListInBrackets(ParseParameter);
 
-    private ParameterDefinition ParseParameter()
+    public ParameterDefinition ParseParameter()
     {
         int position = _tokens.Position;
         ParameterMode? mode = ParseMode();
@@ -78,7 +79,7 @@ internal sealed class RoutineParser(Grammar grammar)
         // If there are two words, the first is the parameter's name, unless both belong to the type, as in double precision.
         Token next = _tokens.Peek();
         bool hasName = TokenReader.IsFunctionName(_tokens.Current) && next.Kind != TokenKind.Symbol && !next.Is("default")
-            && !next.Is("array") && !_tokens.Is("double", "precision");
+            && !next.Is("array") && !next.Is("order") && !_tokens.Is("double", "precision");
         string name = hasName ? _tokens.FunctionName() : "";
         return new ParameterDefinition(position, name, mode ?? ParseMode() ?? ParameterMode.In, ParseType(),
             _tokens.Accept("default") || _tokens.Accept("=") ? grammar.Expressions.Parse() : null);

@@ -30,6 +30,9 @@ internal enum ObjectKind
     Routine,
     Trigger,
     Policy,
+    Aggregate,
+    Operator,
+    Cast,
 }
 
 internal sealed record CreateTable(int Position, ObjectName Name, TablePersistence Persistence, bool IfNotExists) : Statement(Position)

@@ -57,6 +57,18 @@ internal sealed record CreateRoutine(int Position, ObjectName Name, bool IsProce
     public RoutineBodyKind BodyKind { get; init; }
 
     public string? Body { get; init; }
+
+    /// <summary>Whether this creates an aggregate, an operator or a cast, which have <see cref="Items"/> instead of a body.</summary>
+    internal ObjectKind Kind { get; init; } = ObjectKind.Function;
+
+    internal IReadOnlyList<DefinitionItem> Items { get; init; } = [];
+}
+
+/// <summary>An option such as <c>stype = int[]</c> or <c>initcond = '{}'</c>.</summary>
+internal sealed record DefinitionItem(int Position, string Name, string Text) : SyntaxNode(Position)
+{
+    /// <summary>The value as the name of a type or a function. A string stands for an unqualified name.</summary>
+    public TypeReference Type { get => field ?? new TypeReference(Position, new ObjectName(Position, null, Text), [], 0); init; }
 }
 
 internal sealed record RefreshView(int Position, ObjectName Name, bool IsConcurrent, bool WithData) : ObjectStatement(Position);

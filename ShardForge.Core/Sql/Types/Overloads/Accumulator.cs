@@ -27,4 +27,7 @@ internal abstract class Accumulator
     public virtual void Append(Accumulator later) => throw new NotSupportedException();
 
     public abstract SqlValue GetResult();
+
+    /// <summary>Returns the result for a statement. A user-defined final function needs the context.</summary>
+    public virtual SqlValue GetResult(EvaluationContext context) => GetResult();
 }

@@ -40,6 +40,9 @@ internal static class CastTable
         Casts.All().Concat(BuiltInExtensions.All.SelectMany(static each => each.Casts))
             .ToDictionary(cast => (cast.Source.Oid, cast.Target.Oid));
 
+    [ThreadStatic]
+    private static IReadOnlySet<(uint Source, uint Target)>? s_defined;
+
     public static IEnumerable<SqlCast> All => s_casts.Values;
 
     public static bool TryFind(SqlType source, SqlType target, CastContext context, [NotNullWhen(true)] out SqlCast? cast)
@@ -51,10 +54,26 @@ internal static class CastTable
     }
 
     public static bool CanCast(SqlType source, SqlType target, CastContext context) =>
-        PolymorphicTypes.Accepts(target, source) || TryFind(source, target, context, out _);
+        PolymorphicTypes.Accepts(target, source) || TryFind(source, target, context, out _)
+        || s_defined?.Contains((source.Oid, target.Oid)) == true;
+
+    public static bool HasDefined => s_defined is not null;
+
+    /// <summary>Makes <see cref="CanCast"/> count a catalog's user-defined implicit casts on this thread, until the scope ends.</summary>
+    public static Scope Include(IReadOnlySet<(uint Source, uint Target)>? defined)
+    {
+        Scope scope = new(s_defined);
+        s_defined = defined;
+        return scope;
+    }
+
+    internal readonly ref struct Scope(IReadOnlySet<(uint Source, uint Target)>? outer)
+    {
+        public void Dispose() => s_defined = outer;
+    }
 
     // The casts of an extension are listed for its templates. They need no check that it is installed, since its types exist only then.
-    private static SqlCast? FindListed(SqlType source, SqlType target) =>
+    public static SqlCast? FindListed(SqlType source, SqlType target) =>
         s_casts.GetValueOrDefault(((source.Template ?? source).Oid, (target.Template ?? target).Oid)) is not { } cast ? null
         : (source.Template ?? target.Template) is null ? cast : cast with { Source = source, Target = target };
 

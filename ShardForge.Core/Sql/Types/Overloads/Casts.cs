@@ -171,6 +171,8 @@ internal static class Casts
             yield return Cast(SqlTypes.Oid, type, Implicit, null);
         }
 
+        yield return Cast(SqlTypes.RegProc, SqlTypes.RegProcedure, Implicit, null);
+        yield return Cast(SqlTypes.RegProcedure, SqlTypes.RegProc, Implicit, null);
         foreach (SqlType text in (SqlType[])[SqlTypes.Text, SqlTypes.VarChar])
         {
             yield return new SqlCast(text, SqlTypes.RegClass, Implicit,

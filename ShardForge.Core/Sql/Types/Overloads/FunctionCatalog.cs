@@ -41,6 +41,7 @@ internal sealed class FunctionCatalog
         SetFunctions.AddTo(this);
         DocumentFunctions.AddTo(this);
         AggregateFunctions.AddTo(this);
+        OperatorFunctions.AddTo(this);
         AddServerFunctions(this);
 
         // Drivers that treat a question mark as a parameter call these operators through their function names.

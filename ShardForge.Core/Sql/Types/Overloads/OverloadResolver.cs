@@ -46,7 +46,7 @@ internal static class OverloadResolver
         if (table.ResolvedOperators.TryGetValue((symbol, left, right), out ResolvedFunction? known))
             return known;
         ResolvedFunction found = ResolveOperator(table.GetOperators(symbol), symbol, left, right, position);
-        if ((left is null || IsBuiltIn(left)) && IsBuiltIn(right))
+        if ((left is null || IsBuiltIn(left)) && IsBuiltIn(right) && !CastTable.HasDefined)
             table.ResolvedOperators[(symbol, left, right)] = found;
         return found;
 

@@ -7,14 +7,17 @@ internal static class PolymorphicTypes
         || type == SqlTypes.AnyEnum || type == SqlTypes.AnyRange || IsCompatible(type);
 
     /// <summary>Returns whether a type is in the anycompatible family, whose arguments may differ and are cast to a common type.</summary>
-    private static bool IsCompatible(SqlType type) => type == SqlTypes.AnyCompatible || type == SqlTypes.AnyCompatibleArray;
+    private static bool IsCompatible(SqlType type) => type == SqlTypes.AnyCompatible || type == SqlTypes.AnyCompatibleArray
+        || type == SqlTypes.AnyCompatibleNonArray || type == SqlTypes.AnyCompatibleRange;
+
+    private static bool IsRange(SqlType type) => type == SqlTypes.AnyRange || type == SqlTypes.AnyCompatibleRange;
 
     /// <summary>Returns whether a type is in the anyelement family, whose arguments must agree exactly.</summary>
     public static bool IsExact(SqlType type) => Is(type) && !IsCompatible(type);
 
     /// <summary>Returns whether an argument of one polymorphic type determines a polymorphic result type.</summary>
     public static bool Determines(SqlType argument, SqlType result) =>
-        result == SqlTypes.AnyRange || result == SqlTypes.AnyEnum ? argument == result : IsCompatible(argument) == IsCompatible(result);
+        IsRange(result) ? argument == result : IsCompatible(argument) == IsCompatible(result);
 
     /// <summary>Returns the type of each argument of a variadic parameter. A type that is not an array is returned unchanged.</summary>
     public static SqlType ElementOf(SqlType type) =>
@@ -32,9 +35,10 @@ internal static class PolymorphicTypes
             return true;
         if (declared == SqlTypes.AnyArray || declared == SqlTypes.AnyCompatibleArray)
             return actual.IsArray;
-        if (declared == SqlTypes.AnyRange)
+        if (IsRange(declared))
             return actual.RangeElement is not null;
-        return declared == SqlTypes.AnyNonArray ? !actual.IsArray : declared != SqlTypes.AnyEnum || actual.Category == TypeCategory.Enum;
+        return declared == SqlTypes.AnyNonArray || declared == SqlTypes.AnyCompatibleNonArray ? !actual.IsArray
+            : declared != SqlTypes.AnyEnum || actual.Category == TypeCategory.Enum;
     }
 
     /// <summary>Replaces polymorphic types with the actual types of a call.</summary>
@@ -54,7 +58,7 @@ internal static class PolymorphicTypes
             if (actual[i] == SqlTypes.Unknown)
                 continue;
             bool isArray = declared[i] == SqlTypes.AnyArray || declared[i] == SqlTypes.AnyCompatibleArray;
-            SqlType own = (isArray ? actual[i].Element : declared[i] == SqlTypes.AnyRange ? actual[i].RangeElement : null) ?? actual[i];
+            SqlType own = (isArray ? actual[i].Element : IsRange(declared[i]) ? actual[i].RangeElement : null) ?? actual[i];
             if (IsCompatible(declared[i]))
                 compatible = compatible is null ? own : CommonType.Find([compatible, own]);
             else if (element is not null && element != own)
@@ -74,6 +78,15 @@ internal static class PolymorphicTypes
             return null;
         if (declared.Contains(SqlTypes.AnyRange) && (element is null || RangeOf(element) is null))
             return null;
+        if ((element is { IsArray: true } && declared.Contains(SqlTypes.AnyNonArray))
+            || (compatible is { IsArray: true } && declared.Contains(SqlTypes.AnyCompatibleNonArray)))
+            return null;
+
+        // A range cannot be cast, so its subtype has to be the common type.
+        if (declared.Contains(SqlTypes.AnyCompatibleRange) && (compatible is null || RangeOf(compatible) is not { } range
+            || !actual.Where((type, i) => declared[i] == SqlTypes.AnyCompatibleRange && type != SqlTypes.Unknown).Distinct()
+                .SequenceEqual([range])))
+            return null;
 
         // If all polymorphic arguments are untyped literals, they resolve to text.
         element ??= SqlTypes.Text;
@@ -91,12 +104,12 @@ internal static class PolymorphicTypes
     {
         if (!Is(declared))
             return declared;
-        if (declared == SqlTypes.AnyRange)
-            return RangeOf(element)!;
+        if (IsRange(declared))
+            return RangeOf(IsCompatible(declared) ? compatible : element)!;
         if (declared == SqlTypes.AnyArray)
             return element.Array;
         if (declared == SqlTypes.AnyCompatibleArray)
             return compatible.Array;
-        return declared == SqlTypes.AnyCompatible ? compatible : element;
+        return IsCompatible(declared) ? compatible : element;
     }
 }

@@ -74,6 +74,9 @@ internal sealed class SqlFunction
     /// <summary>Whether the function is strict: any NULL argument gives NULL without a call.</summary>
     public bool IsStrict { get; init; } = true;
 
+    /// <summary>Whether the state of a user-defined aggregate may grow with its inputs, so that they count as its memory.</summary>
+    public bool RetainsInputs { get; init; }
+
     /// <summary>Whether the last parameter may be repeated.</summary>
     public bool IsVariadic { get; init; }
 

@@ -287,7 +287,8 @@ internal sealed class BlockCompiler(ProgramBuilder code)
         int slice = code.Accept("slice") ? code.Tokens.Integer() : 0;
         code.Expect("in");
         code.Expect("array");
-        code.Emit(code.ReadExpression("loop"), (runner, array) => runner.Enter(new ArrayLoop(region, targets, array, slice, runner.Variables)));
+        code.Emit(code.ReadExpression("loop"),
+            (runner, array) => runner.Enter(new ArrayLoop(region, targets, array, slice, runner.Variables)));
     }
 
     private void CompileFor(List<List<string>> names, BlockRegion region)
@@ -309,7 +310,8 @@ internal sealed class BlockCompiler(ProgramBuilder code)
         if (!code.Accept(".."))
         {
             At("FOR over SELECT rows");
-            BlockTarget[] into = isReverse ? throw ProgramBuilder.Syntax("cannot specify REVERSE in query FOR loop") : code.ToTargets(names);
+            BlockTarget[] into = isReverse ? throw ProgramBuilder.Syntax("cannot specify REVERSE in query FOR loop")
+                : code.ToTargets(names);
             EmbeddedSql query = code.Embed(first, isExpression: false);
             code.Emit(runner => QueryLoop.EnterAsync(runner, region, into, query));
             return;

@@ -39,7 +39,8 @@ internal sealed class CursorCompiler(ProgramBuilder code)
             || code.FindVariable(name) is not { } slot)
             return false;
         if (code.Program.Variables[slot].Cursor is not { } cursor)
-            return code.Tokens.Peek(distance).Is("(") ? false : throw ProgramBuilder.Syntax("cursor FOR loop must use a bound cursor variable");
+            return code.Tokens.Peek(distance).Is("(")
+                ? false : throw ProgramBuilder.Syntax("cursor FOR loop must use a bound cursor variable");
         code.ReadName();
         code.Program.HasUnknownEffects = true;
         code.Current = code.Current with { Place = "at FOR over cursor" };
@@ -95,9 +96,11 @@ internal sealed class CursorCompiler(ProgramBuilder code)
                 && (place = Array.FindIndex(slots, slot => code.Program.Variables[slot].Name == name)) < 0)
                 throw ProgramBuilder.Syntax($"cursor \"{cursor.Name}\" has no argument named \"{name}\"");
             values[place] = values[place] is null ? code.ReadExpression(",", ")") : throw ProgramBuilder.Syntax(
-                $"value for parameter \"{code.Program.Variables[slots[place]].Name}\" of cursor \"{cursor.Name}\" specified more than once");
+                $"value for parameter \"{code.Program.Variables[slots[place]].Name}\" "
+                + $"of cursor \"{cursor.Name}\" specified more than once");
             if (code.Expect(",", ")") == ")" != (i == slots.Length - 1))
-                throw ProgramBuilder.Syntax($"{(i == slots.Length - 1 ? "too many" : "not enough")} arguments for cursor \"{cursor.Name}\"");
+                throw ProgramBuilder.Syntax(
+                    $"{(i == slots.Length - 1 ? "too many" : "not enough")} arguments for cursor \"{cursor.Name}\"");
         }
 
         foreach ((int slot, EmbeddedSql? value) in slots.Zip(values))

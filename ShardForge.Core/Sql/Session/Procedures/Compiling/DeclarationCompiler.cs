@@ -79,14 +79,19 @@ internal sealed class DeclarationCompiler(ProgramBuilder code)
         code.Expect("cursor");
         BlockScope outer = code.Scope;
         code.Scope = new BlockScope(outer, name);
-        int[] arguments = code.Is("(")
-            ? [.. code.Tokens.ListInBrackets(() => code.Declare(new BlockVariable(code.Tokens.Label(), ParseType()) { Line = code.Line }))]
-            : [];
+        int[] arguments = code.Is("(") ? [.. code.Tokens.ListInBrackets(DeclareArgument)] : [];
         code.Expect("for", "is");
         EmbeddedSql query = code.Embed(code.ReadText(), isExpression: false);
         query.IsOfCursor = true;
         code.Scope = outer;
         EmitReset(code.Declare(BlockVariable.Of(name, SqlTypes.RefCursor) with { Cursor = new BoundCursor(query, arguments, canScroll) }));
+    }
+
+    private int DeclareArgument()
+    {
+        string name = code.Tokens.Label();
+        code.NoteShadowing(name);
+        return code.Declare(new BlockVariable(name, ParseType()) { Line = code.Line });
     }
 
     private void CompileVariable(string name)

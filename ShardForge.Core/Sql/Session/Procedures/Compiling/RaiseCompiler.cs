@@ -108,7 +108,8 @@ internal sealed class RaiseCompiler(ProgramBuilder code)
             Func<BlockRunner, Datum> read = BlockErrors.FindDiagnostic(item, isStacked)
                 ?? throw (BlockErrors.FindDiagnostic(item, !isStacked) is null ? code.SyntaxHere("unrecognized GET DIAGNOSTICS item")
                     : ProgramBuilder.Syntax(
-                        $"diagnostics item {item.ToUpperInvariant()} is not allowed in GET {(isStacked ? "STACKED" : "CURRENT")} DIAGNOSTICS"));
+                        $"diagnostics item {item.ToUpperInvariant()} is not allowed "
+                        + $"in GET {(isStacked ? "STACKED" : "CURRENT")} DIAGNOSTICS"));
             code.Tokens.Take();
             code.Emit(value: null, (runner, _) => runner.Variables.Assign(target, read(runner), []));
         }

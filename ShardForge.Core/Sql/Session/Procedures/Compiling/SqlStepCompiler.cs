@@ -66,7 +66,8 @@ internal sealed class SqlStepCompiler(ProgramBuilder code)
 
             // The body of a SQL routine (BEGIN ATOMIC) has semicolons of its own.
             if (!previous.Is("."))
-                depth += isDefinition && (code.Tokens.Is("begin", "atomic") || code.Is("case")) ? 1 : isDefinition && code.Is("end") ? -1 : 0;
+                depth += isDefinition && (code.Tokens.Is("begin", "atomic") || code.Is("case")) ? 1
+                    : isDefinition && code.Is("end") ? -1 : 0;
             previous = code.Tokens.Take();
         }
 
@@ -115,7 +116,8 @@ internal sealed class SqlStepCompiler(ProgramBuilder code)
         if (code.Is("next", "query") && code.FindVariable([code.Tokens.Current.Text]) is var variable && (isSet || variable is null))
         {
             string form = $"RETURN {code.Tokens.Take().Text.ToUpperInvariant()}";
-            code.Current = code.Current with { Place = isSet ? $"at {form}" : throw Mismatch($"cannot use {form} in a non-SETOF function") };
+            code.Current = code.Current with
+            { Place = isSet ? $"at {form}" : throw Mismatch($"cannot use {form} in a non-SETOF function") };
             if (form == "RETURN QUERY")
                 CompileReturnQuery();
             else if (!hasOutputs)

@@ -1,0 +1,101 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Ddl.Objects;
+
+/// <summary>Checks CREATE OPERATOR and CREATE CAST. Each makes a routine without a body, whose first part names its function.</summary>
+internal sealed class OperatorDefinitions(DdlContext context, CreateRoutine create)
+{
+    private readonly PlanContext _plan = context.CreatePlan();
+
+    private DefinitionItem? Find(string name) => create.Items.LastOrDefault(item => item.Name == name);
+
+    public Routine Build()
+    {
+        SqlType[] types =
+            [.. create.Parameters.Select(each => Authorization.CheckType(context.Evaluation, _plan.Types.Resolve(each.Type)))];
+        if (types.Any(static type => type.Parent is not null))
+            throw SqlException.NotSupported("An operator or a cast for a domain", create.Position);
+        Routine routine = new(
+            Id: 0, create.Kind == ObjectKind.Cast ? SystemRelation.PgCatalog : context.SchemaOf(create.Name), create.Name.Name)
+        {
+            Parameters = [.. types.Select(static type => new RoutineParameter("", ParameterMode.In, type.Oid, Default: null))],
+            Result = types[^1].Oid,
+            Body = "",
+        };
+        routine = create.Kind == ObjectKind.Cast ? BuildCast(routine, types[0], types[1]) : BuildOperator(routine, types);
+        return RoutineDefinitions.FindSame(context.Catalog, routine) is null ? routine
+            : throw (create.Kind == ObjectKind.Cast ? CastExists(types[0], types[1])
+                : new SqlException(SqlState.DuplicateFunction, $"operator {routine.Name} already exists"));
+    }
+
+    // COMMUTATOR, NEGATOR, HASHES and MERGES are hints for PostgreSQL's planner. They are kept for the catalog.
+    private Routine BuildOperator(Routine routine, SqlType[] types)
+    {
+        DefinitionItem named = Find("function") ?? Find("procedure")
+            ?? throw new SqlException(SqlState.InvalidFunctionDefinition, "operator function must be specified");
+        NamedFunction function = NamedFunction.Resolve(_plan, named.Type.Name, types);
+        return routine with
+        {
+            Result = function.Result.Oid,
+            Parts =
+            [
+                function.As(Routine.OperatorRole),
+                .. create.Items.Where(static item => item.Name is "commutator" or "negator" or "hashes" or "merges" && item.Text != "false")
+                    .Select(static item => new RoutinePart(item.Name, item.Text, 0)),
+            ],
+        };
+    }
+
+    private static SqlException CastExists(SqlType source, SqlType target) =>
+        new(SqlState.DuplicateObject, $"cast from type {source} to type {target} already exists");
+
+    private Routine BuildCast(Routine routine, SqlType source, SqlType target)
+    {
+        if (source.IsPseudo || target.IsPseudo)
+            throw new SqlException(SqlState.WrongObjectType, $"data type {(source.IsPseudo ? source : target)} is a pseudo-type");
+        Role user = context.Evaluation.Server!.User;
+        if (!user.IsSuperuser && !((SqlType[])[source, target])
+            .Any(type => type.IsUserDefined && context.Catalog.Security.Owns(user, CatalogTypes.SourceOf(type.Oid))))
+            throw AccessErrors.Denied($"must be owner of type {source} or type {target}");
+        if (source == target)
+            throw new SqlException(SqlState.InvalidObjectDefinition, "source data type and target data type are the same");
+        if (CastTable.FindListed(source, target) is not null)
+            throw CastExists(source, target);
+        RoutinePart part = Find("function") is { } named ? ResolveCast(named.Type.Name, source, target) : new(Routine.CastRole, "", 0);
+        return routine with { Parts = [part, new RoutinePart("context", Find("context")!.Text, 0)] };
+    }
+
+    private RoutinePart ResolveCast(ObjectName name, SqlType source, SqlType target)
+    {
+        SqlType[] parameters = name.Parameters is { } given ? [.. given.Select(each => _plan.Types.Resolve(each.Type))] : [source];
+        NamedFunction function = NamedFunction.Resolve(_plan, name with { Parameters = null }, parameters);
+        if (parameters.Length != 1)
+            throw SqlException.NotSupported("A cast function that does not have exactly one argument", name.Position);
+        return !NamedFunction.IsCoercible(source, parameters[0]) ? throw Mismatch("argument", "from source")
+            : !NamedFunction.IsCoercible(function.Result, target) ? throw Mismatch("return data type", "to target")
+            : function.As(Routine.CastRole);
+
+        static SqlException Mismatch(string what, string other) =>
+            new(SqlState.InvalidObjectDefinition, $"{what} of cast function must match or be binary-coercible {other} data type");
+    }
+
+    /// <summary>Refuses an operator or cast that a stored text would use from now on, which could invalidate an index.</summary>
+    public static void RequireUnused(Routine routine, DdlContext after)
+    {
+        if (new DependencyGraph(after).FindDependents([NamedObject.Of(routine)]) is [var first, ..])
+        {
+            throw new SqlException(SqlState.FeatureNotSupported, "a definition cannot follow this change")
+            {
+                Detail = $"The meaning of {first.Item.Description} would change.",
+            };
+        }
+    }
+}

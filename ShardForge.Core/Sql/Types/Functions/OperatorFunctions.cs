@@ -1,0 +1,48 @@
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Overloads;
+
+namespace ShardForge.Sql.Types.Functions;
+
+/// <summary>The functions behind common operators, such as <c>int4pl</c>, which definitions of aggregates and operators name.</summary>
+internal static class OperatorFunctions
+{
+    public static void AddTo(FunctionCatalog catalog)
+    {
+        foreach (SqlType type in (SqlType[])[SqlTypes.Int2, SqlTypes.Int4, SqlTypes.Int8, SqlTypes.Float4, SqlTypes.Float8])
+        {
+            Alias(type, type.Name, ("+", "pl"), ("-", "mi"), ("*", "mul"), ("/", "div"),
+                ("=", "eq"), ("<", "lt"), ("&", "and"), ("|", "or"));
+            AddExtremes(type, type.Name);
+        }
+
+        Alias(SqlTypes.Numeric, "numeric_", ("+", "add"), ("-", "sub"), ("*", "mul"), ("/", "div"), ("=", "eq"), ("<", "lt"));
+        Alias(SqlTypes.Text, "text", ("||", "cat"), ("=", "eq"));
+        Alias(SqlTypes.Bytea, "bytea", ("||", "cat"));
+        Alias(SqlTypes.Interval, "interval_", ("+", "pl"), ("-", "mi"));
+        AddExtremes(SqlTypes.Numeric, "numeric_");
+        AddExtremes(SqlTypes.Text, "text_");
+        catalog.Add("int8inc(int8) int8", Increment);
+        catalog.Add("int8inc_any(int8, any) int8", Increment);
+        catalog.Add("booland_statefunc(bool, bool) bool",
+            static (arguments, _) => SqlValue.From(arguments[0].Boolean && arguments[1].Boolean));
+        catalog.Add("boolor_statefunc(bool, bool) bool",
+            static (arguments, _) => SqlValue.From(arguments[0].Boolean || arguments[1].Boolean));
+
+        void Alias(SqlType type, string prefix, params (string Symbol, string Name)[] aliases) => catalog.AddAll([.. aliases.SelectMany(
+            alias => catalog.GetOperators(alias.Symbol)
+                .Where(each => each.Arguments is [var left, var right] && left == type && right == type),
+            (alias, each) => new SqlFunction
+            { Name = prefix + alias.Name, Arguments = each.Arguments, Result = each.Result, Bind = each.Bind })]);
+
+        void AddExtremes(SqlType type, string prefix)
+        {
+            catalog.Add($"{prefix}larger({type.Name}, {type.Name}) {type.Name}",
+                (arguments, _) => arguments[type.Format.Compare(arguments[0], arguments[1]) > 0 ? 0 : 1]);
+            catalog.Add($"{prefix}smaller({type.Name}, {type.Name}) {type.Name}",
+                (arguments, _) => arguments[type.Format.Compare(arguments[0], arguments[1]) < 0 ? 0 : 1]);
+        }
+    }
+
+    private static SqlValue Increment(ReadOnlySpan<SqlValue> arguments, EvaluationContext context) => arguments[0].Integer < long.MaxValue
+        ? SqlValue.From(arguments[0].Integer + 1) : throw new SqlException(SqlState.NumberOutOfRange, "bigint out of range");
+}
