@@ -140,6 +140,8 @@ comment on text search configuration tools.plain is 'Without accents';
 alter text search dictionary tools.stems owner to dump_owner;
 create table articles (
     body text, asked tsquery default 'a & !b', words tsvector generated always as (to_tsvector('tools.plain', body)) stored);
+create index on articles using gin (words);
+create index on articles using gin (to_tsvector('english', body));
 insert into articles (body) values ('Crème brûlée is running');
 
 -- collations
