@@ -159,7 +159,7 @@ internal sealed class TypeBinder(BindContext plan)
             SqlValue value = type.Format.Parse(literal.Value.Text, modifier, isStored && (type.Element ?? type).Format is ObjectNameFormat
                 ? ForLiterals with { SkipsPrivilegeChecks = true } : ForLiterals);
             NoteLiteral(literal, type, value);
-            return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier);
+            return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier) { WasQuoted = true };
         }
         catch (SqlException error)
         {

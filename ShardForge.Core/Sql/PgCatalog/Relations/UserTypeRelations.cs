@@ -62,6 +62,16 @@ internal static class UserTypeRelations
                 ["typcollation"] = static entry => Number(CollationRelations.CollationOf(entry.Type, entry.Catalog)),
                 ["typacl"] = static entry => AccessList.ToValue(entry.Catalog.Security.GrantsOn(entry.Type.Oid), entry.Catalog.Security),
             }.With("typdefault", DefaultOf).With("typdefaultbin", DefaultOf),
+        ["pg_range"] = new SystemRows<SqlType>(static _ => SqlTypes.All.Where(static type => type.RangeElement is not null))
+        {
+            ["rngtypid"] = static range => Number(range.Oid),
+            ["rngsubtype"] = static range => Number(range.RangeElement!.Oid),
+            ["rngmultitypid"] = static _ => Number(0),
+            ["rngcollation"] = static _ => Number(0),
+            ["rngsubopc"] = static range => Number(BaseType.Of(range.RangeElement!).OperatorClass),
+            ["rngcanonical"] = static _ => Number(0),
+            ["rngsubdiff"] = static _ => Number(0),
+        },
         ["pg_enum"] =
             new SystemRows<Label>(static server => server.Objects.Types.SelectMany(static type => type.Labels,
             static (type, label) => new Label(type, label)))

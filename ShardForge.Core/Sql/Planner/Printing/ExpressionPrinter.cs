@@ -198,7 +198,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         bool isPlain = text.Length > 0 && char.IsAsciiDigit(text[^1]) && !text.StartsWith('-');
         if (constant.Type == SqlTypes.Int4 && isPlain)
             return text;
-        if (constant.Type == SqlTypes.Numeric && isPlain)
+        if (constant.Type == SqlTypes.Numeric && isPlain && (!constant.WasQuoted || text.Contains('.', StringComparison.Ordinal)))
             return text.Contains('.', StringComparison.Ordinal) ? text : isPretty ? $"{text}::numeric" : $"({text})::numeric";
         return $"'{text.Replace("'", "''", StringComparison.Ordinal)}'::{type}";
     }
